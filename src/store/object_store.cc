@@ -20,6 +20,17 @@ bool is_part(std::string_view part) {
 
 }  // namespace
 
+Status ObjectStore::put_from(std::string_view key, uint64_t size, const ContentReader& read) {
+  Bytes content(size);
+  if (size > 0) HELIUM_TRY(read(0, content));
+  return put(key, content, PutMode::kReplace);
+}
+
+Status ObjectStore::remove_many(std::span<const std::string> keys) {
+  for (const std::string& key : keys) HELIUM_TRY(remove(key));
+  return {};
+}
+
 Status check_object_key(std::string_view key) {
   bool good = key.size() <= kKeyMax;
   for (std::string_view rest = key; good;) {

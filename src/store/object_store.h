@@ -10,7 +10,9 @@
 
 #pragma once
 
+#include <functional>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -33,9 +35,14 @@ struct ObjectInfo {
 
 class ObjectStore {
  public:
+  // Fills `to` with the content's bytes from `offset` on. Called on the putting thread, perhaps twice for the same bytes.
+  using ContentReader = std::function<Status(uint64_t offset, MutableByteView to)>;
+
   virtual ~ObjectStore() = default;
 
   virtual Status put(std::string_view key, ByteView content, PutMode mode) = 0;
+  // As put() with kReplace, in bounded memory. An error of `read` ends the put, keeps its code, and changes nothing.
+  virtual Status put_from(std::string_view key, uint64_t size, const ContentReader& read);
   virtual Result<Bytes> get(std::string_view key) = 0;
   // Bytes [offset, offset + to.size()) of the object.
   virtual Status get_range(std::string_view key, uint64_t offset, MutableByteView to) = 0;
@@ -45,6 +52,8 @@ class ObjectStore {
   virtual Result<std::vector<ObjectInfo>> list(std::string_view prefix) = 0;
   // Fine if it is not there.
   virtual Status remove(std::string_view key) = 0;
+  // In no order, and not atomic: after an error any of them may be gone.
+  virtual Status remove_many(std::span<const std::string> keys);
 
   // For messages: where it is.
   virtual std::string describe() const = 0;
