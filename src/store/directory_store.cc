@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstring>
 
 #include "base/ids.h"
@@ -18,6 +19,27 @@ namespace fs = std::filesystem;
 namespace {
 
 constexpr size_t kUploadNameSize = 32;
+constexpr uint64_t kCopyBytes = 1 << 20;
+constexpr int kPublishAttempts = 100;        // then the put fails
+constexpr size_t kDurableFoldersMax = 4096;  // then all are forgotten, and synced again
+
+// "a/b" of "a/b/c"; "" of "a".
+std::string_view folder_of(std::string_view key) {
+  const size_t slash = key.rfind('/');
+  return key.substr(0, slash == std::string_view::npos ? 0 : slash);
+}
+
+// What tells a folder from a later one of its name: when it was made, or else last changed, in nanoseconds. 0 while the
+// file system's coarse clock could give another one the same time.
+int64_t folder_stamp(const fs::path& folder) {
+  using namespace std::chrono;
+  const auto now = system_clock::now().time_since_epoch();
+  struct statx status {};
+  if (::statx(AT_FDCWD, folder.c_str(), 0, STATX_BTIME | STATX_CTIME, &status) != 0) return 0;
+  const statx_timestamp time = (status.stx_mask & STATX_BTIME) != 0 ? status.stx_btime : status.stx_ctime;
+  const nanoseconds stamp = seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
+  return now - stamp > milliseconds(time.tv_nsec == 0 ? 2000 : 50) ? stamp.count() : 0;
+}
 
 // The names that put() gives.
 bool is_upload_name(const std::string& name) {
@@ -41,27 +63,23 @@ Status list_folder(const fs::path& folder, const std::string& key_prefix, std::s
     const std::string name = entry->path().filename().string();
     if (name.front() == '.') continue;
     const std::string key = key_prefix + name;
+    if (!key.starts_with(wanted)) continue;
     struct stat status {};
-    if (::stat(entry->path().c_str(), &status) != 0) continue;  // removed meanwhile
+    if (::stat(entry->path().c_str(), &status) != 0) {
+      if (errno == ENOENT) continue;  // removed meanwhile
+      return fail_errno(fmt::format("list '{}'", entry->path().string()), errno);
+    }
     if (S_ISDIR(status.st_mode)) {
-      const std::string below = key + "/";
-      const size_t common = std::min(below.size(), wanted.size());
-      if (below.compare(0, common, wanted.substr(0, common)) == 0) {
-        HELIUM_TRY(list_folder(entry->path(), below, wanted, found));
-      }
-    } else if (key.starts_with(wanted)) {
+      HELIUM_TRY(list_folder(entry->path(), key + "/", wanted, found));
+    } else {
       found.push_back({key, static_cast<uint64_t>(status.st_size)});
     }
   }
-  if (error && error != std::errc::no_such_file_or_directory) {
+  if (error && error != std::errc::no_such_file_or_directory && error != std::errc::not_a_directory) {
     return fail_errno(fmt::format("list '{}'", folder.string()), error.value());
   }
   return {};
 }
-
-}  // namespace
-
-namespace {
 
 fs::path absolute_folder(const fs::path& folder) {
   std::error_code error;
@@ -130,23 +148,43 @@ Status DirectoryStore::make_folders(const fs::path& folder) const {
 // met a disk that failed.
 Status DirectoryStore::make_names_durable(const fs::path& folder) {
   for (fs::path at = folder; at != folder_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
-    {
+    const int64_t stamp = folder_stamp(at);
+    if (stamp != 0) {
       const std::lock_guard lock(durable_mutex_);
-      if (durable_.contains(at)) continue;
+      if (const auto known = durable_.find(at.native()); known != durable_.end() && known->second == stamp) continue;
     }
     HELIUM_TRY(sync_folder(at.parent_path()));
     const std::lock_guard lock(durable_mutex_);
-    durable_.insert(at);
+    if (durable_.size() >= kDurableFoldersMax) durable_.clear();
+    durable_[at.native()] = stamp;
   }
   return {};
 }
 
 Status DirectoryStore::make_object_durable(const fs::path& path) {
-  HELIUM_TRY(make_names_durable(path.parent_path()));
-  return sync_folder(path.parent_path());
+  Status synced = make_names_durable(path.parent_path());
+  if (synced) synced = sync_folder(path.parent_path());
+  if (!synced && synced.error().code == ErrorCode::kNotFound) return check_there();  // removed meanwhile, with its folder
+  return synced;
 }
 
 Status DirectoryStore::put(std::string_view key, ByteView content, PutMode mode) {
+  return put_file(key, mode, [&](const Fd& file) { return pwrite_all(file, content, 0); });
+}
+
+Status DirectoryStore::put_from(std::string_view key, uint64_t size, const ContentReader& read) {
+  return put_file(key, PutMode::kReplace, [&](const Fd& file) -> Status {
+    Bytes buffer(std::min(size, kCopyBytes));
+    for (uint64_t offset = 0; offset < size; offset += kCopyBytes) {
+      const MutableByteView piece = MutableByteView(buffer).first(std::min(size - offset, kCopyBytes));
+      HELIUM_TRY(read(offset, piece));
+      HELIUM_TRY(pwrite_all(file, piece, offset));
+    }
+    return {};
+  });
+}
+
+Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::function<Status(const Fd&)>& write) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   const auto failed = [&](Error error) { return fail(std::move(error).context(fmt::format("put object '{}'", key))); };
   const auto exists = [&]() -> std::unexpected<Error> {
@@ -157,33 +195,43 @@ Status DirectoryStore::put(std::string_view key, ByteView content, PutMode mode)
   HELIUM_TRY(check_there());
   struct stat status {};
   if (mode == PutMode::kIfAbsent && ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return exists();
-  if (Status made = make_folders(path.parent_path()); !made) return failed(std::move(made).error());
   const fs::path upload = uploads() / hex(random_id_bytes());
   Result<Fd> file = open_file(upload, O_CREAT | O_EXCL | O_WRONLY);
   if (!file) return failed(std::move(file).error());
   const auto write_and_publish = [&]() -> Status {
     if (flock(file->get(), LOCK_EX | LOCK_NB) != 0) return fail_errno("lock the upload", errno);
-    HELIUM_TRY(pwrite_all(*file, content, 0));
+    HELIUM_TRY(write(*file));
     if (sync_(file->get()) != 0) return fail_errno(fmt::format("sync '{}'", upload.string()), errno);
     return publish(upload, path, mode);
   };
   if (Status done = write_and_publish(); !done) {
     ::unlink(upload.c_str());
-    if (done.error().code == ErrorCode::kExists) return exists();
+    if (mode == PutMode::kIfAbsent && done.error().code == ErrorCode::kExists) return exists();
     return failed(std::move(done).error());
   }
   return {};
 }
 
 Status DirectoryStore::publish(const fs::path& upload, const fs::path& path, PutMode mode) {
-  if (mode == PutMode::kReplace) {
-    if (::rename(upload.c_str(), path.c_str()) != 0) return fail_errno("rename", errno);
-  } else {
-    // link() fails if the name is taken: two writers cannot both win.
-    if (::link(upload.c_str(), path.c_str()) != 0) return fail_errno(path.filename().string(), errno);
-    ::unlink(upload.c_str());
+  const auto give_name = [&]() -> Status {
+    HELIUM_TRY(check_there());
+    HELIUM_TRY(make_folders(path.parent_path()));
+    if (mode == PutMode::kReplace) {
+      if (::rename(upload.c_str(), path.c_str()) != 0) return fail_errno("rename", errno);
+    } else {
+      // link() fails if the name is taken: two writers cannot both win.
+      if (::link(upload.c_str(), path.c_str()) != 0) return fail_errno(path.filename().string(), errno);
+      ::unlink(upload.c_str());
+    }
+    return {};
+  };
+  // As long as the folder is empty, whoever removes an object may take it away.
+  for (int attempt = 1;; ++attempt) {
+    const Status named = give_name();
+    if (named) return make_object_durable(path);
+    if (named.error().code != ErrorCode::kNotFound) return named;
+    if (attempt == kPublishAttempts) return fail(ErrorCode::kIo, named.error().message);
   }
-  return make_object_durable(path);
 }
 
 Result<Bytes> DirectoryStore::get(std::string_view key) {
@@ -215,19 +263,42 @@ Result<uint64_t> DirectoryStore::size(std::string_view key) {
 Result<std::vector<ObjectInfo>> DirectoryStore::list(std::string_view prefix) {
   HELIUM_TRY(check_there());
   std::vector<ObjectInfo> found;
-  HELIUM_TRY(list_folder(folder_, "", prefix, found));
+  const std::string below(folder_of(prefix));
+  if (!below.empty() && !check_object_key(below)) return found;  // no key begins so
+  HELIUM_TRY(list_folder(folder_ / below, below.empty() ? "" : below + "/", prefix, found));
+  HELIUM_TRY(check_there());  // a store that went meanwhile is not an empty one
   std::ranges::sort(found, {}, &ObjectInfo::key);
   return found;
 }
 
 Status DirectoryStore::remove(std::string_view key) {
-  HELIUM_ASSIGN(const fs::path path, path_of(key));
-  if (::unlink(path.c_str()) != 0) {
-    Error error = fail_errno(fmt::format("remove object '{}'", key), errno).error();
-    if (error.code == ErrorCode::kNotFound) return check_there();
-    return fail(std::move(error));
+  HELIUM_TRY(check_object_key(key));
+  return remove_in(folder_of(key), {&key, 1});
+}
+
+Status DirectoryStore::remove_many(std::span<const std::string> keys) {
+  std::map<std::string_view, std::vector<std::string_view>> by_folder;
+  for (const std::string& key : keys) {
+    HELIUM_TRY(check_object_key(key));
+    by_folder[folder_of(key)].push_back(key);
   }
-  return sync_folder(path.parent_path());
+  for (const auto& [folder_key, its_keys] : by_folder) HELIUM_TRY(remove_in(folder_key, its_keys));
+  return {};
+}
+
+// Objects of one folder, with one sync; then the folders that are empty.
+Status DirectoryStore::remove_in(std::string_view folder_key, std::span<const std::string_view> keys) {
+  HELIUM_TRY(check_there());
+  const Result<Fd> folder = open_file(folder_ / folder_key, O_RDONLY | O_DIRECTORY);
+  if (!folder) return folder.error().code == ErrorCode::kNotFound ? check_there() : fail(folder.error());
+  for (const std::string_view key : keys) {
+    if (::unlinkat(folder->get(), fs::path(key).filename().c_str(), 0) != 0 && errno != ENOENT) {
+      return fail_errno(fmt::format("remove object '{}'", key), errno);
+    }
+  }
+  if (sync_(folder->get()) != 0) return fail_errno(fmt::format("sync '{}'", (folder_ / folder_key).string()), errno);
+  while (!folder_key.empty() && ::rmdir((folder_ / folder_key).c_str()) == 0) folder_key = folder_of(folder_key);
+  return {};
 }
 
 }  // namespace helium

@@ -3,7 +3,7 @@
 // For one machine, or a network file system that honours fsync, rename and link. A put writes a file under .uploads/,
 // syncs it, and links or renames it to its name; then the folder is synced. So a crash at any step leaves the old
 // object or the new one, and perhaps a file under .uploads/, which the next opening removes (a running writer holds a
-// lock on its file, so it is left alone). Nothing else in the folder begins with '.'.
+// lock on its file, so it is left alone). Nothing else in the folder begins with '.'. A folder goes with its last object.
 // Errors: as ObjectStore. Whatever happens to the folder (gone, a file, no permission, a disk that fails) fails the call
 // and nothing else: a failed sync too, since the uploaded file is given up, and what size() or kExists says is there has
 // been synced to its name by this process.
@@ -13,9 +13,10 @@
 #include <unistd.h>
 
 #include <filesystem>
+#include <map>
 #include <mutex>
-#include <set>
 
+#include "io/fd.h"
 #include "store/object_store.h"
 
 namespace helium {
@@ -29,11 +30,13 @@ class DirectoryStore : public ObjectStore {
   static std::unique_ptr<DirectoryStore> absent(const std::filesystem::path& folder, Sync sync = ::fsync);
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
+  Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override;
   Result<Bytes> get(std::string_view key) override;
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override;
   Result<uint64_t> size(std::string_view key) override;
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override;
   Status remove(std::string_view key) override;
+  Status remove_many(std::span<const std::string> keys) override;
   std::string describe() const override { return folder_.string(); }
 
  private:
@@ -45,6 +48,8 @@ class DirectoryStore : public ObjectStore {
   std::unexpected<Error> missing(Error error) const;
   Status make_folders(const std::filesystem::path& folder) const;
   Status sync_folder(const std::filesystem::path& folder) const;
+  Status put_file(std::string_view key, PutMode mode, const std::function<Status(const Fd&)>& write);
+  Status remove_in(std::string_view folder_key, std::span<const std::string_view> keys);
   Status publish(const std::filesystem::path& upload, const std::filesystem::path& path, PutMode mode);
   Status make_names_durable(const std::filesystem::path& folder);
   Status make_object_durable(const std::filesystem::path& path);
@@ -52,7 +57,7 @@ class DirectoryStore : public ObjectStore {
   const std::filesystem::path folder_;
   const Sync sync_;
   std::mutex durable_mutex_;
-  std::set<std::filesystem::path> durable_;  // folders whose names are
+  std::map<std::string, int64_t> durable_;  // folders whose names are, and when each was made
 };
 
 }  // namespace helium

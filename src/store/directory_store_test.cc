@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <fstream>
+#include <thread>
 
 #include "io/durable_file.h"
 
@@ -113,6 +114,37 @@ TEST_F(Directory, AFailedPutLeavesNothingAndSaysWhichObject) {
   EXPECT_EQ(*store->get("a"), Bytes(1, std::byte{'x'}));
 }
 
+TEST_F(Directory, AFolderGoesWithItsLastObject) {
+  const auto store = open();
+  for (const char* key : {"a/b/c/1", "a/b/c/2", "a/d/1"}) ASSERT_TRUE(store->put(key, {}, PutMode::kReplace));
+  ASSERT_TRUE(store->remove_many(std::vector<std::string>{"a/b/c/1", "a/b/c/2"}));
+  EXPECT_FALSE(fs::exists(folder_ / "a/b"));
+  ASSERT_TRUE(store->remove("a/d/1"));
+  EXPECT_FALSE(fs::exists(folder_ / "a"));
+  EXPECT_TRUE(store->put("a/b/c/1", {}, PutMode::kIfAbsent));
+}
+
+TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsFolder) {
+  const auto store = *DirectoryStore::open(folder_, [](int) { return 0; });
+  const auto churn = [&](const char* key) {
+    for (int i = 0; i < 300; ++i) {
+      const Status put = store->put(key, {}, PutMode::kIfAbsent);
+      ASSERT_TRUE(put) << put.error().message;
+      ASSERT_EQ(store->list(key).value().size(), 1u);
+      ASSERT_TRUE(store->remove(key));
+    }
+  };
+  const std::jthread one(churn, "a/b/1"), two(churn, "a/b/2"), three(churn, "a/c/1");
+}
+
+TEST_F(Directory, AListLooksAtNothingBesideItsPrefix) {
+  const auto store = open();
+  ASSERT_TRUE(store->put("a/b/1", {}, PutMode::kReplace));
+  fs::create_symlink("loop", folder_ / "a/loop");  // who looks at it fails
+  EXPECT_FALSE(store->list("a/"));
+  for (const char* prefix : {"a/b", "a/b/"}) EXPECT_EQ(store->list(prefix).value().size(), 1u);
+}
+
 // How often sync works before it fails, in the tests below.
 int store_syncs_left = 0;
 int failing_sync(int fd) {
@@ -152,6 +184,23 @@ TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
     store_syncs_left = 1000;
     EXPECT_EQ(store->size(key), 1u);
     EXPECT_GT(good, 0);
+  }
+}
+
+TEST_F(Directory, TheNameOfAFolderThatWasMadeAnewIsSyncedAnew) {
+  store_syncs_left = 1000;
+  const auto store = *DirectoryStore::open(folder_, failing_sync);
+  const auto syncs_for_size = [&] {
+    const int before = store_syncs_left;
+    EXPECT_TRUE(store->size("a/1"));
+    return before - store_syncs_left;
+  };
+  for (int life = 0; life < 2; ++life) {
+    fs::remove_all(folder_ / "a");
+    fs::create_directory(folder_ / "a");  // by a writer that died before its syncs
+    { std::ofstream(folder_ / "a/1") << "x"; }
+    usleep(60'000);
+    EXPECT_GE(syncs_for_size(), 2);
   }
 }
 
