@@ -5,7 +5,9 @@
 // Keys: 1 to 512 bytes of parts joined by '/'; a part is [A-Za-z0-9_.=-]+ and does not begin with '.'.
 // Errors: kNotFound; kExists (put if absent); kTruncated (a range past the object's end); kNoSpace; kInvalid (a key that
 //   is none); kUnavailable and kIo: the store cannot be reached or refused: trying again may help.
-// Calls block. Threads: all calls are safe from any thread, and from any number of processes on one store.
+//   A put or removal that failed so may have happened, or happen later: who puts if absent again compares the bytes.
+// Calls block, on a network until a deadline.
+// Threads: all calls are safe from any thread, and from any number of processes on one store.
 // Layout of what Helium keeps there: docs/formats/object_store.md.
 
 #pragma once
@@ -54,6 +56,9 @@ class ObjectStore {
   virtual Status remove(std::string_view key) = 0;
   // In no order, and not atomic: after an error any of them may be gone.
   virtual Status remove_many(std::span<const std::string> keys);
+
+  // For a process that ends: calls that wait for a network, and all later ones that would, fail with kCanceled.
+  virtual void cancel() {}
 
   // For messages: where it is.
   virtual std::string describe() const = 0;

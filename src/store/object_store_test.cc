@@ -1,15 +1,19 @@
 // Goal: every store behaves as the interface says. Method: one set of tests, run on each.
+// "s3" is the server of our tests, or that which HELIUM_TEST_S3_ENDPOINT and HELIUM_TEST_S3_BUCKET name, with the keys
+// of the environment.
 
 #include "store/object_store.h"
 
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <cstring>
 #include <filesystem>
 #include <thread>
 
 #include "store/directory_store.h"
 #include "store/memory_store.h"
+#include "store/s3_test_support.h"
 
 namespace helium {
 namespace {
@@ -21,6 +25,16 @@ class EveryStore : public ::testing::TestWithParam<const char*> {
   void SetUp() override {
     if (std::string_view(GetParam()) == "memory") {
       store_ = std::make_unique<MemoryStore>();
+      return;
+    }
+    if (std::string_view(GetParam()) == "s3") {
+      const char* endpoint = std::getenv("HELIUM_TEST_S3_ENDPOINT");
+      const char* bucket = std::getenv("HELIUM_TEST_S3_BUCKET");
+      const StoreLocation location = endpoint && bucket ? new_s3_location(endpoint, bucket) : TestS3Server::shared().fresh();
+      auto created = S3Store::create(location, {.multipart_from_bytes = 5 << 20, .part_bytes = 5 << 20, .keys_per_request = 3});
+      ASSERT_EQ(error_text(created), "");
+      ASSERT_EQ(error_text((*created)->check(std::chrono::seconds(60))), "");
+      store_ = std::move(*created);
       return;
     }
     char name[] = "/tmp/helium_store_test_XXXXXX";
@@ -50,7 +64,11 @@ TEST_P(EveryStore, WhatWasPutIsThereWholeAndInParts) {
   ASSERT_TRUE(store_->get_range("wal/a/b/1", 6, part));
   EXPECT_EQ(as_text(part), "world");
   EXPECT_EQ(store_->get_range("wal/a/b/1", 7, part).error().code, ErrorCode::kTruncated);
+  EXPECT_EQ(store_->get_range("wal/a/b/1", 11, part).error().code, ErrorCode::kTruncated);
+  EXPECT_TRUE(store_->get_range("wal/a/b/1", 11, {}));
   ASSERT_TRUE(store_->put("wal/a/b/1", as_bytes(""), PutMode::kReplace));
+  EXPECT_EQ(text("wal/a/b/1"), "");
+  EXPECT_EQ(store_->get_range("wal/a/b/1", 0, part).error().code, ErrorCode::kTruncated);
   EXPECT_EQ(store_->size("wal/a/b/1"), 0u);
 }
 
@@ -72,6 +90,8 @@ TEST_P(EveryStore, WhatIsNotThereIsNotFound) {
 TEST_P(EveryStore, PutIfAbsentKeepsWhatIsThere) {
   ASSERT_TRUE(store_->put("a/b", as_bytes("first"), PutMode::kIfAbsent));
   EXPECT_EQ(store_->put("a/b", as_bytes("second"), PutMode::kIfAbsent).error().code, ErrorCode::kExists);
+  EXPECT_EQ(code_of(store_->put("a/b", as_bytes("first"), PutMode::kIfAbsent)), ErrorCode::kExists);
+  EXPECT_EQ(code_of(store_->put("a/b", as_bytes(std::string(16 << 20, 'x')), PutMode::kIfAbsent)), ErrorCode::kExists);
   EXPECT_EQ(text("a/b"), "first");
   ASSERT_TRUE(store_->put("a/b", as_bytes("third"), PutMode::kReplace));
   EXPECT_EQ(text("a/b"), "third");
@@ -114,7 +134,44 @@ TEST_P(EveryStore, ListsByPrefixInOrder) {
   EXPECT_EQ(keys("wal/t/1"), (std::vector<std::string>{"wal/t/10"}));
   EXPECT_EQ(keys("wal/t"), (std::vector<std::string>{"wal/t-2/1", "wal/t/10", "wal/t/2"}));
   EXPECT_EQ(keys("nothing/"), std::vector<std::string>{});
+  for (const char* odd : {"/", "../", "wal//", "x/", "wal/t &+%"}) EXPECT_EQ(keys(odd).size(), 0u) << odd;
   EXPECT_EQ(keys("").size(), 5u);
+}
+
+TEST_P(EveryStore, PutsWhatAReaderGives) {
+  for (const size_t size : {0, 1, (1 << 20) + 1, (5 << 20) + 1234}) {
+    std::string content;
+    for (int i = 0; content.size() < size; ++i) content += std::to_string(i) + std::string(997, '.');
+    content.resize(size);
+    size_t largest = 0;
+    const auto read = [&](uint64_t offset, MutableByteView to) {
+      largest = std::max(largest, to.size());
+      return s3::Body::of(as_bytes(content)).read(offset, to);
+    };
+    ASSERT_EQ(error_text(store_->put_from("a/b=c_d.e-f", size, read)), "");
+    EXPECT_TRUE(text("a/b=c_d.e-f") == content) << size;
+    EXPECT_EQ(store_->size("a/b=c_d.e-f"), size);
+    EXPECT_TRUE(largest <= 1 << 20 || store_->describe() == "memory") << largest;
+  }
+}
+
+TEST_P(EveryStore, AReaderThatFailsChangesNothing) {
+  ASSERT_TRUE(store_->put("a", as_bytes("old"), PutMode::kReplace));
+  for (const uint64_t size : {10, (5 << 20) + 10}) {
+    const auto read = [&](uint64_t offset, MutableByteView to) -> Status {
+      std::memset(to.data(), 0, to.size());
+      return offset + to.size() < size ? Status() : fail(ErrorCode::kCorrupt, "bad block");
+    };
+    EXPECT_EQ(code_of(store_->put_from("a", size, read)), ErrorCode::kCorrupt);
+    EXPECT_EQ(text("a"), "old");
+  }
+}
+
+TEST_P(EveryStore, RemovesManyAtOnce) {
+  for (const char* key : {"a/1", "a/2", "a/3", "b/c/1", "d"}) ASSERT_TRUE(store_->put(key, {}, PutMode::kReplace));
+  EXPECT_TRUE(store_->remove_many({}));
+  ASSERT_EQ(error_text(store_->remove_many(std::vector<std::string>{"a/1", "d", "never/there", "b/c/1", "a/3", "a/1"})), "");
+  EXPECT_EQ(store_->list("").value(), (std::vector<ObjectInfo>{{"a/2", 0}}));
 }
 
 TEST_P(EveryStore, RefusesWhatIsNoKey) {
@@ -125,7 +182,7 @@ TEST_P(EveryStore, RefusesWhatIsNoKey) {
   EXPECT_FALSE(store_->put(std::string(513, 'a'), {}, PutMode::kReplace));
 }
 
-INSTANTIATE_TEST_SUITE_P(All, EveryStore, ::testing::Values("memory", "directory"),
+INSTANTIATE_TEST_SUITE_P(All, EveryStore, ::testing::Values("memory", "directory", "s3"),
                          [](const auto& info) { return std::string(info.param); });
 
 }  // namespace

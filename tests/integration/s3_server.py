@@ -1,0 +1,299 @@
+"""A light S3 server for tests: one bucket in memory, signatures and checksums checked, faults on demand.
+
+It shares no code with the client, and test_s3.py runs one battery against it and against Ceph. As a program it serves until
+its input ends, and answers each line with the value of that expression (src/store/s3_test_support.h).
+"""
+
+import base64
+import calendar
+import collections
+import hashlib
+import hmac
+import http.server
+import re
+import socket
+import socketserver
+import ssl
+import sys
+import threading
+import time
+import types
+import uuid
+from html import escape
+from urllib.parse import parse_qsl, quote, unquote
+from xml.etree import ElementTree
+
+FAULTS = {  # and any status, such as "503": the request is refused with it
+    "lost": "it is done, and the connection closed without an answer",
+    "lost_as_500": "it is done, and the answer says that it failed",
+    "cut": "it is done, and the connection closed after half of the answer's body",
+    "stall": "nothing happens until heal(); then the connection is closed",
+    "short_range": "a proper answer with one byte less than was asked for",
+    "shifted_range": "a proper answer with a range that begins one byte later",
+    "damaged_upload": "a bit of the request's body flips",
+    "damaged_answer": "a bit of the answer's body flips",
+    "failure_in_200": "completing an upload, or removing many, fails under status 200",
+    "web_page": "status 200 and some HTML",
+}
+Object = collections.namedtuple("Object", "content headers")
+
+
+class Refusal(Exception):
+    def __init__(self, status, code, **more):
+        self.answer = status, {}, _document("Error", _fields(Code=code, **more))
+
+
+def _fields(**fields):
+    return "".join(f"<{name}>{escape(str(value))}</{name}>" for name, value in fields.items())
+
+
+def _document(root, inside):
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}>{inside}</{root}>'.encode()
+
+
+def _flipped(content):
+    return content and bytes([content[0] ^ 1]) + content[1:]
+
+
+class S3Server(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, tls=None):
+        """tls: the files of a certificate and of its key."""
+        super().__init__(("127.0.0.1", 0), _Handler)
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*tls)
+            self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.endpoint = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_address[1]}"
+        self.lock = threading.RLock()
+        self._faults, self.healed = [], threading.Event()
+        self.reset()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.heal()
+        self.socket.shutdown(socket.SHUT_RDWR)  # wakes the thread
+        self.shutdown()
+        self.server_close()
+
+    def handle_error(self, *arguments):
+        if not isinstance(sys.exc_info()[1], OSError):  # clients go away
+            super().handle_error(*arguments)
+
+    def reset(self):
+        self.heal()
+        self.bucket, self.region = "helium", "us-east-1"
+        self.key_id, self.secret, self.session_token = "TESTKEY", "test/secret+of-the-light-server", None
+        self.flaw = None  # "ignores_conditions", "refuses_conditions", "stale_lists"
+        self.part_min = 5 << 20
+        self.objects, self.uploads = {}, {}
+        self.requests = []  # "METHOD /bucket/key?query"
+        self.connections = self.injected = 0
+
+    def set(self, **members):
+        vars(self).update(members)
+
+    def keys(self, prefix=""):
+        with self.lock:
+            return sorted(key for key in self.objects if key.startswith(prefix))
+
+    def inject(self, kind, match="", times=1, skip=0):
+        """Of the requests that the regular expression finds, `skip` pass and `times` meet the fault; None: all."""
+        assert kind in FAULTS or kind.isdigit(), kind
+        with self.lock:
+            self._faults.append(types.SimpleNamespace(kind=kind, match=match, times=times, skip=skip))
+
+    def heal(self):
+        """Ends all faults; returns how many were not used up."""
+        with self.lock:
+            left = sum(fault.times != 0 for fault in self._faults)
+            self.healed.set()
+            self._faults, self.healed = [], threading.Event()
+            return left
+
+    def fault_for(self, request):
+        for fault in self._faults:
+            if fault.times != 0 and re.search(fault.match, request):
+                fault.skip -= 1
+                if fault.skip < 0:
+                    fault.times = fault.times and fault.times - 1
+                    self.injected += 1
+                    return fault.kind
+        return ""
+
+
+class _Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def setup(self):
+        super().setup()
+        with self.server.lock:
+            self.server.connections += 1
+
+    def log_message(self, *_):
+        pass
+
+    def serve(self):
+        self.body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        path, _, query = self.path.partition("?")
+        self.query = dict(parse_qsl(query, keep_blank_values=True))
+        with self.server.lock:
+            self.server.requests.append(f"{self.command} {self.path}")
+            self.fault, healed = self.server.fault_for(f"{self.command} {self.path}"), self.server.healed
+        self.close_connection |= self.fault in ("stall", "lost", "cut")
+        if self.fault == "stall":
+            healed.wait()
+            return
+        try:
+            status, headers, body = self.answer(unquote(path))
+        except Refusal as refusal:
+            status, headers, body = refusal.answer
+        if self.fault == "lost":
+            return
+        if self.fault == "lost_as_500":
+            status, headers, body = Refusal(500, "InternalError").answer
+        self.send_response_only(status)
+        for name, value in (headers | {"Content-Length": len(body)}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command != "HEAD":
+            body = _flipped(body) if self.fault == "damaged_answer" else body
+            self.wfile.write(body[:len(body) // 2] if self.fault == "cut" else body)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def answer(self, path):
+        if self.fault.isdigit():
+            raise Refusal(int(self.fault), {"403": "AccessDenied", "503": "SlowDown"}.get(self.fault, "InternalError"))
+        if self.fault == "web_page":
+            return 200, {}, b"<html>Back soon</html>"
+        if self.fault == "damaged_upload":
+            self.body = _flipped(self.body)
+        self.authenticate(path)
+        bucket, _, key = path[1:].partition("/")
+        if bucket != self.server.bucket:
+            raise Refusal(404, "NoSuchBucket")
+        with self.server.lock:
+            if not key:
+                return self.remove_many() if "delete" in self.query else self.list()
+            if "uploads" in self.query or "uploadId" in self.query:
+                return self.multipart(key)
+            return {"GET": self.get, "HEAD": self.get, "PUT": self.put, "DELETE": self.remove}[self.command](key)
+
+    def authenticate(self, path):
+        server, headers = self.server, self.headers
+        said = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=([^/]+)/([^,]+), ?SignedHeaders=([^,]+), ?Signature=(\w+)",
+                            headers.get("authorization", ""))
+        if not said:
+            raise Refusal(403, "AccessDenied")
+        key_id, scope, signed, signature = said.groups()
+        names, date = sorted(signed.split(";")), headers["x-amz-date"]
+        if key_id != server.key_id:
+            raise Refusal(403, "InvalidAccessKeyId", AWSAccessKeyId=key_id)
+        if headers["x-amz-security-token"] != server.session_token:
+            raise Refusal(400, "InvalidToken")
+        if scope != f"{date[:8]}/{server.region}/s3/aws4_request":
+            raise Refusal(400, "AuthorizationHeaderMalformed", Region=server.region)
+        if abs(calendar.timegm(time.strptime(date, "%Y%m%dT%H%M%SZ")) - time.time()) > 900:
+            raise Refusal(403, "RequestTimeTooSkewed")
+        if any(name not in names for name in map(str.lower, headers) if name == "host" or name.startswith("x-amz-")):
+            raise Refusal(403, "AccessDenied")
+        query = "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(self.query.items()))
+        canonical = "\n".join([self.command, quote(path), query, *(f"{name}:{' '.join(headers[name].split())}" for name in names),
+                               "", ";".join(names), headers["x-amz-content-sha256"]])
+        mac = f"AWS4{server.secret}".encode()
+        for text in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{date}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
+            mac = hmac.digest(mac, text.encode(), "sha256")
+        if mac.hex() != signature:
+            raise Refusal(403, "SignatureDoesNotMatch", AWSAccessKeyId=key_id, CanonicalRequest=canonical)
+        if hashlib.sha256(self.body).hexdigest() != headers["x-amz-content-sha256"]:
+            raise Refusal(400, "XAmzContentSHA256Mismatch")
+
+    def object_headers(self):
+        metadata = {name: value for name, value in self.headers.items() if name.lower().startswith("x-amz-meta-")}
+        return metadata | {"ETag": f'"{uuid.uuid4().hex}"'}
+
+    def put(self, key):
+        if self.headers["if-none-match"] == "*" and self.server.flaw != "ignores_conditions":
+            if self.server.flaw == "refuses_conditions":
+                raise Refusal(501, "NotImplemented")
+            if key in self.server.objects:
+                raise Refusal(412, "PreconditionFailed")
+        self.server.objects[key] = made = Object(self.body, self.object_headers())
+        return 200, {"ETag": made.headers["ETag"]}, b""
+
+    def get(self, key):
+        if key not in self.server.objects:
+            raise Refusal(404, "NoSuchKey")
+        content, headers = self.server.objects[key]
+        if "range" not in self.headers:
+            return 200, headers, content
+        first, last = map(int, re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers["range"]).groups())
+        if first >= len(content):
+            raise Refusal(416, "InvalidRange")
+        if self.fault == "shifted_range":
+            first, last = first + 1, last + 1
+        last = min(last, len(content) - 1) - (self.fault == "short_range")
+        return 206, headers | {"Content-Range": f"bytes {first}-{last}/{len(content)}"}, content[first:last + 1]
+
+    def remove(self, key):
+        self.server.objects.pop(key, None)
+        return 204, {}, b""
+
+    def remove_many(self):
+        if self.headers["content-md5"] != base64.b64encode(hashlib.md5(self.body).digest()).decode():
+            raise Refusal(400, "InvalidDigest")
+        keys = [key.text for key in ElementTree.fromstring(self.body).iterfind("Object/Key")]
+        if not 1 <= len(keys) <= 1000:
+            raise Refusal(400, "MalformedXML")
+        kept = f"<Error>{_fields(Key=keys.pop(), Code='InternalError')}</Error>" if self.fault == "failure_in_200" else ""
+        for key in keys:
+            self.remove(key)
+        return 200, {}, _document("DeleteResult", "".join(f"<Deleted>{_fields(Key=key)}</Deleted>" for key in keys) + kept)
+
+    def list(self):
+        assert self.query["list-type"] == "2"
+        mark = "+/=&"  # a token must be escaped on both ways
+        after = self.query.get("continuation-token", mark)[len(mark):]
+        keys = [key for key in self.server.keys(self.query.get("prefix", "")) if key > after and self.server.flaw != "stale_lists"]
+        page = keys[:min(int(self.query.get("max-keys", 1000)), 1000)]
+        inside = _fields(IsTruncated="false") if page == keys else _fields(IsTruncated="true", NextContinuationToken=mark + page[-1])
+        inside += "".join(f"<Contents>{_fields(Key=key, Size=len(self.server.objects[key].content))}</Contents>" for key in page)
+        return 200, {}, _document("ListBucketResult", inside)
+
+    def multipart(self, key):
+        uploads = self.server.uploads
+        if "uploads" in self.query:
+            upload_id = f"{uuid.uuid4()}+/~"
+            uploads[key, upload_id] = {}, self.object_headers()
+            return 200, {}, _document("InitiateMultipartUploadResult", _fields(UploadId=upload_id))
+        upload = key, self.query["uploadId"]
+        if upload not in uploads:
+            raise Refusal(404, "NoSuchUpload")
+        parts, headers = uploads[upload]
+        if self.command == "DELETE":
+            del uploads[upload]
+            return 204, {}, b""
+        if self.command == "PUT":
+            parts[int(self.query["partNumber"])] = part = Object(self.body, self.object_headers())
+            return 200, part.headers, b""
+        if self.fault == "failure_in_200":
+            raise Refusal(200, "InternalError")
+        named = [(int(part.findtext("PartNumber")), part.findtext("ETag")) for part in ElementTree.fromstring(self.body)]
+        if named != sorted(named) or any(number not in parts or parts[number].headers["ETag"] != tag for number, tag in named):
+            raise Refusal(400, "InvalidPart")
+        contents = [parts[number].content for number, _ in named]
+        if any(len(content) < self.server.part_min for content in contents[:-1]):
+            raise Refusal(400, "EntityTooSmall")
+        self.server.objects[key] = Object(b"".join(contents), headers)
+        del uploads[upload]
+        return 200, {}, b"  " + _document("CompleteMultipartUploadResult", _fields(Key=key))
+
+
+if __name__ == "__main__":
+    with S3Server() as s3:
+        for line in sys.stdin:
+            print(eval(line, {name: getattr(s3, name) for name in dir(s3)}), flush=True)
