@@ -293,10 +293,10 @@ Status Timeline::evict() {
     // A closed timeline does not change: if it is where it was, what we stored is what it has.
     if (!storage_ && acceptor_.flush_lsn() == flush && acceptor_.log_term() == name.log_term) {
       HELIUM_TRY(leave_disk(object));
-    } else {
-      object.clear();  // somebody came meanwhile; the object is of no use
     }
   }
+  // If somebody came meanwhile the object is of no use, but stays: the next eviction may put it under the same name, and
+  // a removal that a network has held up would take that one.
   return archive_->remove_partials(control_.safekeeper_id, object);
 }
 
