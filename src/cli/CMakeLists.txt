@@ -1,5 +1,5 @@
 find_package(CLI11 REQUIRED)
-add_component(cli DEPS base io pg http wire walclient LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
+add_component(cli DEPS base io pg store http wire walclient LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
 add_daemon(helium main.cc DEPS cli)
 if(TARGET helium_bin)
   target_compile_definitions(helium_bin PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")

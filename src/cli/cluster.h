@@ -48,9 +48,9 @@ class Cluster {
   DaemonFiles broker_files() const;
   DaemonFiles endpoint_files(const std::string& name) const;
   // Where finished WAL goes; nullopt: nowhere.
-  std::optional<std::filesystem::path> object_store() const {
+  std::optional<StoreLocation> object_store() const {
     if (config.object_store == "none") return std::nullopt;
-    return config.object_store.empty() ? folder_ / "object_store" : std::filesystem::path(config.object_store);
+    return StoreLocation{config.object_store.empty() ? (folder_ / "object_store").string() : config.object_store, config.s3};
   }
   std::filesystem::path endpoints_folder() const { return folder_ / "endpoints"; }
 

@@ -9,6 +9,7 @@
 #include "cli/timelines.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
+#include "store/open_store.h"
 
 namespace helium::cli {
 namespace {
@@ -37,6 +38,20 @@ Status check_place(const Cluster& cluster) {
     }
   }
   return {};
+}
+
+// Daemons run in other folders than the user, and only warn of a store that refuses: mistakes are told here.
+Status prepare_object_store(ClusterConfig& config) {
+  for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file}) {
+    if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
+  }
+  if (const StoreLocation location{config.object_store, config.s3}; !location.is_folder() || config.s3 != S3Access()) {
+    HELIUM_TRY(open_store(location));
+    return {};
+  }
+  if (config.object_store.empty() || config.object_store == "none") return {};
+  config.object_store = fs::absolute(config.object_store).lexically_normal();
+  return make_folders(config.object_store);
 }
 
 Status start_one(Result<Daemon> daemon) {
@@ -102,10 +117,7 @@ Status init_cluster(InitOptions options) {
   config.safekeepers = make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
-  if (!config.object_store.empty() && config.object_store != "none") {
-    config.object_store = fs::absolute(config.object_store).lexically_normal();
-    HELIUM_TRY(make_folders(config.object_store));
-  }
+  HELIUM_TRY(prepare_object_store(config));
   if (installed_pg_versions(config.pg_distrib_dir).empty()) {
     HELIUM_ASSIGN([[maybe_unused]] const fs::path bin, find_pg_bin_dir(config.pg_distrib_dir, kDefaultPgVersion));
   }

@@ -117,6 +117,9 @@ ClusterConfig decode_or_throw(const json& in) {
   config.pg_distrib_dir = in.at("pg_distrib_dir").get<std::string>();
   config.check_redo = in.value("check_redo", false);
   config.object_store = in.value("object_store", "");
+  if (const auto s3 = in.find("s3"); s3 != in.end()) {
+    config.s3 = {s3->value("endpoint", ""), s3->value("region", ""), s3->value("keys_file", ""), s3->value("ca_file", "")};
+  }
   if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
   if (in.contains("default_tenant_id")) {
@@ -239,6 +242,9 @@ std::string encode_config(const ClusterConfig& config) {
   advertise(out["storage_broker"], config.advertised_broker);
   advertise(out["pageserver"], config.advertised_pageserver);
   for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
+  if (const S3Access& s3 = config.s3; s3 != S3Access()) {
+    out["s3"] = {{"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
+  }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.default_tenant) out["default_tenant_id"] = to_string(*config.default_tenant);

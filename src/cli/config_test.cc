@@ -17,6 +17,7 @@ ClusterConfig sample() {
   config.pg_distrib_dir = "/opt/pg with blank";
   config.check_redo = true;
   config.object_store = "/mnt/wal store";
+  config.s3 = {"https://s3.example.com", "north-1", "/etc/keys", "/etc/ca.pem"};
   config.keep_wal_mb = 0;
   config.evict_idle_after = 60;
   config.safekeepers[1].advertised = {"storage.example", 15455, 17677};

@@ -177,9 +177,7 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
     daemon.arguments.insert(daemon.arguments.end(), {"--advertise-pg", to_string(advertised->pg()), "--advertise-http",
                                                      to_string(advertised->http())});
   }
-  if (const auto store = cluster.object_store()) {
-    daemon.arguments.insert(daemon.arguments.end(), {"--object-store", store->string()});
-  }
+  if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
   if (config.keep_wal_mb) {
     daemon.arguments.insert(daemon.arguments.end(), {"--keep-wal-mb", std::to_string(*config.keep_wal_mb)});
   }

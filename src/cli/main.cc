@@ -83,8 +83,9 @@ void add_cluster_commands(CommandLine& line) {
   command->add_flag("--check-redo", init.config.check_redo,
                     "the pageserver compares its redo with the page images of wal_consistency_checking");
   command->add_option("--object-store", init.config.object_store,
-                      "directory that finished WAL goes to, or 'none': then safekeepers keep all WAL; without it, "
+                      "directory or s3://BUCKET/PREFIX that finished WAL goes to, or 'none': then safekeepers keep all WAL; without it, "
                       "object_store in the cluster's folder");
+  add_s3_options(*command, init.config.s3);
   command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
                       "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,

@@ -15,7 +15,7 @@
 #include "safekeeper/inspect.h"
 #include "safekeeper/pg_server.h"
 #include "safekeeper/safekeeper.h"
-#include "store/directory_store.h"
+#include "store/open_store.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -26,7 +26,7 @@ struct Arguments {
   HostPort pg, http;
   std::optional<HostPort> advertised_pg, advertised_http;
   std::optional<HostPort> broker;
-  std::string object_store;
+  StoreLocation object_store;
   uint64_t keep_wal_mb = 1024;
   uint64_t evict_idle_after = 15 * 60;
   ClusterIdentity cluster;
@@ -43,8 +43,9 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
   app.add_option("--advertise-pg", advertised_pg, "HOST:PORT that others reach --listen-pg at, if it is another one");
   app.add_option("--advertise-http", advertised_http, "HOST:PORT that others reach --listen-http at, likewise");
   app.add_option("--broker", broker, "HOST:PORT of the storage broker; without it, safekeepers hear from computes only");
-  app.add_option("--object-store", arguments.object_store,
-                 "folder that finished WAL goes to; without it, all WAL stays in --datadir for ever");
+  app.add_option("--object-store", arguments.object_store.text,
+                 "folder or s3://BUCKET/PREFIX that finished WAL goes to; without it, all WAL stays in --datadir for ever");
+  add_s3_options(app, arguments.object_store.s3);
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
                  "megabytes of offloaded WAL that stay in --datadir for readers that lag")->capture_default_str();
   app.add_option("--evict-idle-after", arguments.evict_idle_after,
@@ -82,10 +83,9 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
 Status run(const Arguments& arguments) {
   set_own_cluster(arguments.cluster);
   Environment environment;
-  if (!arguments.object_store.empty()) {
-    auto store = DirectoryStore::open(arguments.object_store);
-    if (!store) log::warn("WAL stays here until the object store is back", {{"error", store.error()}});
-    environment.store = store ? std::move(*store) : DirectoryStore::absent(arguments.object_store);
+  if (!arguments.object_store.text.empty()) {
+    const auto when_away = [](const Error& error) { log::warn("WAL stays here until the object store is back", {{"error", error}}); };
+    HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, when_away));
   }
   std::error_code error;
   const std::filesystem::path datadir = std::filesystem::absolute(arguments.datadir, error);
@@ -117,6 +117,7 @@ Status run(const Arguments& arguments) {
                                    {"timelines", safekeeper->timelines().size()}});
   const int signal = wait_for_stop(FolderWatch(arguments.datadir));
   log::info("safekeeper stops", {{"signal", signal}});
+  if (environment.store) environment.store->cancel();
   http.stop();
   pg.stop();
   safekeeper->stop();

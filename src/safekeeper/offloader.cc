@@ -111,7 +111,8 @@ void Offloader::trim(Timeline& timeline, const Timeline::Retention& known, State
                           .wanted_from = known.wanted_from,
                           .keep_bytes = options_.keep_bytes});
   if (to <= known.local_start_lsn) return;
-  if (const Status done = timeline.trim(to); !done) failed(timeline, "cannot trim WAL", done.error(), state);
+  const Status done = timeline.trim(to);
+  if (!done && done.error().code != ErrorCode::kCanceled) failed(timeline, "cannot trim WAL", done.error(), state);
 }
 
 void Offloader::sleep_if_idle(Timeline& timeline, const Timeline::Retention& known, State& state) {
