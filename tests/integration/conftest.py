@@ -8,6 +8,7 @@ import tempfile
 import pytest
 
 from harness import Cluster
+from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 
 @pytest.fixture

@@ -1,0 +1,33 @@
+"""Fixtures for a cluster whose object store is a bucket of the light S3 server."""
+
+import pytest
+
+from s3_server import S3Server
+
+
+def write_keys(path, key_id, secret):
+    path.touch(0o600)
+    path.write_text(f"AWS_ACCESS_KEY_ID={key_id}\nAWS_SECRET_ACCESS_KEY={secret}\n")
+    return str(path)
+
+
+def s3_options(server, folder, prefix="cluster"):
+    """For `helium init`, or a daemon."""
+    return ["--object-store", f"s3://{server.bucket}/{prefix}", "--s3-endpoint", server.endpoint,
+            "--s3-keys-file", write_keys(folder / f"{prefix}.keys", server.key_id, server.secret)]
+
+
+@pytest.fixture
+def s3_server():
+    with S3Server() as server:
+        yield server
+
+
+@pytest.fixture
+def make_s3_cluster(s3_server, make_cluster, folder):  # in this order the server outlives the clusters
+    """As make_cluster. The objects are s3_server.keys(f"{name}/")."""
+
+    def make(name="cluster", init_options=(), **options):
+        return make_cluster(name, init_options=[*s3_options(s3_server, folder, name), *init_options], **options)
+
+    return make
