@@ -15,15 +15,9 @@ endif()
 option(HELIUM_FUZZ "build the libFuzzer targets (clang only)" OFF)
 option(HELIUM_UNIT_ONLY "build libraries and unit tests, no daemons (sanitizer builds)" OFF)
 option(HELIUM_UNITY "compile several sources of a component as one: less time for all, more for a change of one" OFF)
-if(HELIUM_UNITY)  # g++ takes all but the first of the sources for headers, where a type may not be a file's own
-  add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
-endif()
-set(HELIUM_UNITY_BATCH 8 CACHE STRING "how many sources HELIUM_UNITY puts together")
+option(HELIUM_PRECOMPILE "precompile the system's headers, once for all components (clang only)" OFF)
+include(cmake/compile_time.cmake)
 
-find_program(HELIUM_CCACHE ccache)
-if(HELIUM_CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${HELIUM_CCACHE})
-endif()
 find_program(HELIUM_MOLD mold)
 if(HELIUM_MOLD)
   add_link_options(-fuse-ld=mold)
@@ -44,10 +38,10 @@ find_package(PkgConfig REQUIRED)
 # What users run, without the tests.
 add_custom_target(programs)
 
-# Where tests find files of the source tree (src/base/source_dir.h).
+# Where tests find files of the source tree and of the build (src/base/source_dir.h).
 add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
-target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HELIUM_BUILD_DIR="${PROJECT_BINARY_DIR}")
 
 enable_testing()
 include(cmake/component.cmake)

@@ -1,8 +1,8 @@
 # Built on demand: cmake --build --preset release --target wal_bench. Runs real safekeepers, hence the test support.
 if(TARGET safekeeper_bin)
   add_executable(wal_bench EXCLUDE_FROM_ALL wal_bench.cc)
-  target_link_libraries(wal_bench PRIVATE safekeeper GTest::gtest nlohmann_json::nlohmann_json)
-  target_compile_definitions(wal_bench PRIVATE HELIUM_SAFEKEEPER="$<TARGET_FILE:safekeeper_bin>")
+  target_link_libraries(wal_bench PRIVATE safekeeper source_dir GTest::gtest nlohmann_json::nlohmann_json)
+  target_compile_definitions(wal_bench PRIVATE HELIUM_SAFEKEEPER)
   add_dependencies(wal_bench safekeeper_bin)
 endif()
 

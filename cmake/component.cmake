@@ -1,4 +1,4 @@
-# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc]): one folder under src/ is one library.
+# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS]): one folder under src/ is one library.
 #
 # DEPS names the only components it may use, LIBS its system libraries. NAME_link links the whole
 # archive against DEPS alone, so that a dependency nobody declared fails the build.
@@ -6,8 +6,10 @@
 # fuzzer of its own (HELIUM_FUZZ), *main.cc belongs to no library: add_daemon() takes it.
 # With HELIUM_UNITY several sources are compiled as one, so names in anonymous namespaces are distinct within a
 # component; NO_UNITY names the sources whose vocabulary is their own.
+# A component with a fuzzer reports its coverage to libFuzzer, which slows its tests under ASan: FUZZED limits that to the
+# sources that fuzzers reach. WAITS: its tests wait rather than compute, so sanitizer builds do not optimize it.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "" "DEPS;LIBS;NO_UNITY")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS" "" "DEPS;LIBS;NO_UNITY;FUZZED")
   file(GLOB headers CONFIGURE_DEPENDS *.h)
   file(GLOB sources CONFIGURE_DEPENDS *.cc)
   set(tests ${sources})
@@ -16,37 +18,50 @@ function(add_component name)
   list(FILTER tests INCLUDE REGEX "_test\\.cc$")
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
 
-  if(NOT sources)
-    file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/empty.cc "")
-    set(sources ${CMAKE_CURRENT_BINARY_DIR}/empty.cc)
+  add_library(${name} STATIC)
+  if(HELIUM_FUZZ)
+    list(APPEND ARG_NO_UNITY ${ARG_FUZZED})
   endif()
-  add_library(${name} STATIC ${sources})
+  add_sources(${name} ${sources} APART ${ARG_NO_UNITY})
   target_link_libraries(${name} PUBLIC ${ARG_DEPS} ${ARG_LIBS} project_options Threads::Threads)
-  set_source_files_properties(${ARG_NO_UNITY} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-  set_target_properties(${name} PROPERTIES UNITY_BUILD ${HELIUM_UNITY} UNITY_BUILD_BATCH_SIZE ${HELIUM_UNITY_BATCH})
+  use_precompiled_header(${name})
+  if(ARG_WAITS AND HELIUM_UNIT_ONLY)
+    target_compile_options(${name} PRIVATE -O0)
+  endif()
+  if(HELIUM_FUZZ AND ARG_FUZZED)
+    set_property(SOURCE ${ARG_FUZZED} APPEND PROPERTY COMPILE_OPTIONS  # other targets may have these sources too
+                 "$<$<STREQUAL:$<TARGET_PROPERTY:NAME>,${name}>:-O1;-fsanitize=fuzzer-no-link>")
+  elseif(HELIUM_FUZZ AND fuzzers)
+    target_compile_options(${name} PRIVATE -fsanitize=fuzzer-no-link)
+  endif()
 
-  add_executable(${name}_link ${PROJECT_SOURCE_DIR}/cmake/empty_main.cc)
-  target_link_libraries(${name}_link PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${name}>)
-  set_target_properties(${name}_link PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/link)
+  if(NOT HELIUM_UNIT_ONLY)
+    add_executable(${name}_link ${PROJECT_SOURCE_DIR}/cmake/empty_main.cc)
+    target_link_libraries(${name}_link PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${name}>)
+    set_target_properties(${name}_link PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/link)
+  endif()
 
   if(tests)
-    add_executable(${name}_test ${tests})
+    add_executable(${name}_test)
+    add_sources(${name}_test ${tests} APART ${ARG_NO_UNITY})
     target_link_libraries(${name}_test PRIVATE ${name} source_dir GTest::gtest GTest::gmock GTest::gtest_main)
-    set_target_properties(${name}_test PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests
-                          UNITY_BUILD ${HELIUM_UNITY} UNITY_BUILD_BATCH_SIZE ${HELIUM_UNITY_BATCH})
+    set_target_properties(${name}_test PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+    use_precompiled_header(${name}_test)
     # The compiler needs half the time for them. What they test is optimized.
-    target_compile_options(${name}_test PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-O1>)
+    target_compile_options(${name}_test PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-Og>)
     add_test(NAME ${name}_test COMMAND ${name}_test)
   endif()
 
   if(HELIUM_FUZZ)
     foreach(fuzzer ${fuzzers})
       get_filename_component(target ${fuzzer} NAME_WE)
-      if(TARGET ${target})  # two components fuzz a file of the same name
+      file(GLOB namesakes ${PROJECT_SOURCE_DIR}/src/*/${target}.cc)
+      if(NOT namesakes STREQUAL fuzzer)  # two components fuzz a file of the same name
         set(target ${name}_${target})
       endif()
       add_executable(${target} ${fuzzer})
       target_link_libraries(${target} PRIVATE ${name} source_dir)
+      use_precompiled_header(${target})
       target_compile_options(${target} PRIVATE -fsanitize=fuzzer)
       target_link_options(${target} PRIVATE -fsanitize=fuzzer)
       set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/fuzz)
@@ -63,5 +78,6 @@ function(add_daemon program source)
   add_executable(${program}_bin ${source})
   set_target_properties(${program}_bin PROPERTIES OUTPUT_NAME ${program})
   target_link_libraries(${program}_bin PRIVATE ${ARG_DEPS} ${ARG_LIBS})
+  target_compile_options(${program}_bin PRIVATE ${HELIUM_BARELY_OPTIMIZED})  # mostly CLI11
   add_dependencies(programs ${program}_bin)
 endfunction()

@@ -26,6 +26,7 @@ OUTPUT_LINES = 60
 SHARDS = 2  # parts of a unit test program that may run beside each other
 LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test"}
 SLOWEST = 5  # so many of a step's tests are named with their seconds: where the time of a check goes
+SECONDS_FILE = ROOT / "build" / "test_seconds.txt"  # all tests of the last run, the slowest first
 
 # ./check --long: what takes too long for every day. Unit test cases named Long..., pytest's mark "long", more of what is random.
 LONG_CASES = "*.Long*"
@@ -96,6 +97,9 @@ def step(title):
                 print(f"   slowest: {', '.join(slowest)}", flush=True)
             total.passed += self.tally.passed
             total.failed += self.tally.failed
+            total.seconds += self.tally.seconds
+            SECONDS_FILE.parent.mkdir(exist_ok=True)
+            SECONDS_FILE.write_text("".join(f"{took:7.2f} {name}\n" for took, name in sorted(total.seconds, reverse=True)))
 
     return Step()
 
@@ -114,12 +118,21 @@ def build_dir(preset):
     return ROOT / ("build" if preset == "release" else f"build-{preset}")
 
 
+def fuzzers():
+    """Their targets, as add_component() names them."""
+    sources = sorted((ROOT / "src").glob("*/*_fuzz.cc"))
+    stems = [source.stem for source in sources]
+    return [source.stem if stems.count(source.stem) == 1 else f"{source.parent.name}_{source.stem}" for source in sources]
+
+
 def targets(preset):
-    """What a step needs of a preset; nothing: all of it."""
-    if preset != "tsan":
+    """What a check needs of a preset; nothing: all of it."""
+    if preset == "release":
         return []
     components = {source.parent.name for source in (ROOT / "src").glob("*/*_test.cc")}
-    return [f"{component}_test" for component in sorted(components - ONE_THREAD)]
+    if preset == "tsan":
+        components -= ONE_THREAD
+    return [f"{component}_test" for component in sorted(components)] + (fuzzers() if preset == "asan" else [])
 
 
 class BuildsAhead:
@@ -242,11 +255,10 @@ def run_fuzzer(program, seconds):
 
 def run_fuzzers(names, seconds=FUZZ_SECONDS):
     with step(f"fuzzers, {seconds} s each") as tally:
-        sources = sorted((ROOT / "src").glob("*/*_fuzz.cc"))
-        sources = [source for source in sources if not names or any(name in source.stem for name in names)]
-        if not sources or not build("asan", tally, *[source.stem for source in sources]):
+        wanted = [fuzzer for fuzzer in fuzzers() if not names or any(name in fuzzer for name in names)]
+        if not wanted or not build("asan", tally, *wanted):
             return
-        programs = [build_dir("asan") / "fuzz" / source.stem for source in sources]
+        programs = [build_dir("asan") / "fuzz" / fuzzer for fuzzer in wanted]
         with concurrent.futures.ThreadPoolExecutor(CORES) as pool:
             for program, (ok, output) in zip(programs, pool.map(run_fuzzer, programs, itertools.repeat(seconds))):
                 tally.add(program.name, ok, output)
@@ -299,8 +311,8 @@ def list_tests(long):
         for case in cases_in(program):
             if (".Long" in case) == long:
                 print(f"{program.name} {case}")
-    for source in sorted((ROOT / "src").glob("*/*_fuzz.cc")):
-        print(f"fuzz {source.stem}")
+    for fuzzer in fuzzers():
+        print(f"fuzz {fuzzer}")
     subprocess.run(["/usr/bin/python3", "-m", "pytest", "-q", "--collect-only", "-p", "no:cacheprovider",
                     "-m", "long" if long else "not long", *PYTEST_FOLDERS])
 

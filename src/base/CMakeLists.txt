@@ -1,1 +1,1 @@
-add_component(base LIBS fmt::fmt spdlog::spdlog)
+add_component(base LIBS fmt::fmt spdlog::spdlog FUZZED ids.cc lsn.cc)

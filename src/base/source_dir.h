@@ -9,5 +9,6 @@
 namespace helium {
 
 std::string source_path(std::string_view relative);
+std::string build_path(std::string_view relative);  // of what this build made: "bin/safekeeper"
 
 }  // namespace helium

@@ -7,6 +7,7 @@ find_program(HELIUM_GRPC_PLUGIN grpc_cpp_plugin REQUIRED)
 # Generated code is a library of its own: our warnings do not apply to it.
 add_library(broker_proto STATIC broker.proto)
 target_link_libraries(broker_proto PUBLIC gRPC::grpc++ protobuf::libprotobuf)
+target_compile_options(broker_proto PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 target_include_directories(broker_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/proto
                            ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
 file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
@@ -17,5 +18,5 @@ protobuf_generate(TARGET broker_proto LANGUAGE grpc
                   GENERATE_EXTENSIONS .grpc.pb.h .grpc.pb.cc
                   PLUGIN protoc-gen-grpc=${HELIUM_GRPC_PLUGIN})
 
-add_component(broker DEPS base io LIBS broker_proto)
+add_component(broker DEPS base io LIBS broker_proto FUZZED message.cc WAITS)
 add_daemon(storage_broker main.cc DEPS broker http LIBS CLI11::CLI11 prometheus-cpp::core nlohmann_json::nlohmann_json)

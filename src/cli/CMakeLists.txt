@@ -1,5 +1,6 @@
 find_package(CLI11 REQUIRED)
 add_component(cli DEPS base io pg store http wire walclient LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
+target_compile_options(cli PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 add_daemon(helium main.cc DEPS cli)
 if(TARGET helium_bin)
   target_compile_definitions(helium_bin PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")

@@ -23,7 +23,7 @@ using Clock = std::chrono::steady_clock;
 
 constexpr Timeout kAnswerTimeout = std::chrono::seconds(2);
 constexpr Timeout kCatchUpTimeout = std::chrono::seconds(60);
-constexpr auto kStragglerGrace = std::chrono::milliseconds(50);
+constexpr auto kLastMemberGrace = std::chrono::milliseconds(50);
 constexpr auto kStandstillMax = std::chrono::seconds(60);
 constexpr size_t kOutstandingMax = 2;  // requests to one safekeeper that are not answered
 
@@ -110,7 +110,7 @@ class Host {
     std::unique_lock lock(mailbox_->mutex);
     const auto has = [&](size_t count) { return mailbox_->answers.size() >= count; };
     mailbox_->arrived.wait_for(lock, kAnswerTimeout, [&] { return has(begun) || has(begun / 2 + 1); });
-    mailbox_->arrived.wait_for(lock, kStragglerGrace, [&] { return has(begun); });
+    mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&] { return has(begun); });
     lock.unlock();
     take_answers();
   }

@@ -90,7 +90,7 @@ TEST(PageCompare, AnExtendedPageThatWasNeverLoggedEqualsZeros) {
 }
 
 // A sequence page with one tuple: 24 bytes of header, then last_value, log_cnt, is_called.
-Bytes sequence_page(uint64_t last_value, uint64_t log_cnt) {
+Bytes page_of_a_sequence(uint64_t last_value, uint64_t log_cnt) {
   Bytes page = page_with(8);
   constexpr uint16_t kLength = 24 + 17;
   const uint16_t offset = pg::kBlockSize - 8 - 48;
@@ -104,8 +104,8 @@ Bytes sequence_page(uint64_t last_value, uint64_t log_cnt) {
 }
 
 TEST(PageCompare, ASequenceLogsAhead) {
-  EXPECT_FALSE(compare_relation_pages(kMain, 0, PageKind::kSequence, sequence_page(100, 32), sequence_page(132, 0)));
-  EXPECT_TRUE(compare_relation_pages(kMain, 0, PageKind::kSequence, sequence_page(100, 0), sequence_page(132, 0)));
+  EXPECT_FALSE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 32), page_of_a_sequence(132, 0)));
+  EXPECT_TRUE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 0), page_of_a_sequence(132, 0)));
 }
 
 TEST(PageCompare, MapsOfCopiedTablesMayHaveFewerBitsAtStorageAndNeverMore) {

@@ -1,1 +1,1 @@
-add_component(io DEPS base)
+add_component(io DEPS base WAITS)

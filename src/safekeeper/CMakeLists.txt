@@ -1,12 +1,12 @@
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
-add_component(safekeeper DEPS base io pg wire http broker walclient store LIBS prometheus-cpp::core CLI11::CLI11 nlohmann_json::nlohmann_json)
+add_component(safekeeper DEPS base io pg wire http broker walclient store LIBS prometheus-cpp::core CLI11::CLI11 nlohmann_json::nlohmann_json
+              NO_UNITY inspect_command.cc FUZZED control_file.cc)
+set_property(SOURCE inspect_command.cc PROPERTY COMPILE_OPTIONS ${HELIUM_BARELY_OPTIMIZED})  # mostly CLI11
 add_daemon(safekeeper main.cc DEPS safekeeper LIBS CLI11::CLI11)
 
 # Tests that kill and restart it need the real program.
 if(TARGET safekeeper_bin)
-  target_compile_definitions(safekeeper_test PRIVATE HELIUM_SAFEKEEPER="$<TARGET_FILE:safekeeper_bin>")
+  target_compile_definitions(safekeeper_test PRIVATE HELIUM_SAFEKEEPER)
   add_dependencies(safekeeper_test safekeeper_bin)
 endif()
-# These tests make and compare much WAL themselves.
-target_compile_options(safekeeper_test PRIVATE -O1)

@@ -6,6 +6,7 @@
 
 #include <fstream>
 
+#include "base/source_dir.h"
 #include "io/durable_file.h"
 #include "safekeeper/offloader.h"
 #include "safekeeper/test_support.h"
@@ -23,7 +24,7 @@ class Process {
  public:
   Process(const fs::path& folder, const std::vector<std::string>& more) : http_{"127.0.0.1", test::free_port()} {
     const auto begin = Clock::now();
-    std::vector<std::string> arguments{HELIUM_SAFEKEEPER, "--id", "1", "--datadir", (folder / "sk1").string(),
+    std::vector<std::string> arguments{build_path("bin/safekeeper"), "--id", "1", "--datadir", (folder / "sk1").string(),
                                        "--listen-pg", fmt::format("127.0.0.1:{}", test::free_port()),
                                        "--listen-http", to_string(http_)};
     arguments.insert(arguments.end(), more.begin(), more.end());
@@ -33,7 +34,7 @@ class Process {
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
     posix_spawn_file_actions_addopen(&actions, 2, (folder / "log").c_str(), O_WRONLY | O_CREAT | O_APPEND, 0644);
-    CHECK(posix_spawn(&pid_, HELIUM_SAFEKEEPER, &actions, nullptr, argv.data(), environ) == 0);
+    CHECK(posix_spawn(&pid_, argv[0], &actions, nullptr, argv.data(), environ) == 0);
     posix_spawn_file_actions_destroy(&actions);
     CHECK(test::eventually([&] { return !get("/v1/status").empty(); }, std::chrono::seconds(60)));
     started_in = seconds_since(begin);

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/source_dir.h"
 #include "http/client.h"
 #include "io/net.h"
 #include "pg/constants.h"
@@ -133,7 +134,7 @@ class Cluster {
 
   void start(int n) {
     Node& node = nodes_.at(n - 1);
-    std::vector<std::string> arguments{HELIUM_SAFEKEEPER,
+    std::vector<std::string> arguments{build_path("bin/safekeeper"),
                                        "--id", std::to_string(n),
                                        "--datadir", datadir(n).string(),
                                        "--listen-pg", to_string(pg(n)),
@@ -145,7 +146,7 @@ class Cluster {
     posix_spawn_file_actions_t actions;
     posix_spawn_file_actions_init(&actions);
     posix_spawn_file_actions_addopen(&actions, 2, log(n).c_str(), O_WRONLY | O_CREAT | O_APPEND, 0644);
-    CHECK(posix_spawn(&node.pid, HELIUM_SAFEKEEPER, &actions, nullptr, argv.data(), environ) == 0);
+    CHECK(posix_spawn(&node.pid, argv[0], &actions, nullptr, argv.data(), environ) == 0);
     posix_spawn_file_actions_destroy(&actions);
     CHECK(eventually([&] {
       const auto answer = http::request(http(n), "GET", "/v1/status", "", Timeout(1000));

@@ -1,15 +1,18 @@
 # The simulation compiles the WAL service's decisions and files by itself, with the hooks for planted bugs
-# (safekeeper/planted.h): production builds have none. What needs sockets stays out.
+# (safekeeper/planted.h): production builds have none. What needs sockets or a terminal stays out.
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
 file(GLOB simulated CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/safekeeper/*.cc)
-list(FILTER simulated EXCLUDE REGEX "(_test|_fuzz|_bench|main|pg_server|http_api|push_session|feed_session)\\.cc$")
+list(FILTER simulated EXCLUDE REGEX "(_test|_fuzz|_bench|main|pg_server|http_api|push_session|feed_session|inspect[a-z_]*)\\.cc$")
 list(APPEND simulated ${PROJECT_SOURCE_DIR}/src/walclient/proposer.cc
      ${PROJECT_SOURCE_DIR}/src/walclient/membership_change.cc)
 
 add_component(sim DEPS base io pg wire http broker walclient store LIBS prometheus-cpp::core nlohmann_json::nlohmann_json)
-target_sources(sim PRIVATE ${simulated})
+add_sources(sim ${simulated})
+use_precompiled_header(sim)
 target_compile_definitions(sim PUBLIC HELIUM_PLANTED_BUGS)
 
 add_executable(wal_sim sim_main.cc)
 target_link_libraries(wal_sim PRIVATE sim CLI11::CLI11)
+target_compile_options(wal_sim PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+target_compile_options(sim_test PRIVATE -O1)  # its copies of templates are those that the simulation runs

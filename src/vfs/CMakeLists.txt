@@ -1,4 +1,4 @@
-add_component(vfs DEPS base io pg)
+add_component(vfs DEPS base io pg FUZZED path_map.cc)
 
 # The library that LD_PRELOAD puts into PostgreSQL: C-level needs only, no names but the calls it replaces.
 add_library(helium_vfs SHARED
@@ -16,6 +16,7 @@ set_target_properties(helium_vfs PROPERTIES LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_
 # Test support: a page source that reads a directory, and an agent around it (testing/run_postgres.py).
 add_library(vfs_testing STATIC testing/directory_source.cc)
 target_link_libraries(vfs_testing PUBLIC vfs)
+use_precompiled_header(vfs_testing)
 add_executable(vfs_dir_agent testing/dir_agent_main.cc)
 target_link_libraries(vfs_dir_agent PRIVATE vfs_testing)
 set_target_properties(vfs_dir_agent PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
@@ -27,8 +28,6 @@ target_compile_options(vfs_preload_program PRIVATE -O2 -fno-sanitize=all)
 set_target_properties(vfs_preload_program PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 target_link_libraries(vfs_test PRIVATE vfs_testing)
 add_dependencies(vfs_test helium_vfs vfs_preload_program)
-target_compile_definitions(vfs_test PRIVATE
-  HELIUM_VFS_LIBRARY="$<TARGET_FILE:helium_vfs>" HELIUM_VFS_PROGRAM="$<TARGET_FILE:vfs_preload_program>")
 add_test(NAME vfs_postgres_test COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/testing/run_postgres.py
   $<TARGET_FILE:vfs_dir_agent> $<TARGET_FILE:helium_vfs>)
 set_tests_properties(vfs_postgres_test PROPERTIES SKIP_RETURN_CODE 77)

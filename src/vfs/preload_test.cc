@@ -27,6 +27,7 @@
 #include <sstream>
 #include <thread>
 
+#include "base/source_dir.h"
 #include "io/fd.h"
 #include "pg/auxiliary_file.h"
 #include "vfs/arena.h"
@@ -81,14 +82,15 @@ class Program {
     EXPECT_EQ(pipe2(from, O_CLOEXEC), 0);
     const std::vector<std::string> environment = cache.child_environment();
     const std::vector<int> fds = cache.inherited_fds();
+    const std::string library = build_path("bin/libhelium_vfs.so"), program = build_path("tests/vfs_preload_program");
     pid_ = fork();
     if (pid_ == 0) {
       dup2(to[0], 0);
       dup2(from[1], 1);
       for (const int fd : fds) fcntl(fd, F_SETFD, 0);
       for (const std::string& item : environment) putenv(const_cast<char*>(item.c_str()));
-      setenv("LD_PRELOAD", HELIUM_VFS_LIBRARY, 1);
-      if (chdir(pgdata.c_str()) == 0) execl(HELIUM_VFS_PROGRAM, "postgres", nullptr);
+      setenv("LD_PRELOAD", library.c_str(), 1);
+      if (chdir(pgdata.c_str()) == 0) execl(program.c_str(), "postgres", nullptr);
       _exit(127);
     }
     ::close(to[0]);

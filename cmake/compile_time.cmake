@@ -1,0 +1,73 @@
+# What keeps builds short (docs/hacking.md). Nothing that a compiler reads here names the folder of the clone, so that what
+# ccache has compiled in one clone serves all others.
+add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
+
+# Compilers are faster with their memory in huge pages.
+set(CMAKE_CXX_COMPILER_LAUNCHER env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
+find_program(HELIUM_CCACHE ccache)
+if(HELIUM_CCACHE)  # DEPEND: no run of the preprocessor for ccache's sake. SLOPPINESS: what it asks for precompiled headers.
+  list(APPEND CMAKE_CXX_COMPILER_LAUNCHER CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+       CCACHE_SLOPPINESS=pch_defines,time_macros ${HELIUM_CCACHE})
+endif()
+
+# add_sources(layer a.cc b.cc [APART b.cc]): with HELIUM_UNITY they are compiled as few units of equally many, all but those
+# APART. CMake's own UNITY_BUILD includes sources by absolute paths, so its units differ from clone to clone.
+set(HELIUM_SOURCES_PER_UNIT 24)
+if(HELIUM_UNITY)  # g++ takes included sources for headers, where a type may not be a file's own
+  add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+endif()
+function(add_sources target)
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "" "" "APART")
+  set(lines)
+  foreach(source ${ARG_UNPARSED_ARGUMENTS})
+    get_filename_component(file ${source} NAME)
+    if(HELIUM_UNITY AND NOT file IN_LIST ARG_APART)
+      file(RELATIVE_PATH path ${PROJECT_SOURCE_DIR}/src ${source})
+      list(APPEND lines "#include \"${path}\"\n")
+    else()
+      target_sources(${target} PRIVATE ${source})
+    endif()
+  endforeach()
+  list(LENGTH lines count)
+  if(count EQUAL 0)
+    return()
+  endif()
+  math(EXPR last "${count} - 1")
+  math(EXPR size "${last} / (${last} / ${HELIUM_SOURCES_PER_UNIT} + 1) + 1")
+  foreach(first RANGE 0 ${last} ${size})
+    list(SUBLIST lines ${first} ${size} part)
+    string(CONCAT text ${part})
+    string(REGEX MATCH "([^/]+)\\.cc" _ "${text}")
+    set(unit ${CMAKE_CURRENT_BINARY_DIR}/from_${CMAKE_MATCH_1}.cc)
+    file(CONFIGURE OUTPUT ${unit} CONTENT "${text}")
+    target_sources(${target} PRIVATE ${unit})
+  endforeach()
+endfunction()
+
+# One precompiled header for a whole sanitizer build (clang). It holds the system's headers alone, and is made in "/" from no
+# file of ours: the same bytes in every clone. The release build has none, and so shows an #include that is missing.
+if(HELIUM_PRECOMPILE)
+  set(HELIUM_PCH ${CMAKE_BINARY_DIR}/system.pch)
+  set(headers algorithm array atomic charconv chrono condition_variable deque expected filesystem fstream functional map memory
+      mutex optional random set span sstream string thread unordered_map variant vector fmt/format.h nlohmann/json.hpp)
+  find_file(HELIUM_GTEST_HEADER gtest/gtest.h REQUIRED)
+  list(TRANSFORM headers PREPEND --include=)
+  separate_arguments(flags UNIX_COMMAND "${CMAKE_CXX_FLAGS}")
+  add_custom_command(OUTPUT ${HELIUM_PCH} DEPFILE ${HELIUM_PCH}.d DEPENDS ${CMAKE_CXX_COMPILER} WORKING_DIRECTORY / VERBATIM
+    COMMAND ${CMAKE_CXX_COMPILER} ${flags} ${CMAKE_CXX23_STANDARD_COMPILE_OPTION} -w -fPIC -msse4.2 -DFMT_SHARED -DGTEST_HAS_PTHREAD=1
+            ${headers} -fpch-instantiate-templates -Xclang -fno-pch-timestamp
+            -MD -MF ${HELIUM_PCH}.d -o ${HELIUM_PCH} -x c++-header ${HELIUM_GTEST_HEADER})
+  add_custom_target(precompiled_header DEPENDS ${HELIUM_PCH})
+endif()
+function(use_precompiled_header target)
+  if(HELIUM_PRECOMPILE)  # Not validated: units differ from it in -O, -fPIE, -pthread and coverage, which change no type.
+    target_compile_options(${target} PRIVATE "SHELL:-Xclang -include-pch -Xclang system.pch" "SHELL:-Xclang -fno-validate-pch")
+    add_dependencies(${target} precompiled_header)
+    get_target_property(sources ${target} SOURCES)
+    set_property(SOURCE ${sources} APPEND PROPERTY OBJECT_DEPENDS ${HELIUM_PCH})
+  endif()
+endfunction()
+
+# For code whose speed nobody waits for. Not -O0 beside optimized code of a daemon: of a template that several units
+# instantiate the linker keeps any one copy, for all of them.
+set(HELIUM_BARELY_OPTIMIZED $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,$<$<NOT:$<CONFIG:Debug>>:-O1>>)
