@@ -7,7 +7,7 @@
 #include "base/check_handler.h"
 #include "base/log.h"
 #include "sim/planted.h"
-#include "sim/sanitized.h"
+#include "base/sanitized.h"
 
 namespace helium::sim {
 namespace {

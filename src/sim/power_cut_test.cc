@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "pg/constants.h"
 #include "safekeeper/safekeeper.h"
-#include "sim/sanitized.h"
+#include "base/sanitized.h"
 #include "sim/sim_disk.h"
 #include "sim/wal_writer.h"
 

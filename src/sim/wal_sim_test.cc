@@ -15,7 +15,7 @@
 #include "base/check_handler.h"
 #include "base/log.h"
 #include "base/source_dir.h"
-#include "sim/sanitized.h"
+#include "base/sanitized.h"
 #include "sim/world.h"
 
 namespace helium::sim {

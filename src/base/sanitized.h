@@ -2,7 +2,7 @@
 
 #pragma once
 
-namespace helium::sim {
+namespace helium {
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 inline constexpr bool kSanitized = true;
@@ -16,4 +16,4 @@ inline constexpr bool kSanitized = false;
 inline constexpr bool kSanitized = false;
 #endif
 
-}  // namespace helium::sim
+}  // namespace helium
