@@ -5,6 +5,7 @@
 #include <CLI/CLI.hpp>
 
 #include "layer/layer_file.h"
+#include "layer/memory_disk.h"
 #include "layer/timeline_index.h"
 
 using namespace helium;
@@ -23,10 +24,26 @@ Status dump_index(ByteView bytes) {
   fmt::print("timeline {}\nstart_lsn {}\ndisk_consistent_lsn {}\n", to_string(index.timeline_id),
              to_string(index.start_lsn), to_string(index.disk_consistent_lsn));
   if (index.ancestor) fmt::print("ancestor {} at {}\n", to_string(index.ancestor->id), to_string(index.ancestor->lsn));
-  fmt::print("sequence {}\nmetadata {} bytes\nlayers {}\n", index.sequence, index.metadata.size(), index.layers.size());
-  for (const LayerDesc& layer : index.layers) {
-    fmt::print("  {:5} {:>12} bytes  {}\n", to_string(layer.range.kind), layer.file_size, layer_name(layer.range));
+  fmt::print("generation {}\nsequence {}\nmetadata {} bytes\ngc_cutoff_lsn {}\n", index.version.generation, index.version.sequence,
+             index.metadata.size(), to_string(index.retention.cutoff_lsn));
+  for (const RetainedPoint& point : index.retention.points) {
+    fmt::print("retained {}{}\n", to_string(point.lsn),
+               point.rel_blocks == KeyRange::all() ? "" : ", the source of a copied database");
   }
+  for (const LsnAndTime& lease : index.leases) fmt::print("lease {} until {}\n", to_string(lease.lsn), lease.time);
+  const std::vector<LayerDesc> layers = index.layout.layers();
+  fmt::print("layers {}\n", layers.size());
+  for (const LayerDesc& layer : layers)
+    fmt::print("  {:5} {:>12} bytes  {}\n", to_string(layer.range.kind), layer.file_size, layer_name(layer));
+  const auto print_stack = [](const std::string& title, const std::vector<LayoutEntry>& stack) {
+    fmt::print("{}\n", title);
+    for (auto entry = stack.rbegin(); entry != stack.rend(); ++entry) {
+      fmt::print("  {:5} up to {:>12}, weight {:>10}, {}\n", to_string(entry->covers.kind), to_string(entry->covers.last_lsn()),
+                 entry->weight, entry->layer ? fmt::format("of layer {:016x}", entry->layer->identity()) : "nothing lives");
+    }
+  };
+  print_stack("level 0", index.layout.level0);
+  for (const Column& column : index.layout.columns) print_stack("column from " + to_string(column.keys.start), column.stack);
   return {};
 }
 
@@ -42,27 +59,10 @@ Status dump_layer(const std::filesystem::path& path, ByteView bytes, bool entrie
   fmt::print("file           {} bytes: {} data blocks, {} index pages in {} levels, {} filter pages\n", header.file_size,
              header.block_count, header.index_pages, header.index_levels, header.filter_pages);
   fmt::print("content        {} versions of {} keys\n", header.entry_count, header.key_count);
-  if (path.filename() != layer_name(header.range)) fmt::print("its name would be {}\n", layer_name(header.range));
 
-  // The handle goes by the layer's own name; a copy under another name is read through it all the same.
-  class NamedDisk : public Disk {
-   public:
-    explicit NamedDisk(std::filesystem::path path) : path_(std::move(path)) {}
-    Status read(const std::filesystem::path&, uint64_t offset, MutableByteView to) override {
-      return real_disk()->read(path_, offset, to);
-    }
-    Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path&) override { return refused(); }
-    Status rename(const std::filesystem::path&, const std::filesystem::path&) override { return refused(); }
-    Status remove_file(const std::filesystem::path&) override { return refused(); }
-    Status make_folder(const std::filesystem::path&) override { return refused(); }
-    Status sync_folder(const std::filesystem::path&) override { return refused(); }
-
-   private:
-    static std::unexpected<Error> refused() { return fail(ErrorCode::kInvalid, "layer_dump only reads"); }
-    const std::filesystem::path path_;
-  };
-  const auto file = std::make_shared<LayerFile>(std::make_shared<NamedDisk>(path), std::make_shared<BlockCache>(64 << 20),
-                                                path.parent_path(), LayerDesc{header.range, header.file_size});
+  const auto file = std::make_shared<LayerFile>(std::make_shared<MemoryDisk>(Bytes(bytes.begin(), bytes.end())),
+                                                std::make_shared<BlockCache>(64 << 20), path.parent_path(),
+                                                LayerDesc{header.range, header.file_size});
   HELIUM_TRY(file->verify());
   std::map<ValueKind, Totals> totals;
   LayerCursor cursor(file);

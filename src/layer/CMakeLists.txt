@@ -1,6 +1,15 @@
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
-add_component(layer DEPS base io pg LIBS PkgConfig::LZ4 fmt::fmt)
+pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
+add_component(layer DEPS base io pg store LIBS PkgConfig::LZ4 PkgConfig::ZSTD fmt::fmt
+              FUZZED data_block.cc index_page.cc key_filter.cc layer_file.cc layer_header.cc layout.cc timeline_index.cc)
+
+# Apart from the tests, which are not optimized: it runs a thousand schedules.
+add_library(layer_model STATIC EXCLUDE_FROM_ALL model/schedule.cc)
+target_link_libraries(layer_model PUBLIC layer)
+target_compile_options(layer_model PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+use_precompiled_header(layer_model)
+target_link_libraries(layer_test PRIVATE layer_model)
 
 add_executable(layer_bench EXCLUDE_FROM_ALL store_bench.cc)
 target_link_libraries(layer_bench PRIVATE layer)

@@ -1,7 +1,8 @@
 // Goal: what an earlier version wrote stays readable for ever.
 // Method: tests/compat/layer_v1 is a timeline's folder written by format version 1 (an import, two delta layers with
 // all kinds of values, values shared within a block and across blocks, metadata). It is copied, opened and compared
-// with the same history in memory. HELIUM_WRITE_GOLDEN=DIR writes such a folder anew.
+// with the same history in memory; layer_v2 is that history after jobs, a lease and a cutoff. HELIUM_WRITE_GOLDEN=DIR writes it
+// anew.
 
 #include <gtest/gtest.h>
 
@@ -61,7 +62,7 @@ std::vector<GoldenPut> golden_puts(uint64_t i) {
   }
 }
 
-constexpr uint64_t kGoldenWrites = 60;
+constexpr uint64_t kGoldenWrites = 60, kGoldenCutoff = 20, kGoldenLease = 10;
 Lsn golden_lsn(uint64_t i) { return kStart + 100 * i; }
 
 void write_golden(const std::filesystem::path& dir) {
@@ -88,7 +89,17 @@ void write_golden(const std::filesystem::path& dir) {
   ASSERT_TRUE(is_ok(store->flush_and_wait()));
 }
 
-void check_golden(const std::filesystem::path& dir) {
+// Redo refuses everything: images have the records, each under its own LSN.
+void compact_golden(const std::filesystem::path& dir) {
+  const TestInterpreter interpreter([](const Key&, Lsn) { return fail(ErrorCode::kRedo, "refused"); });
+  const auto store = *TimelineStore::open(dir, nullptr);
+  store->set_interpreter(&interpreter);
+  ASSERT_TRUE(is_ok(store->lease({golden_lsn(kGoldenLease), 1'800'000'000})));
+  ASSERT_TRUE(is_ok(store->forget_before(golden_lsn(kGoldenCutoff), 0)));
+  for (Result<bool> more = true; *more;) ASSERT_TRUE(is_ok(more = store->run_job({Lsn::max(), Lsn::max()})));
+}
+
+void check_golden(const std::filesystem::path& dir, bool is_compacted) {
   Model model(nullptr, kStart);
   for (const auto& [key, bytes] : golden_images()) {
     model.put(kStart, key, {bytes.size() == 8192 ? ValueKind::kImage : ValueKind::kData, true, bytes});
@@ -104,14 +115,24 @@ void check_golden(const std::filesystem::path& dir) {
   EXPECT_EQ(store.start_lsn(), kStart);
   EXPECT_EQ(store.disk_consistent_lsn(), golden_lsn(kGoldenWrites));
   EXPECT_EQ(store.metadata(), bytes_of("after 60"));
-  EXPECT_EQ(store.stats().image_layers, 1u);
-  EXPECT_EQ(store.stats().delta_layers, 2u);
+  EXPECT_EQ(store.stats().level0_layers, is_compacted ? 0u : 2u);
+  EXPECT_EQ(store.stats().image_layers > 1, is_compacted);
+  EXPECT_EQ(store.index()->leases.size(), is_compacted ? 1u : 0u);
   for (const Key& key : model.keys()) {
-    for (uint64_t i = 0; i <= kGoldenWrites; ++i) expect_same(store, model, key, golden_lsn(i));
+    for (uint64_t i = 0; i <= kGoldenWrites; ++i) {
+      const auto chain = model.chain(key, golden_lsn(i));
+      if (is_compacted && i < kGoldenCutoff && i != kGoldenLease && key != Key::control_file()) {
+        EXPECT_EQ(store.get_versions(key, golden_lsn(i)).error().code, ErrorCode::kLsnTooOld);
+      } else if (is_compacted && i == kGoldenWrites && chain[0].second.kind == ValueKind::kTombstone) {
+        EXPECT_TRUE(store.get_versions(key, golden_lsn(i))->empty());  // an image needs none
+      } else {
+        expect_same(store, model, key, golden_lsn(i));
+      }
+    }
   }
   expect_same_scan(store, model, KeyRange::all(), Lsn::max());
   const TimelineIndex index = *decode_timeline_index(*real_disk()->read_all(dir / "index"));
-  for (const LayerDesc& desc : index.layers) {
+  for (const LayerDesc& desc : index.layout.layers()) {
     EXPECT_TRUE(is_ok(LayerFile(real_disk(), BlockCache::process_wide(), dir / "layers", desc).verify()));
   }
 }
@@ -120,7 +141,15 @@ TEST(Compat, FormatVersion1IsReadable) {
   const TemporaryFolder folder;
   std::filesystem::copy(source_path("tests/compat/layer_v1"), folder.path() / "t",
                         std::filesystem::copy_options::recursive);
-  check_golden(folder.path() / "t");
+  check_golden(folder.path() / "t", false);
+  compact_golden(folder.path() / "t");
+  check_golden(folder.path() / "t", true);
+}
+
+TEST(Compat, FormatVersion2IsReadable) {
+  const TemporaryFolder folder;
+  std::filesystem::copy(source_path("tests/compat/layer_v2"), folder.path() / "t", std::filesystem::copy_options::recursive);
+  check_golden(folder.path() / "t", true);
 }
 
 TEST(Compat, TheGoldenHistoryCanBeWrittenAnew) {
@@ -128,7 +157,9 @@ TEST(Compat, TheGoldenHistoryCanBeWrittenAnew) {
   const char* wanted = std::getenv("HELIUM_WRITE_GOLDEN");
   const std::filesystem::path dir = wanted != nullptr ? std::filesystem::path(wanted) : folder.path() / "t";
   write_golden(dir);
-  check_golden(dir);
+  check_golden(dir, false);
+  compact_golden(dir);
+  check_golden(dir, true);
 }
 
 }  // namespace

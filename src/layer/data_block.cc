@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <lz4.h>
+#include <zstd.h>
 
 #include "base/check.h"
 #include "base/crc32c.h"
@@ -22,18 +23,35 @@ bool is_value_kind(uint8_t kind) {
   return kind >= static_cast<uint8_t>(ValueKind::kImage) && kind <= static_cast<uint8_t>(ValueKind::kData);
 }
 
+// The bytes in `to`; 0: they do not fit.
+size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
+  if (codec == BlockCodec::kNone) return 0;
+  if (codec == BlockCodec::kLz4) {
+    return static_cast<size_t>(LZ4_compress_default(reinterpret_cast<const char*>(raw.data()), reinterpret_cast<char*>(to.data()),
+                                                    static_cast<int>(raw.size()), static_cast<int>(to.size())));
+  }
+  thread_local const std::unique_ptr<ZSTD_CCtx, decltype(&ZSTD_freeCCtx)> context(ZSTD_createCCtx(), ZSTD_freeCCtx);
+  const size_t size = ZSTD_compressCCtx(context.get(), to.data(), to.size(), raw.data(), raw.size(), 1);
+  return ZSTD_isError(size) ? 0 : size;
+}
+
+Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
+  if (raw_size / 32768 > payload.size()) return corrupt_block("impossible compression ratio");  // 128 kB take 4 bytes at least
+  thread_local const std::unique_ptr<ZSTD_DCtx, decltype(&ZSTD_freeDCtx)> context(ZSTD_createDCtx(), ZSTD_freeDCtx);
+  Bytes raw(raw_size);
+  if (ZSTD_decompressDCtx(context.get(), raw.data(), raw.size(), payload.data(), payload.size()) != raw_size) {
+    return corrupt_block("does not decompress");
+  }
+  return raw;
+}
+
 }  // namespace
 
-Bytes seal_block(ByteView raw, uint64_t file_offset) {
+Bytes seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec) {
   CHECK(raw.size() <= kRawBlockSizeMax);
   Bytes sealed(kBlockHeaderSize + raw.size());
-  BlockCodec codec = BlockCodec::kLz4;
-  // Room for less than the raw size: what does not shrink is stored as it is.
-  const int packed = LZ4_compress_default(reinterpret_cast<const char*>(raw.data()),
-                                          reinterpret_cast<char*>(sealed.data() + kBlockHeaderSize),
-                                          static_cast<int>(raw.size()), static_cast<int>(raw.size() - raw.size() / 16));
-  size_t stored_size = static_cast<size_t>(packed);
-  if (packed <= 0) {
+  size_t stored_size = compress_block(codec, raw, MutableByteView(sealed).subspan(kBlockHeaderSize, raw.size() - raw.size() / 16));
+  if (stored_size == 0) {
     codec = BlockCodec::kNone;
     stored_size = raw.size();
     std::memcpy(sealed.data() + kBlockHeaderSize, raw.data(), raw.size());
@@ -61,6 +79,7 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
     if (raw_size != stored_size) return corrupt_block("sizes of an uncompressed block differ");
     return Bytes(payload.begin(), payload.end());
   }
+  if (codec == static_cast<uint32_t>(BlockCodec::kZstd)) return unpack_zstd(payload, raw_size);
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
   if (raw_size / 255 > stored_size) return corrupt_block("impossible compression ratio");  // LZ4's limit
   Bytes raw(raw_size);

@@ -1,4 +1,4 @@
-// Data blocks of a layer file: versions sorted by (key, LSN), about 32 kB before compression.
+// Data blocks of a layer file: versions sorted by (key, LSN), 8 to 32 kB before compression.
 // Full specification with a worked hex dump: docs/formats/layer_file.md.
 //
 // On disk a block is sealed: 16 bytes of header, then the payload.
@@ -35,7 +35,6 @@
 namespace helium::layer {
 
 inline constexpr size_t kBlockHeaderSize = 16;
-inline constexpr size_t kBlockTargetSize = 32 << 10;  // a block is closed at this raw size
 inline constexpr size_t kEntryHeaderSize = 32;
 inline constexpr size_t kReferenceSize = 16;
 inline constexpr size_t kValueSizeMax = size_t{1} << 30;            // PostgreSQL's longest record is shorter
@@ -44,7 +43,7 @@ inline constexpr uint8_t kEntryWillInit = 1;
 inline constexpr uint8_t kEntryReference = 2;
 
 // Stored in files: give new codecs new numbers.
-enum class BlockCodec : uint8_t { kNone = 0, kLz4 = 1 };
+enum class BlockCodec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2 };
 
 // A place of a sealed block in its file.
 struct BlockRef {
@@ -75,7 +74,8 @@ struct EntryView {
   uint32_t value_offset = 0;  // of `value` in the raw block
 };
 
-Bytes seal_block(ByteView raw, uint64_t file_offset);
+// What `codec` does not shrink is stored as it is.
+Bytes seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec = BlockCodec::kLz4);
 
 // The raw bytes of a sealed block. Errors: kTruncated: fewer bytes than its header promises; kCorrupt.
 Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset);

@@ -16,6 +16,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <compare>
 #include <cstdint>
@@ -69,6 +70,7 @@ class Key {
   static Key rel_block(const pg::RelTag& rel, uint32_t blkno);
 
   KeyKind kind() const { return static_cast<KeyKind>(bytes_[0]); }
+  bool is_block() const { return kind() == KeyKind::kRelBlock || kind() == KeyKind::kSlruBlock; }
   ByteView view() const { return std::as_bytes(std::span(bytes_)); }
   // The parts back; meaningful only for the kinds named.
   pg::RelTag rel() const;               // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is given as it is
@@ -116,6 +118,9 @@ struct KeyRange {
   static KeyRange slru_blocks(const pg::SlruSegment& segment);
 
   bool contains(const Key& key) const { return start <= key && key < end; }
+  bool contains(const KeyRange& other) const { return start <= other.start && other.end <= end; }
+  bool empty() const { return end <= start; }
+  KeyRange within(const KeyRange& other) const { return {std::max(start, other.start), std::min(end, other.end)}; }
   bool overlaps(const KeyRange& other) const { return start < other.end && other.start < end; }
   friend bool operator==(const KeyRange&, const KeyRange&) = default;
 };

@@ -7,25 +7,29 @@
 
 namespace helium::layer {
 
-LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
-                     const LayerDesc& desc)
-    : disk_(std::move(disk)),
-      cache_(std::move(cache)),
+LayerFile::LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local)
+    : cache_(home->cache),
       desc_(desc),
-      path_(folder / layer_name(desc.range)),
+      bytes_(std::move(home), layer_name(desc), desc.file_size, is_local),
       file_id_(BlockCache::new_file_id()) {}
 
+LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
+                     const LayerDesc& desc)
+    : LayerFile(std::make_shared<LayerHome>(LayerHome{std::move(disk), folder.string(), std::move(cache)}), desc, true) {}
+
 std::string LayerFile::at(const char* part, uint64_t offset) const {
-  return fmt::format("read layer '{}': {} at {}", path_.string(), part, offset);
+  return fmt::format("read layer '{}': {} at {}", bytes_.path(), part, offset);
 }
 
-Result<Bytes> LayerFile::read(uint64_t offset, size_t size) const {
-  Bytes bytes(size);
-  if (Status done = disk_->read(path_, offset, bytes); !done) {
-    if (done.error().code == ErrorCode::kNotFound) return fail(ErrorCode::kCorrupt, "the file is missing");
-    return fail(std::move(done).error());
-  }
-  return bytes;
+template <typename Decode>
+Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
+                                               const Decode& decode) const {
+  if (auto block = cache_->find(file_id_, offset)) return block;
+  Result<Bytes> bytes = bytes_.read(offset, size, decode);
+  if (!bytes) return fail(std::move(bytes).error().context(at(part, offset)));
+  auto block = std::make_shared<const Bytes>(std::move(*bytes));
+  if (caching == Caching::kKeep) cache_->insert(file_id_, offset, block);
+  return block;
 }
 
 Result<LayerHeader> LayerFile::header() const {
@@ -37,60 +41,42 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
   if (header_loaded_.load(std::memory_order_acquire)) return &header_;
   const std::lock_guard lock(mutex_);
   if (header_loaded_.load(std::memory_order_relaxed)) return &header_;
-  Result<Bytes> bytes = read(0, kLayerHeaderSize);
-  if (!bytes) return fail(std::move(bytes).error().context(at("header", 0)));
-  Result<LayerHeader> header = decode_layer_header(*bytes);
-  if (!header) return fail(std::move(header).error().context(at("header", 0)));
-  if (header->range != desc_.range || header->file_size != desc_.file_size) {
-    return fail(ErrorCode::kCorrupt, at("header", 0) + ": the timeline's index describes another file");
-  }
-  header_ = *header;
+  HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
+    HELIUM_ASSIGN(header_, decode_layer_header(bytes));
+    if (header_.range == desc_.range && header_.file_size == desc_.file_size) return {};
+    return fail(ErrorCode::kCorrupt, "the timeline's index describes another file");
+  }));
   header_loaded_.store(true, std::memory_order_release);
   return &header_;
 }
 
 Result<BlockCache::Block> LayerFile::index_page(const LayerHeader& header, uint32_t page_no) const {
-  const uint64_t offset = header.index_offset + uint64_t{page_no} * kIndexPageSize;
-  if (auto block = cache_->find(file_id_, offset)) return block;
-  Result<Bytes> page = read(offset, kIndexPageSize);
-  if (!page) return fail(std::move(page).error().context(at("index page", offset)));
-  if (Status valid = IndexPage::validate(*page, page_no); !valid) {
-    return fail(std::move(valid).error().context(at("index page", offset)));
-  }
-  auto block = std::make_shared<const Bytes>(std::move(*page));
-  cache_->insert(file_id_, offset, block);
-  return block;
+  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kKeep,
+                   [&](Bytes& page) { return IndexPage::validate(page, page_no); });
 }
 
 Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint32_t page_no) const {
-  const uint64_t offset = header.filter_offset + uint64_t{page_no} * kFilterPageSize;
-  if (auto block = cache_->find(file_id_, offset)) return block;
-  Result<Bytes> page = read(offset, kFilterPageSize);
-  if (!page) return fail(std::move(page).error().context(at("key filter", offset)));
-  if (Status valid = validate_filter_page(*page, page_no); !valid) {
-    return fail(std::move(valid).error().context(at("key filter", offset)));
-  }
-  auto block = std::make_shared<const Bytes>(std::move(*page));
-  cache_->insert(file_id_, offset, block);
-  return block;
+  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kKeep,
+                   [&](Bytes& page) { return validate_filter_page(page, page_no); });
 }
 
-Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref) const {
-  if (auto block = cache_->find(file_id_, ref.offset)) return block;
+Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
   if (ref.offset < kLayerHeaderSize || ref.size <= kBlockHeaderSize || ref.offset > header.index_offset ||
       ref.size > header.index_offset - ref.offset) {
     return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": lies outside of the data");
   }
-  Result<Bytes> sealed = read(ref.offset, ref.size);
-  if (!sealed) return fail(std::move(sealed).error().context(at("data block", ref.offset)));
-  Result<Bytes> raw = unseal_block(*sealed, ref.offset);
-  if (!raw) return fail(std::move(raw).error().context(at("data block", ref.offset)));
-  if (Status valid = DataBlock::validate(*raw, ref.offset); !valid) {
-    return fail(std::move(valid).error().context(at("data block", ref.offset)));
-  }
-  auto block = std::make_shared<const Bytes>(std::move(*raw));
-  cache_->insert(file_id_, ref.offset, block);
-  return block;
+  return load_part("data block", ref.offset, ref.size, caching, [&](Bytes& block) -> Status {
+    HELIUM_ASSIGN(block, unseal_block(block, ref.offset));
+    return DataBlock::validate(block, ref.offset);
+  });
+}
+
+Result<uint64_t> LayerFile::offset_of(const Key& key) const {
+  HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
+  HELIUM_ASSIGN(const Place place, find_place(*header, {key, Lsn()}));
+  if (!place.page) return kLayerHeaderSize;
+  const BlockRef block = IndexPage(*place.page).block(place.slot);
+  return block.offset + block.size;
 }
 
 Result<bool> LayerFile::may_contain(const Key& key) const {
@@ -189,7 +175,7 @@ Status LayerFile::verify() const {
   for (uint32_t i = 0; i < header.index_pages; ++i) HELIUM_TRY(index_page(header, i));
   for (uint32_t i = 0; i < header.filter_pages; ++i) HELIUM_TRY(filter_page(header, i));
   const auto corrupt = [this](const char* what) {
-    return fail(ErrorCode::kCorrupt, fmt::format("read layer '{}': {}", path_.string(), what));
+    return fail(ErrorCode::kCorrupt, fmt::format("read layer '{}': {}", bytes_.path(), what));
   };
 
   HELIUM_ASSIGN(Place place, first_place(header));
@@ -211,7 +197,7 @@ Status LayerFile::verify() const {
     }
     for (size_t i = 0; i < entries.count(); ++i) {
       const EntryView entry = entries.entry(i);
-      if (!range().keys.contains(entry.position.key) || !range().lsns.contains(entry.position.lsn)) {
+      if (!range().may_hold(entry.position.key, entry.position.lsn)) {
         return corrupt("a version outside of the layer's range");
       }
       if (entry_count > 0 && !(last < entry.position)) return corrupt("data blocks are not sorted");
@@ -245,7 +231,7 @@ Status LayerCursor::seek(const Position& from) {
 }
 
 Status LayerCursor::load_block() {
-  HELIUM_ASSIGN(block_, file_->data_block(header_, IndexPage(*place_.page).block(place_.slot)));
+  HELIUM_ASSIGN(block_, file_->data_block(header_, IndexPage(*place_.page).block(place_.slot), caching_));
   return {};
 }
 
@@ -262,6 +248,12 @@ Status LayerCursor::skip_to_entry() {
 }
 
 Result<SharedBytes> LayerCursor::value() const { return file_->value_of(header_, block_, entry_); }
+
+ValueRef LayerCursor::value_place() const {
+  const BlockRef here = IndexPage(*place_.page).block(place_.slot);
+  if (!entry_.reference) return {here, entry_.value_offset};
+  return {entry_.reference->block.size == 0 ? here : entry_.reference->block, entry_.reference->value_offset};
+}
 
 Status LayerCursor::next() {
   CHECK(valid());

@@ -1,4 +1,4 @@
-// LayerFile: a handle to one immutable layer file on local disk.
+// LayerFile: a handle to one immutable layer file, wherever its bytes are (layer_bytes.h).
 //
 // Knows its range and size from the timeline's index and touches the file only when a read needs it: the header at
 // first use, then one filter page, one path of the index and one data block for a key. Blocks go through the
@@ -6,7 +6,8 @@
 // Ownership: shared_ptr, held by layer maps (layer_map.h) and by the reads that use them; so a layer that a newer map
 // no longer lists stays readable until the last read is done.
 // Threads: all const functions are safe from any thread; a LayerCursor belongs to one.
-// Errors: kCorrupt, kTruncated, kTooNew, kIo, naming the file and the offset. A missing file is kCorrupt.
+// Errors: kCorrupt, kTruncated, kTooNew, kIo, naming the file and the offset. A missing file is kCorrupt. What the local
+// disk does not give whole is taken from the object store, whose errors are passed on.
 
 #pragma once
 
@@ -20,26 +21,28 @@
 #include "layer/data_block.h"
 #include "io/disk.h"
 #include "layer/index_page.h"
+#include "layer/layer_bytes.h"
 #include "layer/layer_header.h"
 #include "layer/version_query.h"
 
 namespace helium::layer {
 
-// What the timeline's index says about a layer.
-struct LayerDesc {
-  LayerRange range;
-  uint64_t file_size = 0;
-  friend bool operator==(const LayerDesc&, const LayerDesc&) = default;
-};
+enum class Caching { kKeep, kPassBy };  // who reads a whole file once pushes nothing out of the block cache
 
 class LayerFile {
  public:
+  // `is_local`: the folder has all of it.
+  LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local);
+  // One that lies in a folder and nowhere else.
   LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
             const LayerDesc& desc);
 
   const LayerDesc& desc() const { return desc_; }
   const LayerRange& range() const { return desc_.range; }
-  const std::filesystem::path& path() const { return path_; }
+  LayerBytes& bytes() const { return bytes_; }
+
+  // About how much of the file lies before the key's versions, in bytes. Reads the index only.
+  Result<uint64_t> offset_of(const Key& key) const;
 
   // False: no version of the key in here. True: probably there is one.
   Result<bool> may_contain(const Key& key) const;
@@ -66,8 +69,10 @@ class LayerFile {
   Result<const LayerHeader*> loaded_header() const;
   Result<BlockCache::Block> index_page(const LayerHeader& header, uint32_t page_no) const;
   Result<BlockCache::Block> filter_page(const LayerHeader& header, uint32_t page_no) const;
-  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref) const;
-  Result<Bytes> read(uint64_t offset, size_t size) const;
+  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kKeep) const;
+  // From the cache, or read and put through `decode`, which checks it.
+  template <typename Decode>
+  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode) const;
 
   // The last data block that begins at or before `position`; an empty page if all begin behind it.
   Result<Place> find_place(const LayerHeader& header, const Position& position) const;
@@ -79,10 +84,9 @@ class LayerFile {
 
   std::string at(const char* part, uint64_t offset) const;
 
-  const std::shared_ptr<Disk> disk_;
   const std::shared_ptr<BlockCache> cache_;
   const LayerDesc desc_;
-  const std::filesystem::path path_;
+  mutable LayerBytes bytes_;
   const uint64_t file_id_;
   mutable std::mutex mutex_;                        // for loading the header
   mutable std::atomic<bool> header_loaded_{false};  // header_ does not change any more
@@ -92,12 +96,14 @@ class LayerFile {
 // Walks the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.
 class LayerCursor {
  public:
-  explicit LayerCursor(std::shared_ptr<const LayerFile> file) : file_(std::move(file)) {}
+  explicit LayerCursor(std::shared_ptr<const LayerFile> file, Caching caching = Caching::kKeep)
+      : file_(std::move(file)), caching_(caching) {}
 
   Status seek(const Position& from);  // to the first version that is not below
   bool valid() const { return block_ != nullptr; }
   const EntryView& entry() const { return entry_; }  // while valid()
   Result<SharedBytes> value() const;
+  ValueRef value_place() const;  // equal for versions that share their value
   Status next();
 
  private:
@@ -105,6 +111,7 @@ class LayerCursor {
   Status skip_to_entry();  // entry i_, in the following block if this one has ended
 
   std::shared_ptr<const LayerFile> file_;
+  Caching caching_;
   LayerHeader header_;
   LayerFile::Place place_;
   BlockCache::Block block_;

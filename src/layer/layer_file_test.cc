@@ -63,9 +63,9 @@ Layer write_layer(std::vector<Written> versions) {
       LayerKind::kDelta, {versions.front().position.key, versions.back().position.key.next()}, {Lsn(1000), Lsn(1500)}};
   const auto path = folder.path() / layer_name(range);
   auto writer = *LayerWriter::create(real_disk(), path, range);
-  std::map<Bytes, const void*> ids;
+  std::map<Bytes, uint64_t> ids;
   for (const Written& v : versions) {
-    const void* id = ids.try_emplace(v.content.bytes, &v).first->second;
+    const uint64_t id = ids.try_emplace(v.content.bytes, ids.size() + 1).first->second;
     EXPECT_TRUE(is_ok(writer->add(v.position, v.content.kind, v.content.will_init, v.content.bytes, id)));
   }
   const LayerHeader header = *writer->finish();
@@ -200,9 +200,15 @@ TEST(LayerFile, ANewerFormatIsRefusedAsSuch) {
   LayerHeader header = *write_layer(some_versions(1, 30)).open()->header();
   auto bytes = encode_layer_header(header);
   ASSERT_EQ(*decode_layer_header(bytes), header);
-  bytes[4] = std::byte{2};
-  store(&bytes[124], crc32c(ByteView(bytes).first(124)));
-  EXPECT_EQ(decode_layer_header(bytes).error().code, ErrorCode::kTooNew);
+  const auto with = [&](size_t offset, uint8_t value) {
+    auto changed = bytes;
+    changed[offset] = std::byte{value};
+    store(&changed[124], crc32c(ByteView(changed).first(124)));
+    return decode_layer_header(changed);
+  };
+  EXPECT_EQ(with(4, 3).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(with(44, 1).error().code, ErrorCode::kTooNew) << "a required feature";
+  EXPECT_TRUE(is_ok(with(120, 1))) << "an optional one";
 }
 
 TEST(LayerFile, AFileOfAnotherLayerIsRefused) {
@@ -230,10 +236,10 @@ TEST(LayerFile, TheWorkedExampleOfTheDocument) {
   const LayerHeader header{range, 16580, 196, 1, 1, 8388, 1, 1, 2, 1};
   const auto encoded = encode_layer_header(header);
   EXPECT_EQ(Bytes(encoded.begin(), encoded.end()),
-            bytes_of_hex("4c41 5952 0100 0200 1200 0006 7f00 0000 0500 0040 0000 0000 0000 1200 0006 7f00"
+            bytes_of_hex("4c41 5952 0200 0200 1200 0006 7f00 0000 0500 0040 0000 0000 0000 1200 0006 7f00"
                          "0000 0500 0040 0000 0000 0001 0000 0000 0110 0000 0000 0000 0120 0000 0000 0000"
                          "c440 0000 0000 0000 c400 0000 0000 0000 0100 0000 0100 0000 c420 0000 0000 0000"
-                         "0100 0000 0100 0000 0200 0000 0000 0000 0100 0000 0000 0000 0000 0000 165e 46fb"));
+                         "0100 0000 0100 0000 0200 0000 0000 0000 0100 0000 0000 0000 0000 0000 a0ff 0bec"));
   const Bytes sealed = bytes_of_hex("3400 0000 5400 0000 0100 0000 a17a b0cb f202 0200 0000 1200 0006 7f00 0000 0500"
                                     "0040 0001 0012 1807 006f 0501 0400 0000 2400 0418 2024 00c0 0300 0000 0400 0000"
                                     "2800 0000");

@@ -11,17 +11,19 @@ namespace helium::layer {
 
 const char* to_string(LayerKind kind) { return kind == LayerKind::kImage ? "image" : "delta"; }
 
-std::string layer_name(const LayerRange& range) {
+std::string layer_name(const LayerRange& range, uint64_t id) {
   const auto hex_key = [](const Key& key) {
     return hex(std::span(reinterpret_cast<const uint8_t*>(key.view().data()), kKeySize));
   };
   std::string name = fmt::format("{}-{}__{:016x}", hex_key(range.keys.start), hex_key(range.keys.end),
                                  range.lsns.start().bytes());
   if (range.kind == LayerKind::kDelta) name += fmt::format("-{:016x}", range.lsns.end().bytes());
+  if (id != 0) name += fmt::format(".{:016x}", id);
   return name;
 }
 
-std::optional<LayerRange> parse_layer_name(std::string_view name) {
+std::optional<LayerDesc> parse_layer_name(std::string_view whole_name) {
+  const std::string_view name = whole_name.substr(0, whole_name.find('.'));
   constexpr size_t kKeyDigits = 2 * kKeySize, kLsnDigits = 16, kLsnAt = 2 * kKeyDigits + 3;
   const bool is_image = name.size() == kLsnAt + kLsnDigits;
   if (!is_image && name.size() != kLsnAt + 2 * kLsnDigits + 1) return std::nullopt;
@@ -45,8 +47,10 @@ std::optional<LayerRange> parse_layer_name(std::string_view name) {
   else if (!number(name.substr(kLsnAt + kLsnDigits + 1), end)) return std::nullopt;
   if (start >= end || !(*start_key < *end_key)) return std::nullopt;
   const LayerRange range{is_image ? LayerKind::kImage : LayerKind::kDelta, {*start_key, *end_key}, LsnRange(Lsn(start), Lsn(end))};
-  if (layer_name(range) != name) return std::nullopt;
-  return range;
+  uint64_t id = 0;
+  if (name != whole_name && !number(whole_name.substr(name.size() + 1), id)) return std::nullopt;
+  if (layer_name(range, id) != whole_name) return std::nullopt;
+  return LayerDesc{.range = range, .id = id};
 }
 
 std::array<std::byte, kLayerHeaderSize> encode_layer_header(const LayerHeader& header) {
@@ -101,7 +105,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   const uint16_t kind = in.u16();
   header.range.keys.start = Key::from_bytes(in.raw(kKeySize));
   header.range.keys.end = Key::from_bytes(in.raw(kKeySize));
-  const uint32_t zero_first = in.u32();
+  const uint32_t required = in.u32();
   const Lsn lsn_start = in.lsn();
   const Lsn lsn_end = in.lsn();
   header.file_size = in.u64();
@@ -113,13 +117,14 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   header.block_count = in.u32();
   header.entry_count = in.u64();
   header.key_count = in.u64();
-  const uint32_t zero_last = in.u32();
+  if (required != 0) {
+    return fail(ErrorCode::kTooNew, fmt::format("layer header: it needs features {:#x}, which this program lacks", required));
+  }
 
   if (kind != static_cast<uint16_t>(LayerKind::kImage) && kind != static_cast<uint16_t>(LayerKind::kDelta)) {
     return corrupt(fmt::format("unknown kind {}", kind));
   }
   header.range.kind = static_cast<LayerKind>(kind);
-  if (zero_first != 0 || zero_last != 0) return corrupt("reserved bytes are not zero");
   if (!(header.range.keys.start < header.range.keys.end)) return corrupt("empty key range");
   if (!(lsn_start < lsn_end)) return corrupt("empty LSN range");
   header.range.lsns = LsnRange(lsn_start, lsn_end);

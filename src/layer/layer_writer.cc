@@ -20,20 +20,20 @@ LayerWriter::~LayerWriter() {
 }
 
 Result<std::unique_ptr<LayerWriter>> LayerWriter::create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,
-                                                         const LayerRange& range) {
+                                                         const LayerRange& range, Packing packing) {
   HELIUM_ASSIGN(auto file, disk->create_file(path));
   std::unique_ptr<LayerWriter> writer(new LayerWriter(std::move(disk), path, std::move(file)));
   writer->header_.range = range;
+  writer->packing_ = packing;
   const Bytes room_for_header(kLayerHeaderSize);
   HELIUM_TRY(writer->put(room_for_header));
   return writer;
 }
 
-Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init, ByteView value, const void* share_id) {
-  CHECK(header_.range.keys.contains(position.key));
-  CHECK(header_.range.lsns.contains(position.lsn));
+Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id) {
+  CHECK(header_.range.may_hold(position.key, position.lsn));
   CHECK(header_.entry_count == 0 || last_ < position);
-  if (!block_.empty() && block_.raw_size() + value.size() > kBlockTargetSize) HELIUM_TRY(close_block());
+  if (!block_.empty() && block_.raw_size() + value.size() > packing_.block_bytes) HELIUM_TRY(close_block());
 
   if (header_.entry_count == 0 || position.key != last_.key) {
     key_hashes_.push_back(position.key.hash());
@@ -43,7 +43,7 @@ Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init
   last_ = position;
   if (block_.empty()) block_first_ = position;
 
-  const bool share = share_id != nullptr && value.size() >= kSharedValueSizeMin;
+  const bool share = share_id != 0 && value.size() >= kSharedValueSizeMin;
   if (share) {
     if (const auto found = shared_.find(share_id); found != shared_.end()) {
       const SharedValue& target = found->second;
@@ -60,7 +60,7 @@ Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init
 }
 
 Status LayerWriter::close_block() {
-  const Bytes sealed = seal_block(block_.finish(), file_offset_);
+  const Bytes sealed = seal_block(block_.finish(), file_offset_, packing_.codec);
   leaves_.push_back({block_first_, {file_offset_, static_cast<uint32_t>(sealed.size())}});
   return put(sealed);
 }

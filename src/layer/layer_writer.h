@@ -22,16 +22,23 @@ namespace helium::layer {
 // Smaller values are repeated: a reference would cost about as much, and a second block read.
 inline constexpr size_t kSharedValueSizeMin = 64;
 
+struct Packing {
+  BlockCodec codec;
+  size_t block_bytes;  // a block is closed at this raw size
+};
+inline constexpr Packing kPackedFast{BlockCodec::kLz4, 32 << 10};  // for what is soon written again
+inline constexpr Packing kPackedSmall{BlockCodec::kZstd, 12 << 10};  // a read unpacks one page, or the records of a few
+
 class LayerWriter {
  public:
   static Result<std::unique_ptr<LayerWriter>> create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,
-                                                     const LayerRange& range);
+                                                     const LayerRange& range, Packing packing = kPackedFast);
   ~LayerWriter();
   LayerWriter(const LayerWriter&) = delete;
   LayerWriter& operator=(const LayerWriter&) = delete;
 
-  // `share_id`, if not null: the same for all versions of this layer whose value is the same bytes.
-  Status add(const Position& position, ValueKind kind, bool will_init, ByteView value, const void* share_id = nullptr);
+  // `share_id`, if not 0: the same for all versions of this layer whose value is the same bytes.
+  Status add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id = 0);
   uint64_t entry_count() const { return header_.entry_count; }
   // Precondition: something was added.
   Result<LayerHeader> finish();
@@ -50,6 +57,7 @@ class LayerWriter {
   const std::shared_ptr<Disk> disk_;
   const std::filesystem::path path_;
   std::unique_ptr<WritableFile> file_;
+  Packing packing_ = kPackedFast;
   LayerHeader header_;
   bool finished_ = false;
   Bytes buffer_;             // not yet handed to file_
@@ -59,7 +67,7 @@ class LayerWriter {
   Position last_;
   std::vector<LeafEntry> leaves_;
   std::vector<uint64_t> key_hashes_;
-  std::unordered_map<const void*, SharedValue> shared_;
+  std::unordered_map<uint64_t, SharedValue> shared_;
 };
 
 }  // namespace helium::layer

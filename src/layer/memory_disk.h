@@ -1,4 +1,4 @@
-// MemoryDisk: a Disk for tests and fuzzers whose only file is one buffer, whatever the path. Reads only.
+// MemoryDisk: a Disk whose only file is one buffer, whatever the path. Reads only.
 
 #pragma once
 

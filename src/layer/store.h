@@ -1,20 +1,21 @@
-// TimelineStore: every version of every key of one timeline, by (key, LSN), on local disk and in memory.
+// TimelineStore: the versions of every key of one timeline, by (key, LSN): in memory, on local disk, in the object store.
 //
-// A write goes to the open in-memory layer. freeze() makes that layer immutable; a background thread writes it as a
+// A write goes to the open in-memory layer. freeze() makes that layer immutable; the scheduler writes it as a
 // delta layer file and publishes the timeline's index file, which names exactly the layers that count. After a crash
 // the store stands at disk_consistent_lsn(), and WAL behind that is written again by the caller.
 // Reads merge the open layer, frozen layers, delta and image layers, and then the ancestors, each asked at
-// min(at, ancestor_lsn), recursively.
+// min(at, ancestor_lsn). Jobs keep the files that a read needs few, and give up what no retained LSN sees (docs/engine.md).
 //
 // Folder: <dir>/index (docs/formats/timeline_index.md), <dir>/layers/NAME (docs/formats/layer_file.md).
 // Threads: all functions are safe from any thread; write() and freeze() are meant for one writer (they exclude each
 // other). Readers never wait for the writer or for disk writes. A reader sees each put whole; a batch becomes visible
 // put by put, so read at LSNs whose write() has returned.
-// Ownership: shared_ptr; a child holds its ancestor. The destructor stops the background thread; what was not flushed
+// Ownership: shared_ptr; a child holds its ancestor. The destructor stops the store; what was not flushed
 // is gone (it is in the WAL). A read holds references to the layers it uses.
 // Memory: open layer (about freeze_bytes) + at most max_frozen_layers frozen ones + the shared block cache.
 // Errors: kCorrupt/kTruncated name file and offset and concern only the read that needed those bytes; kTooNew: written
-// by a later version; kNoSpace, kIo: the disk; kInvalid: the call breaks a precondition named below; kCanceled: stop().
+// by a later version; kNoSpace, kIo: the disk; kInvalid: the call breaks a precondition named below; kCanceled: stop();
+// kLsnTooOld: an LSN that is not retained; kUnavailable: the object store does not answer; kFenced: it is somebody else's.
 
 #pragma once
 
@@ -31,26 +32,15 @@
 #include "base/lsn.h"
 #include "base/result.h"
 #include "layer/key.h"
+#include "layer/store_options.h"
 #include "layer/value.h"
-
-namespace helium {
-class Disk;  // io/disk.h
-}
 
 namespace helium::layer {
 
-class BlockCache;  // layer/block_cache.h
+class Interpreter;     // layer/interpreter.h
+struct RemoteObjects;  // layer/remote_tenant.h
+struct TimelineIndex;  // layer/timeline_index.h
 class TimelineStore;
-
-struct StoreOptions {
-  uint64_t freeze_bytes = 64 << 20;   // should_freeze() from this size on; HELIUM_LAYER_FREEZE_BYTES overrides the default
-  size_t max_frozen_layers = 4;       // freeze() waits while so many are not on disk yet
-  uint32_t image_chain_length = 64;   // see set_image_maker
-  std::shared_ptr<BlockCache> cache;  // empty: BlockCache::process_wide()
-  std::shared_ptr<Disk> disk;         // empty: the real one
-
-  static StoreOptions defaults();  // with the environment applied
-};
 
 struct CreateOptions {
   TimelineId timeline_id;                   // stored; what a child's index names as its ancestor
@@ -67,7 +57,11 @@ struct StoreStats {
   size_t frozen_layers = 0;
   size_t delta_layers = 0;
   size_t image_layers = 0;
+  size_t level0_layers = 0;
   uint64_t layer_file_bytes = 0;
+  uint64_t resident_bytes = 0;   // of these, on the local disk
+  uint64_t unstored_bytes = 0;   // of these, not known to be in the object store
+  uint64_t history_bytes = 0;    // of these, about: below images, so for the past only
   uint64_t flushes = 0;          // delta layers written
   uint64_t flush_errors = 0;     // attempts that failed and are retried
   uint64_t hot_images = 0;       // images made while flushing
@@ -75,8 +69,15 @@ struct StoreStats {
   uint64_t filter_skips = 0;     // layer files that the filter spared
 };
 
-// Writes the images of an import as one image layer at start_lsn. Keys in any order; a key added twice keeps the last.
-// Memory: everything that was added, until finish(). Not thread safe. Dropping it unfinished leaves the store as it was.
+// What is to be done although it is not due.
+struct JobOrder {
+  Lsn compact_upto_lsn;  // nothing up to here stays in level 0 …
+  Lsn image_upto_lsn;    // … or without an image above it
+};
+
+// Writes the images of an import as image layers at start_lsn. Blocks of relations ascend if they are more than a column
+// holds; other keys come in any order. A key added twice keeps the last. Memory: a column of blocks, and the other keys.
+// Not thread safe. Dropping it unfinished leaves the store as it was; after an error of the disk only that is left.
 class ImageImport {
  public:
   virtual ~ImageImport() = default;
@@ -90,16 +91,14 @@ class TimelineStore {
  public:
   // Finds the store of an ancestor, opening it if need be.
   using AncestorResolver = std::function<Result<std::shared_ptr<TimelineStore>>(const TimelineId&)>;
-  // The page of `key` as of `lsn`, 8192 bytes. Called from the flush thread with no lock held; may read this store.
-  using ImageMaker = std::function<Result<Bytes>(const Key& key, Lsn lsn)>;
 
-  // Creates `dir` (its parent exists) with an index; durable when it returns, a few milliseconds. Starts no thread.
+  // Creates `dir` (its parent exists) with an index, durably but for the name `dir`. The ancestor holds the branch point.
   // disk_consistent_lsn() is start_lsn. Errors: kExists: there is an index already; kInvalid: start_lsn is 0, or
   // differs from ancestor_lsn on a branch.
   static Result<std::shared_ptr<TimelineStore>> create(const std::filesystem::path& dir, CreateOptions options);
 
   // Opens what create() made; reads the index and the folder's list, no layer. Deletes layers that a crash left unpublished;
-  // others that the index does not name stay, unused. One that is missing or has a wrong size is logged: reads of it fail.
+  // others that the index does not name stay, unused. One that is nowhere, or has a wrong size, is logged: reads of it fail.
   // Errors: kNotFound: no index here; kCorrupt, kTruncated, kTooNew: of the index; errors of `resolve`, which is called
   // once for a branch and never gives null.
   static Result<std::shared_ptr<TimelineStore>> open(const std::filesystem::path& dir, const AncestorResolver& resolve,
@@ -117,17 +116,17 @@ class TimelineStore {
   // The open layer has reached freeze_bytes.
   virtual bool should_freeze() const = 0;
   virtual uint64_t open_bytes() const = 0;  // 0: nothing was written since the last freeze
+  virtual uint64_t memory_bytes() const = 0;  // with the frozen layers
 
   // The open layer becomes immutable and is written out in the background; once it is durable,
   // disk_consistent_lsn() is at least last_record_lsn and metadata() is `metadata`. With an empty open layer only the
   // index is written; with nothing to change at all nothing happens. Waits while max_frozen_layers are not on disk
   // yet (a full disk: until there is room again); freeze_would_wait() tells.
-  // Errors: kInvalid: last_record_lsn lies below a write's or an earlier freeze's LSN; kCanceled: stop(); kUnavailable: no thread.
+  // Errors: kInvalid: last_record_lsn lies below a write's or an earlier freeze's LSN; kCanceled: stop().
   virtual Status freeze(Lsn last_record_lsn, Bytes metadata) = 0;
   virtual bool freeze_would_wait() const = 0;
 
-  // Waits until everything frozen before this call is on disk. Does not freeze by itself. The error of the first
-  // attempt that fails after this call; the background goes on trying.
+  // Writes everything that was frozen before this call. Does not freeze by itself. After an error the background goes on trying.
   virtual Status flush_and_wait() = 0;
 
   // Everything up to here survives a crash.
@@ -141,27 +140,24 @@ class TimelineStore {
   // Only for a store without layers and writes (kInvalid).
   virtual Result<std::unique_ptr<ImageImport>> begin_import() = 0;
 
-  // While a layer is flushed, a block key whose chain of records since the last will_init has reached
-  // image_chain_length gets an image at its last LSN in that layer, in place of the record there. If the maker
-  // fails, the record stays (rule: a page that redo refuses stays refused).
-  // Set before the first freeze().
-  virtual void set_image_maker(ImageMaker maker) = 0;
+  // Without one there are no images, no jobs and no cutoff. Once; it lives until stop() has returned.
+  virtual void set_interpreter(const Interpreter* interpreter) = 0;
 
-  // Ends the background thread; freeze() and flush_and_wait() answer kCanceled from then on. Reads go on.
+  // Ends flushes, jobs and uploads; all that would write answers kCanceled from then on. Reads go on.
   virtual void stop() = 0;
 
   // --- reading; `at` is inclusive ---
 
-  // Newest first, down to and including the first version with will_init. Empty: the key has no version <= at.
+  // Newest first, down to and including the first version with will_init, or that is known. Empty: the key has no version <= at.
   // The last one has will_init == false only if history begins there: a record without a base.
   // Tombstones and zero pages are versions (will_init).
-  virtual Result<std::vector<Version>> get_versions(const Key& key, Lsn at) const = 0;
+  virtual Result<std::vector<Version>> get_versions(const Key& key, Lsn at, const IsKnown& is_known = {}) const = 0;
 
   // Only the newest version <= at; a tombstone is given as such.
   virtual Result<std::optional<Version>> get_latest(const Key& key, Lsn at) const = 0;
 
-  // All versions with after < lsn <= at, newest first, regardless of will_init, ancestors included. For small
-  // histories (zero ranges, WAL positions): the result is not bounded.
+  // All versions with after < lsn <= at, newest first, regardless of will_init, ancestors included, down to the
+  // first image layer. The result is not bounded.
   virtual Result<std::vector<Version>> list_versions(const Key& key, Lsn after, Lsn at) const = 0;
 
   // For each key in the range, ascending: its newest version <= at. Keys whose newest version is a tombstone are left
@@ -170,24 +166,41 @@ class TimelineStore {
   virtual Status scan_latest(const KeyRange& range, Lsn at,
                              const std::function<bool(const Key&, const Version&)>& visit) const = 0;
 
+  // --- history ---
+
+  // `lsn` stays retained until release(). In memory: each life holds all points again before it forgets anything.
+  virtual Status hold(const TimelineId& branch, Lsn lsn) = 0;
+  virtual void release(const TimelineId& branch) = 0;
+  // Durable when it returns, in the object store too. It is never shortened.
+  virtual Status lease(LsnAndTime lease) = 0;
+  // Raises the cutoff to a record's end, to disk_consistent_lsn() at most. Below it stay branch points, leases that last
+  // until `now`, and what reads there go on to. Jobs give the space back. Waits for the job that runs.
+  virtual Status forget_before(Lsn cutoff_lsn, UnixSeconds now) = 0;
+  // Somebody vouches for the clock: samples that a wrong one has put into the future count from now.
+  virtual Status correct_samples() = 0;
+  virtual Lsn gc_cutoff_lsn() const = 0;             // 0: nothing was given up
+  // One job, on the caller's thread. False: none is left. Errors: of a job, once all others are done; kUnavailable: the
+  // interpreter is not ready.
+  virtual Result<bool> run_job(const JobOrder& order) = 0;
+
+  // --- the object store; without one, what is flushed counts as uploaded ---
+
+  virtual void begin_uploads(const RemoteObjects& there, UnixSeconds remove_from) = 0;  // uploader.h
+  // What is flushed counts there afterwards, under our claim; what nobody needs any more is removed.
+  virtual Status upload() = 0;
+  // Nobody will need WAL up to here again. 0 until this life has uploaded an index.
+  virtual Lsn remote_consistent_lsn() const = 0;
+  virtual Lsn uploaded_lsn() const = 0;  // by whichever life: to show, not to act on
+  virtual void evict() = 0;              // layers that are uploaded leave the local disk
+
   // --- facts ---
 
   virtual const TimelineId& timeline_id() const = 0;
   virtual Lsn start_lsn() const = 0;
   virtual std::shared_ptr<TimelineStore> ancestor() const = 0;  // empty for a root
   virtual Lsn ancestor_lsn() const = 0;
+  virtual std::shared_ptr<const TimelineIndex> index() const = 0;  // keeps its layers: not for long
   virtual StoreStats stats() const = 0;
 };
-
-// What open() would need as ancestor, without opening: {timeline id, ancestor's id if any}. For building the tree.
-struct StoreSummary {
-  TimelineId timeline_id;
-  Lsn start_lsn;
-  Lsn disk_consistent_lsn;
-  std::optional<TimelineId> ancestor_id;
-  Lsn ancestor_lsn;
-  Bytes metadata;
-};
-Result<StoreSummary> read_store_summary(const std::filesystem::path& dir);
 
 }  // namespace helium::layer

@@ -42,6 +42,7 @@ Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<Fau
   options.start_lsn = kCrashStart;
   options.metadata = bytes_of("created");
   options.store.disk = disk;
+  options.store.scheduler = nullptr;  // operations are counted
   auto created = TimelineStore::create(dir / "main", options);
   if (!created) return announced;
   announced.created = true;
@@ -102,7 +103,7 @@ Result<std::shared_ptr<TimelineStore>> no_ancestor_known(const TimelineId&) {
 }
 
 void check_after_crash(const std::filesystem::path& dir, const Announced& announced) {
-  StoreOptions options;
+  StoreOptions options = StoreOptions::defaults();
   options.disk = std::make_shared<FaultDisk>(0);  // syncs nothing: this part is about content
   auto opened = TimelineStore::open(dir / "main", no_ancestor_known, options);
   if (!announced.created && !opened) {
@@ -123,7 +124,7 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
   expect_same_scan(*store, model, KeyRange::all(), Lsn::max());
 
   const TimelineIndex index = *decode_timeline_index(*real_disk()->read_all(dir / "main" / "index"));
-  for (const LayerDesc& desc : index.layers) {
+  for (const LayerDesc& desc : index.layout.layers()) {
     const LayerFile file(real_disk(), BlockCache::process_wide(), dir / "main" / "layers", desc);
     EXPECT_TRUE(is_ok(file.verify()));
   }
@@ -143,7 +144,7 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
   ASSERT_TRUE(is_ok(store->write(next, {&put, 1})));
   ASSERT_TRUE(is_ok(store->freeze(next, {})));
   ASSERT_TRUE(is_ok(store->flush_and_wait()));
-  EXPECT_EQ(real_disk()->list_folder(dir / "main" / "layers")->size(), index.layers.size() + 1);
+  EXPECT_EQ(real_disk()->list_folder(dir / "main" / "layers")->size(), index.layout.layers().size() + 1);
 }
 
 TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNothingAnnounced) {

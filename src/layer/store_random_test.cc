@@ -68,7 +68,7 @@ class World {
   uint64_t pick(uint64_t below) { return random_() % below; }
 
   StoreOptions options() {
-    StoreOptions options;
+    StoreOptions options = StoreOptions::defaults();
     options.cache = cache_;
     options.max_frozen_layers = 3;
     return options;

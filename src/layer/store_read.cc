@@ -5,81 +5,69 @@
 namespace helium::layer {
 namespace {
 
-// Layers whose LSN ranges overlap (an image layer inside a delta's range) give versions out of order and twice.
-// Of two versions at one LSN the one that stands by itself is kept: it has the same content.
-void sort_newest_first(std::vector<Version>& versions, size_t from) {
-  const auto begin = versions.begin() + static_cast<ptrdiff_t>(from);
-  const auto newer = [](const Version& x, const Version& y) {
-    return x.lsn != y.lsn ? x.lsn > y.lsn : x.will_init && !y.will_init;
-  };
-  if (std::is_sorted(begin, versions.end(), [](const Version& x, const Version& y) { return x.lsn >= y.lsn; }) &&
-      std::adjacent_find(begin, versions.end(), [](const Version& x, const Version& y) { return x.lsn == y.lsn; }) ==
-          versions.end()) {
-    return;
+// One key's way down through the layers. Each step says whether the query has its answer.
+struct KeyRead {
+  VersionQuery query;
+  std::vector<Version> found;
+  uint64_t visited = 0, skipped = 0;
+
+  Result<bool> through(const StoreSnapshot& snapshot) {
+    const TimelineIndex& index = snapshot.map->index;
+    if (query.at < index.retention.cutoff_lsn)
+      HELIUM_TRY(check_retained(index, index.retention, {query.key, query.key.next()}, query.at));
+    if (query.at > index.disk_consistent_lsn) {
+      if (!snapshot.open->empty() && snapshot.open->collect(query, found)) return true;
+      for (const auto& layer : snapshot.frozen) {
+        if (layer->collect(query, found)) return true;
+      }
+    }
+    HELIUM_ASSIGN(const bool ended, through(*snapshot.map, index.layout.level0));
+    return ended ? true : through(*snapshot.map, index.layout.columns[index.layout.column_of(query.key)].stack);
   }
-  std::stable_sort(begin, versions.end(), newer);
-  versions.erase(std::unique(begin, versions.end(), [](const Version& x, const Version& y) { return x.lsn == y.lsn; }),
-                 versions.end());
-}
+
+  Result<bool> through(const LayerMap& map, const std::vector<LayoutEntry>& stack) {
+    const std::span<const LayoutEntry> entries = entries_for(stack, query.at);
+    for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
+      if (entry->layer && entry->covers.keys.contains(query.key)) {
+        HELIUM_ASSIGN(const bool ended, through(*map.file_of(*entry), entry->covers));
+        if (ended) return true;
+      }
+      if (entry->covers.is_image()) return true;
+    }
+    return false;
+  }
+
+  Result<bool> through(const LayerFile& file, const LayerRange& covers) {
+    HELIUM_ASSIGN(const bool maybe, file.may_contain(query.key));
+    ++(maybe ? visited : skipped);
+    if (!maybe) return false;
+    VersionQuery covered = query;
+    covered.at = std::min(query.at, covers.last_lsn());
+    covered.after = std::max(query.after, covers.floor_lsn());
+    return file.collect(covered, found);
+  }
+};
 
 }  // namespace
 
-Result<bool> StoreImpl::collect_from_files(const VersionQuery& query, const LayerMap& files,
-                                           std::vector<Version>& found) const {
-  const size_t found_before = found.size();
-  // No version at or below this LSN is wanted any more: the query ends above, or an image layer says that there is
-  // none.
-  Lsn floor;
-  bool ended = false;
-  LayerMap::Search search(files, {query.key, query.key.next()}, query.at);
-  while (const std::shared_ptr<const LayerFile>* layer = search.next()) {
-    const LayerRange& range = (*layer)->range();
-    if (ended && range.lsns.end() <= floor + 1) break;
-    if (query.until == Until::kAll && range.lsns.end() <= query.after + 1) break;
-    HELIUM_ASSIGN(const bool maybe, (*layer)->may_contain(query.key));
-    if (maybe) {
-      layers_visited_.fetch_add(1, std::memory_order_relaxed);
-      HELIUM_ASSIGN(const bool has_end, (*layer)->collect(query, found));
-      if (has_end && (!ended || floor < found.back().lsn)) {
-        floor = found.back().lsn;
-        ended = true;
-      }
-    } else {
-      filter_skips_.fetch_add(1, std::memory_order_relaxed);
-    }
-    if (range.kind == LayerKind::kImage && query.until != Until::kAll && (!ended || floor < range.lsns.start())) {
-      floor = range.lsns.start();
-      ended = true;
-    }
-  }
-  sort_newest_first(found, found_before);
-  if (ended) {
-    while (found.size() > found_before && found.back().lsn < floor) found.pop_back();
-  }
-  return ended;
-}
-
-Result<bool> StoreImpl::collect(const VersionQuery& query, std::vector<Version>& found) const {
-  const std::shared_ptr<const StoreSnapshot> now = snapshot();
-  if (now->open->collect(query, found)) return true;
-  for (const auto& layer : now->frozen) {
-    if (layer->collect(query, found)) return true;
-  }
-  return collect_from_files(query, *now->files, found);
-}
-
 Result<std::vector<Version>> StoreImpl::read(VersionQuery query) const {
-  std::vector<Version> found;
-  for (const StoreImpl* store = this; store != nullptr; store = store->ancestor_.get()) {
-    HELIUM_ASSIGN(const bool ended, store->collect(query, found));
-    if (ended) break;
-    if (store->ancestor_) query.at = std::min(query.at, store->start_lsn_);
+  KeyRead read{query};
+  size_t ancestors = 0;
+  for (const StoreImpl* store = this;; store = store->ancestor_.get(), ++ancestors) {
+    HELIUM_ASSIGN(const bool ended, read.through(*store->state_->snapshot()));
+    if (ended || !store->ancestor_) break;
+    read.query.at = std::min(read.query.at, store->start_lsn_);
   }
-  return found;
+  auto& by_files = options_.counters->reads_by_files;
+  by_files[std::min(read.visited + read.skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
+  layers_visited_.fetch_add(read.visited, std::memory_order_relaxed);
+  filter_skips_.fetch_add(read.skipped, std::memory_order_relaxed);
+  if (ancestors >= options_.limits.deep_ancestors && ++deep_reads_ % options_.limits.deep_reads == 0) job_task_.wake();
+  return std::move(read.found);
 }
 
-Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at) const {
-  return read({key, at, Lsn(), Until::kWillInit});
+Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at, const IsKnown& is_known) const {
+  return read({key, at, Lsn(), Until::kWillInit, is_known ? &is_known : nullptr});
 }
 
 Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) const {

@@ -58,8 +58,8 @@ class MemSource final : public Source {
 
 class FileSource final : public Source {
  public:
-  FileSource(std::shared_ptr<const LayerFile> layer, Key end, Lsn cap)
-      : cursor_(std::move(layer)), end_(end), cap_(cap) {}
+  FileSource(std::shared_ptr<const LayerFile> layer, Key end, Lsn floor, Lsn cap)
+      : cursor_(std::move(layer)), end_(end), floor_(floor), cap_(cap) {}
 
   Status start(const Key& from) override {
     HELIUM_TRY(cursor_.seek({from, Lsn()}));
@@ -76,7 +76,7 @@ class FileSource final : public Source {
       key = cursor_.entry().position.key;
       while (cursor_.valid() && cursor_.entry().position.key == key) {
         const EntryView& entry = cursor_.entry();
-        if (entry.position.lsn <= cap_) {
+        if (floor_ < entry.position.lsn && entry.position.lsn <= cap_) {
           valid = true;
           lsn = entry.position.lsn;
           kind = entry.kind;
@@ -91,14 +91,53 @@ class FileSource final : public Source {
 
   LayerCursor cursor_;
   const Key end_;
-  const Lsn cap_;
+  const Lsn floor_, cap_;
   bool will_init_ = true;
   SharedBytes value_;
 };
 
-struct ImageCover {
-  KeyRange keys;
-  Lsn lsn;
+// The layers that have a say in some keys: those above their first image, timeline by timeline.
+struct ScanSources {
+  std::vector<std::unique_ptr<Source>> sources;
+  uint64_t files = 0;
+
+  Status add(std::unique_ptr<Source> source, const Key& from) {
+    HELIUM_TRY(source->start(from));
+    if (source->valid) sources.push_back(std::move(source));
+    return {};
+  }
+
+  // True: an image was among them.
+  Result<bool> add(const LayerMap& map, const std::vector<LayoutEntry>& stack, const KeyRange& range, Lsn cap) {
+    const std::span<const LayoutEntry> entries = entries_for(stack, cap);
+    for (const LayoutEntry& entry : entries) {
+      const KeyRange keys = entry.covers.keys.within(range);
+      if (!entry.layer || keys.empty()) continue;
+      ++files;
+      HELIUM_TRY(add(std::make_unique<FileSource>(map.file_of(entry), keys.end, entry.covers.floor_lsn(),
+                                                  std::min(cap, entry.covers.last_lsn())),
+                     keys.start));
+    }
+    return !entries.empty() && entries.front().covers.is_image();
+  }
+
+  // `open` gets what is left for the ancestor.
+  Status add(const StoreSnapshot& snapshot, const KeyRange& range, Lsn cap, std::vector<KeyRange>& open) {
+    const TimelineIndex& index = snapshot.map->index;
+    HELIUM_TRY(check_retained(index, index.retention, range, cap));
+    HELIUM_TRY(add(std::make_unique<MemSource>(snapshot.open, range.end, cap), range.start));
+    for (const auto& layer : snapshot.frozen) HELIUM_TRY(add(std::make_unique<MemSource>(layer, range.end, cap), range.start));
+    HELIUM_TRY(add(*snapshot.map, index.layout.level0, range, cap));
+    const std::vector<Column>& columns = index.layout.columns;
+    for (size_t c = index.layout.column_of(range.start); c < columns.size() && columns[c].keys.start < range.end; ++c) {
+      HELIUM_ASSIGN(const bool has_image, add(*snapshot.map, columns[c].stack, range, cap));
+      if (has_image) continue;
+      const KeyRange keys = columns[c].keys.within(range);
+      if (!open.empty() && open.back().end == keys.start) open.back().end = keys.end;
+      else open.push_back(keys);
+    }
+    return {};
+  }
 };
 
 }  // namespace
@@ -107,42 +146,25 @@ Status StoreImpl::scan_latest(const KeyRange& range, Lsn at,
                               const std::function<bool(const Key&, const Version&)>& visit) const {
   // Ancestors are older than anything of their children: a key's newest version is the one with the highest LSN, and
   // LSNs are capped on the way down.
-  std::vector<std::unique_ptr<Source>> sources;
-  std::vector<ImageCover> covers;
-  Lsn cap = at;
-  for (const StoreImpl* store = this; store != nullptr; store = store->ancestor_.get()) {
-    const std::shared_ptr<const StoreSnapshot> now = store->snapshot();
-    sources.push_back(std::make_unique<MemSource>(now->open, range.end, cap));
-    for (const auto& layer : now->frozen) sources.push_back(std::make_unique<MemSource>(layer, range.end, cap));
-    LayerMap::Search search(*now->files, range, cap);
-    while (const std::shared_ptr<const LayerFile>* layer = search.next()) {
-      store->layers_visited_.fetch_add(1, std::memory_order_relaxed);
-      sources.push_back(std::make_unique<FileSource>(*layer, range.end, cap));
-      if ((*layer)->range().kind == LayerKind::kImage) {
-        covers.push_back({(*layer)->range().keys, (*layer)->range().lsns.start()});
-      }
-    }
-    if (store->ancestor_) cap = std::min(cap, store->start_lsn_);
+  ScanSources found;
+  std::vector<KeyRange> open(range.empty() ? 0 : 1, range);
+  for (const StoreImpl* store = this; store != nullptr && !open.empty(); store = store->ancestor_.get()) {
+    const std::shared_ptr<const StoreSnapshot> now = store->state_->snapshot();
+    for (const KeyRange& keys : std::exchange(open, {})) HELIUM_TRY(found.add(*now, keys, at, open));
+    at = std::min(at, store->start_lsn_);
   }
+  layers_visited_.fetch_add(found.files, std::memory_order_relaxed);
 
   const auto later = [](const Source* x, const Source* y) {  // the smallest key, its newest version on top
-    if (x->key != y->key) return x->key > y->key;
-    if (x->lsn != y->lsn) return x->lsn < y->lsn;
-    return x->kind == ValueKind::kRecord && y->kind != ValueKind::kRecord;
+    return x->key != y->key ? x->key > y->key : x->lsn < y->lsn;
   };
   std::priority_queue<Source*, std::vector<Source*>, decltype(later)> heap(later);
-  for (const auto& source : sources) {
-    HELIUM_TRY(source->start(range.start));
-    if (source->valid) heap.push(source.get());
-  }
+  for (const auto& source : found.sources) heap.push(source.get());
 
   while (!heap.empty()) {
     const Source* winner = heap.top();
     const Key key = winner->key;
-    // An image layer above says that the key is gone.
-    bool absent = winner->kind == ValueKind::kTombstone;
-    for (const ImageCover& cover : covers) absent = absent || (winner->lsn < cover.lsn && cover.keys.contains(key));
-    if (!absent) {
+    if (winner->kind != ValueKind::kTombstone) {
       HELIUM_ASSIGN(const Version version, winner->version());
       if (!visit(key, version)) return {};
     }

@@ -9,7 +9,7 @@
 #include "layer/fault_disk.h"
 #include "layer/layer_writer.h"
 #include "layer/test_support.h"
-#include "layer/timeline_index.h"
+#include "layer/store_state.h"
 
 namespace helium::layer {
 namespace {
@@ -162,7 +162,7 @@ TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
   EXPECT_FALSE(write_one(*store, Lsn(118), data(key, {})).has_value());
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(119), data(key, as_bytes("again")))));
   EXPECT_EQ(text_of(**store->get_latest(key, Lsn::max())), "again");
-  EXPECT_EQ(read_store_summary(folder.path() / "t")->metadata, bytes_of("mine"));
+  EXPECT_EQ(read_index(*real_disk(), folder.path() / "t")->metadata, bytes_of("mine"));
 }
 
 TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
@@ -208,17 +208,19 @@ TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
 TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const TemporaryFolder folder;
   CreateOptions options = root_options();
-  options.store.image_chain_length = 10;
+  options.store.limits.chain_records = 10;
+  options.store.scheduler = nullptr;
   auto store = *TimelineStore::create(folder.path() / "t", options);
   const Key hot = Key::rel_block(test_rel(1), 0);
   const Key refused = Key::rel_block(test_rel(1), 1);
   const Key cool = Key::rel_block(test_rel(1), 2);
   const TimelineStore* reader = store.get();
-  store->set_image_maker([&](const Key& key, Lsn lsn) -> Result<Bytes> {
+  const TestInterpreter interpreter([&](const Key& key, Lsn lsn) -> Result<Bytes> {
     if (key == refused) return fail(ErrorCode::kRedo, "does not fit");
     HELIUM_ASSIGN(const auto versions, reader->get_versions(key, lsn));  // reading from within is fine
     return Bytes(8192, static_cast<std::byte>(versions.size()));
   });
+  store->set_interpreter(&interpreter);
   uint64_t lsn = 110;
   const auto write_rounds = [&](int rounds) {
     for (int i = 0; i < rounds; ++i, ++lsn) {
@@ -232,7 +234,8 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   };
   write_rounds(6);  // 6 records: not yet
   EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 6u);
-  write_rounds(6);  // 12 over two layers: an image at the last
+  write_rounds(6);  // 12 over two layers: an image at the last, once they are one
+  ASSERT_TRUE(is_ok(store->run_job({.compact_upto_lsn = Lsn::max()})));
   const auto versions = *store->get_versions(hot, Lsn::max());
   ASSERT_EQ(versions.size(), 1u);
   EXPECT_EQ(versions[0].kind, ValueKind::kImage);
@@ -241,6 +244,8 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   EXPECT_EQ(store->get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // before it, the records are all there
   EXPECT_EQ(store->get_versions(refused, Lsn::max())->size(), 12u);
   EXPECT_EQ(store->get_versions(cool, Lsn::max())->size(), 2u);
+  write_rounds(10);  // in one layer: at once
+  EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 1u);
   EXPECT_EQ(store->stats().hot_images, 1u);
 }
 
@@ -268,6 +273,23 @@ TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
   EXPECT_EQ(text_of(**store->get_latest(Key::checkpoint(), Lsn(100))), "ckpt");
   EXPECT_FALSE((*store->get_latest(Key::checkpoint(), Lsn(99))).has_value());
   EXPECT_TRUE(store->get_versions(Key::control_file(), Lsn(200))->empty());
+}
+
+TEST(Store, ALargeImportIsWrittenColumnByColumn) {
+  const TemporaryFolder folder;
+  CreateOptions options = root_options();
+  options.store.limits.column_bytes = 10 * kPageBytes;
+  auto store = *TimelineStore::create(folder.path() / "t", options);
+  auto import = *store->begin_import();
+  const auto block = [](uint32_t number) { return Key::rel_block(test_rel(1), number); };
+  for (uint32_t i = 0; i < 35; ++i)
+    ASSERT_TRUE(is_ok(import->add(block(i), ValueKind::kImage, Bytes(8192, static_cast<std::byte>(i)))));
+  EXPECT_EQ(import->add(block(5), ValueKind::kZeroPage, {}).error().code, ErrorCode::kInvalid);
+  ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("last"))));
+  ASSERT_TRUE(is_ok(import->finish({})));
+  EXPECT_EQ(store->stats().image_layers, 4u);
+  for (uint32_t i = 0; i < 35; ++i) EXPECT_EQ((*store->get_latest(block(i), Lsn(100)))->bytes.data()[0], static_cast<std::byte>(i));
+  EXPECT_EQ(text_of(**store->get_latest(Key::checkpoint(), Lsn(100))), "last");
 }
 
 // Goal: a full disk loses nothing: the layer stays readable in memory, writes go on up to the bound, freeze() waits
@@ -337,7 +359,7 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
   }
   std::filesystem::path victim;
   for (const auto& entry : std::filesystem::directory_iterator(folder.path() / "t" / "layers")) {
-    if (entry.path().string().ends_with("65-000000000000006f")) victim = entry.path();
+    if (entry.path().string().contains("65-000000000000006f")) victim = entry.path();
   }
   ASSERT_FALSE(victim.empty());
   std::fstream(victim, std::ios::in | std::ios::out | std::ios::binary).seekp(160) << "XXXX";
@@ -357,7 +379,7 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
   EXPECT_EQ(store->get_versions(healthy, Lsn(200))->size(), 1u);
 }
 
-// Goal: an image layer in the middle of a delta layer's LSN range (as compaction will make them) gives each version
+// Goal: an image layer in the middle of a delta layer's LSN range (whose entries lie below and above it) gives each version
 // once, ends chains, and hides what it does not hold. Method: layers and index written by hand.
 TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
   const TemporaryFolder folder;
@@ -373,7 +395,10 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
       const bool will_init = kind == ValueKind::kImage || position.lsn == Lsn(10);
       ASSERT_TRUE(is_ok(writer->add(position, kind, will_init, as_bytes("value"))));
     }
-    index.layers.push_back({range, writer->finish()->file_size});
+    const LayerDesc layer{range, writer->finish()->file_size};
+    if (range.is_image()) return index.layout.insert({{range.kind, index.layout.columns.back().keys, range.lsns}, layer});
+    index.layout.insert({{range.kind, range.keys, LsnRange(range.lsns.start(), Lsn(31))}, layer});
+    index.layout.insert({{range.kind, range.keys, LsnRange(Lsn(31), range.lsns.end())}, layer});
   };
   constexpr auto kRecord = ValueKind::kRecord;
   add_layer({LayerKind::kDelta, {kept, dropped.next()}, LsnRange(Lsn(6), Lsn(101))},
@@ -396,7 +421,7 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
   EXPECT_EQ(lsns(dropped, Lsn(29)), (std::vector<uint64_t>{20, 10}));
   EXPECT_EQ(lsns(dropped, Lsn(30)), (std::vector<uint64_t>{}));
   EXPECT_FALSE((*store->get_latest(dropped, Lsn(50))).has_value());
-  EXPECT_EQ(store->list_versions(kept, Lsn(), Lsn(50))->size(), 4u);
+  EXPECT_EQ(store->list_versions(kept, Lsn(), Lsn(50))->size(), 2u);
   const auto scanned = [&](Lsn at) {
     size_t keys = 0;
     EXPECT_TRUE(is_ok(store->scan_latest(KeyRange::all(), at, [&](const Key&, const Version&) { return ++keys > 0; })));
@@ -416,7 +441,7 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
     ASSERT_TRUE(is_ok(store->flush_and_wait()));
   }
   const auto stray = [&](LayerKind kind, Lsn start, Lsn end) {
-    const auto path = folder.path() / "t" / "layers" / layer_name({kind, KeyRange::all(), LsnRange(start, end)});
+    const auto path = folder.path() / "t" / "layers" / layer_name(LayerRange{kind, KeyRange::all(), LsnRange(start, end)});
     std::ofstream(path) << "half a layer";
     return path;
   };

@@ -12,6 +12,7 @@
 #include <string>
 
 #include "layer/block_cache.h"
+#include "layer/interpreter.h"
 #include "layer/store.h"
 
 namespace helium::layer {
@@ -49,6 +50,24 @@ struct Content {
 inline Bytes bytes_of(std::string_view text) { return {as_bytes(text).begin(), as_bytes(text).end()}; }
 
 inline pg::RelTag test_rel(uint32_t relnode) { return {1663, 5, relnode, pg::Fork::kMain}; }
+
+// The first blocks of the clog and of relations 1 and 1259 live; their pages are what a function says.
+class TestInterpreter final : public Interpreter {
+ public:
+  explicit TestInterpreter(std::function<Result<Bytes>(const Key&, Lsn)> page) : page_(std::move(page)) {}
+  bool is_ready() const override { return true; }
+  Result<Bytes> page(const Key& key, Lsn at) const override { return page_(key, at); }
+  Result<LiveBlocks> live_blocks(Lsn) const override {
+    LiveBlocks live;
+    live.add({Key::slru_block({pg::SlruKind::kClog, 0}, 0), Key::slru_block({pg::SlruKind::kClog, 0}, 32)});
+    for (const uint32_t relnode : {1, 1259}) live.add(KeyRange::rel_blocks(test_rel(relnode), 0, 1000));
+    return live;
+  }
+  Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint&) const override { return {}; }
+
+ private:
+  const std::function<Result<Bytes>(const Key&, Lsn)> page_;
+};
 
 // What a timeline should hold: std::map, and the read rules spelled out.
 class Model {

@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <unordered_map>
+
 #include "base/crc32c.h"
 
 namespace helium::layer {
@@ -11,64 +14,200 @@ constexpr uint16_t kHasAncestor = 1;
 
 TimelineId get_timeline_id(ByteReader& in) { return TimelineId{in.array<16>()}; }
 
+// Stored in files: give new sections new numbers.
+enum class Section : uint32_t { kGeneration = 1, kLayout = 2, kRetention = 3, kLeases = 4, kSamples = 5 };
+constexpr uint32_t kNoLayer = UINT32_MAX;
+
+std::unexpected<Error> corrupt_index(std::string_view what) {
+  return fail(ErrorCode::kCorrupt, fmt::format("timeline index: {}", what));
+}
+
+void put_keys(ByteWriter& out, const KeyRange& keys) {
+  out.raw(keys.start.view());
+  out.raw(keys.end.view());
+}
+
+KeyRange get_keys(ByteReader& in) {
+  const auto both = in.array<2 * kKeySize>();
+  const ByteView bytes = std::as_bytes(std::span(both));
+  return {Key::from_bytes(bytes.first(kKeySize)), Key::from_bytes(bytes.last(kKeySize))};
+}
+
+void put_range(ByteWriter& out, const LayerRange& range) {
+  out.u32(static_cast<uint16_t>(range.kind));
+  put_keys(out, range.keys);
+  out.lsn(range.lsns.start());
+  out.lsn(range.lsns.end());
+}
+
+Result<LayerRange> get_range(ByteReader& in) {
+  const uint32_t kind = in.u32();
+  const KeyRange keys = get_keys(in);
+  const Lsn start = in.lsn(), end = in.lsn();
+  const bool is_kind = kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
+  if (!is_kind || keys.empty() || end <= start) return corrupt_index("an impossible range");
+  return LayerRange{static_cast<LayerKind>(kind), keys, LsnRange(start, end)};
+}
+
+void put_layout(ByteWriter& out, const Layout& layout, const std::vector<LayerDesc>& layers) {
+  std::unordered_map<uint64_t, uint32_t> numbers;
+  for (uint32_t i = 0; i < layers.size(); ++i) numbers[layers[i].identity()] = i;
+  const auto put_entries = [&](const std::vector<LayoutEntry>& entries) {
+    out.u32(static_cast<uint32_t>(entries.size()));
+    for (const LayoutEntry& entry : entries) {
+      put_range(out, entry.covers);
+      out.u32(entry.layer ? numbers.at(entry.layer->identity()) : kNoLayer);
+      out.u32(entry.pruned_for);
+      out.u64(entry.weight);
+    }
+  };
+  put_entries(layout.level0);
+  for (const Column& column : layout.columns) {
+    put_keys(out, column.keys);
+    put_entries(column.stack);
+  }
+}
+
+Status get_entries(ByteReader& in, const std::vector<LayerDesc>& layers, std::vector<LayoutEntry>& entries) {
+  for (uint32_t count = in.u32(); count > 0; --count) {
+    LayoutEntry& entry = entries.emplace_back();
+    HELIUM_ASSIGN(entry.covers, get_range(in));
+    if (const uint32_t number = in.u32(); number != kNoLayer) {
+      if (number >= layers.size()) return corrupt_index("an entry of no layer");
+      entry.layer = layers[number];
+    }
+    entry.pruned_for = in.u32();
+    entry.weight = in.u64();
+  }
+  return {};
+}
+
+void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector<LayerDesc>& layers) {
+  ByteWriter content;
+  const auto close = [&](Section section) {
+    out.u32(static_cast<uint32_t>(section));
+    out.blob(content.view());
+    content = {};
+  };
+  const auto put_times = [&](const std::vector<LsnAndTime>& times) {
+    for (const LsnAndTime& each : times) {
+      content.lsn(each.lsn);
+      content.u64(static_cast<uint64_t>(each.time));
+    }
+  };
+  content.u32(index.version.generation);
+  close(Section::kGeneration);
+  put_layout(content, index.layout, layers);
+  close(Section::kLayout);
+  content.lsn(index.retention.cutoff_lsn);
+  for (const RetainedPoint& point : index.retention.points) {
+    content.lsn(point.lsn);
+    put_keys(content, point.rel_blocks);
+  }
+  close(Section::kRetention);
+  put_times(index.leases);
+  close(Section::kLeases);
+  put_times(index.samples);
+  close(Section::kSamples);
+}
+
+Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& layers, TimelineIndex& index) {
+  const auto get_times = [&](std::vector<LsnAndTime>& times) {
+    while (in.remaining() > 0) times.push_back({in.lsn(), static_cast<UnixSeconds>(in.u64())});
+  };
+  switch (static_cast<Section>(tag)) {
+    case Section::kGeneration: index.version.generation = in.u32(); break;
+    case Section::kLayout:
+      HELIUM_TRY(get_entries(in, layers, index.layout.level0));
+      index.layout.columns.clear();
+      while (in.remaining() > 0) {
+        index.layout.columns.push_back({get_keys(in), {}});
+        HELIUM_TRY(get_entries(in, layers, index.layout.columns.back().stack));
+      }
+      break;
+    case Section::kRetention:
+      index.retention.cutoff_lsn = in.lsn();
+      while (in.remaining() > 0) index.retention.points.push_back({in.lsn(), get_keys(in)});
+      break;
+    case Section::kLeases: get_times(index.leases); break;
+    case Section::kSamples: get_times(index.samples); break;
+    default:
+      if ((tag & kOptionalSection) != 0) return {};
+      return fail(ErrorCode::kTooNew, fmt::format("timeline index: it needs section {}, which this program does not know", tag));
+  }
+  if (!in.done()) return corrupt_index(fmt::format("section {} has a wrong size", tag));
+  return {};
+}
+
+// Version 1 had the image of an import, nearly all of it blocks of relations, and deltas as they were flushed.
+Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
+  Layout layout;
+  for (const LayerDesc& layer : layers) {
+    if (!layer.range.is_image()) {
+      layout.level0.push_back({layer.range, layer, layer.weight});
+      continue;
+    }
+    for (Column& column : layout.columns) column.stack.push_back({{LayerKind::kImage, column.keys, layer.range.lsns}, layer});
+    layout.columns.back().stack.back().weight = layer.weight;
+  }
+  return layout;
+}
+
 }  // namespace
 
 Bytes encode_timeline_index(const TimelineIndex& index) {
+  const std::vector<LayerDesc> layers = index.layout.layers();
   ByteWriter out;
   out.u32(kTimelineIndexMagic);
   out.u16(kTimelineIndexFormatVersion);
   out.u16(index.ancestor ? kHasAncestor : 0);
-  out.u64(kTimelineIndexFixedSize + index.metadata.size() + index.layers.size() * kTimelineIndexLayerSize + 4);
+  out.u64(0);  // file_size
   out.raw(index.timeline_id.bytes.data(), 16);
   out.lsn(index.start_lsn);
   out.lsn(index.disk_consistent_lsn);
   const TimelineIndex::Ancestor ancestor = index.ancestor.value_or(TimelineIndex::Ancestor{});
   out.raw(ancestor.id.bytes.data(), 16);
   out.lsn(ancestor.lsn);
-  out.u64(index.sequence);
+  out.u64(index.version.sequence);
   out.u32(static_cast<uint32_t>(index.metadata.size()));
-  out.u32(static_cast<uint32_t>(index.layers.size()));
+  out.u32(static_cast<uint32_t>(layers.size()));
   CHECK(out.size() == kTimelineIndexFixedSize);
   out.raw(index.metadata);
-  for (const LayerDesc& layer : index.layers) {
-    out.u16(static_cast<uint16_t>(layer.range.kind));
-    out.u16(0);
-    out.raw(layer.range.keys.start.view());
-    out.raw(layer.range.keys.end.view());
-    out.lsn(layer.range.lsns.start());
-    out.lsn(layer.range.lsns.end());
+  for (const LayerDesc& layer : layers) {
+    put_range(out, layer.range);
     out.u64(layer.file_size);
+    out.u64(layer.id);
+    out.u64(layer.weight);
   }
+  put_sections(out, index, layers);
+  out.patch_u32(8, static_cast<uint32_t>(out.size() + 4));
   out.u32(crc32c(out.view()));
   return out.take();
 }
 
 Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
-  const auto corrupt = [](std::string_view what) {
-    return fail(ErrorCode::kCorrupt, fmt::format("timeline index: {}", what));
-  };
   if (bytes.size() < kTimelineIndexFixedSize + 4) {
     return fail(ErrorCode::kTruncated, fmt::format("timeline index: {} bytes are not even a header", bytes.size()));
   }
-  ByteReader in(bytes);
-  if (in.u32() != kTimelineIndexMagic) return corrupt("wrong magic");
+  ByteReader in(bytes.first(bytes.size() - 4));
+  if (in.u32() != kTimelineIndexMagic) return corrupt_index("wrong magic");
   const uint16_t format_version = in.u16();
   const uint16_t flags = in.u16();
   const uint64_t file_size = in.u64();
   if (file_size > bytes.size()) {
     return fail(ErrorCode::kTruncated, fmt::format("timeline index: {} bytes of {}", bytes.size(), file_size));
   }
-  if (file_size != bytes.size()) return corrupt("bytes behind the end");
+  if (file_size != bytes.size()) return corrupt_index("bytes behind the end");
   // Magic, version, size and the checksum at the end keep their places in all versions.
   if (load<uint32_t>(&bytes[bytes.size() - 4]) != crc32c(bytes.first(bytes.size() - 4))) {
-    return corrupt("checksum mismatch");
+    return corrupt_index("checksum mismatch");
   }
   if (format_version > kTimelineIndexFormatVersion) {
     return fail(ErrorCode::kTooNew, fmt::format("timeline index: format version {}, this program knows up to {}",
                                                 format_version, kTimelineIndexFormatVersion));
   }
-  if (format_version == 0) return corrupt("format version 0");
-  if ((flags & ~kHasAncestor) != 0) return corrupt("unknown flags");
+  if (format_version == 0) return corrupt_index("format version 0");
+  if ((flags & ~kHasAncestor) != 0) return corrupt_index("unknown flags");
 
   TimelineIndex index;
   index.timeline_id = get_timeline_id(in);
@@ -78,35 +217,36 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   if ((flags & kHasAncestor) != 0) {
     index.ancestor = ancestor;
   } else if (ancestor != TimelineIndex::Ancestor{}) {
-    return corrupt("an ancestor that the flags deny");
+    return corrupt_index("an ancestor that the flags deny");
   }
-  index.sequence = in.u64();
+  index.version.sequence = in.u64();
   const uint64_t metadata_size = in.u32();
   const uint64_t layer_count = in.u32();
-  if (kTimelineIndexFixedSize + metadata_size + layer_count * kTimelineIndexLayerSize + 4 != file_size) {
-    return corrupt("the parts do not add up to the file");
-  }
-  if (index.disk_consistent_lsn < index.start_lsn) return corrupt("disk_consistent_lsn lies before start_lsn");
-  if (index.ancestor && index.ancestor->lsn != index.start_lsn) return corrupt("start_lsn is not the branch point");
+  if (index.disk_consistent_lsn < index.start_lsn) return corrupt_index("disk_consistent_lsn lies before start_lsn");
+  if (index.ancestor && index.ancestor->lsn != index.start_lsn) return corrupt_index("start_lsn is not the branch point");
   const ByteView metadata = in.raw(metadata_size);
   index.metadata.assign(metadata.begin(), metadata.end());
-  index.layers.reserve(layer_count);
+  std::vector<LayerDesc> layers;
   for (uint64_t i = 0; i < layer_count; ++i) {
-    const uint16_t kind = in.u16();
-    const uint16_t zero = in.u16();
-    LayerDesc layer;
-    layer.range.keys.start = Key::from_bytes(in.raw(kKeySize));
-    layer.range.keys.end = Key::from_bytes(in.raw(kKeySize));
-    const Lsn lsn_start = in.lsn();
-    const Lsn lsn_end = in.lsn();
-    layer.file_size = in.u64();
-    if ((kind != static_cast<uint16_t>(LayerKind::kImage) && kind != static_cast<uint16_t>(LayerKind::kDelta)) ||
-        zero != 0 || !(layer.range.keys.start < layer.range.keys.end) || !(lsn_start < lsn_end)) {
-      return corrupt(fmt::format("layer {} is impossible", i));
-    }
-    layer.range.kind = static_cast<LayerKind>(kind);
-    layer.range.lsns = LsnRange(lsn_start, lsn_end);
-    index.layers.push_back(layer);
+    LayerDesc& layer = layers.emplace_back();
+    HELIUM_ASSIGN(layer.range, get_range(in));
+    layer.weight = layer.file_size = in.u64();
+    if (format_version == 1) continue;
+    layer.id = in.u64();
+    layer.weight = in.u64();
+  }
+  if (format_version == 1) index.layout = layout_of_version_1(layers);
+  while (format_version > 1 && in.remaining() > 0) {
+    const uint32_t tag = in.u32();
+    const ByteView content = in.blob();
+    if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));
+  }
+  if (!in.done()) return corrupt_index("the parts do not add up to the file");
+  if (const Status fits = index.layout.check(index.disk_consistent_lsn); !fits) return corrupt_index(fits.error().message);
+  if (index.layout.layers().size() != layers.size()) return corrupt_index("a layer that stands twice, or in no entry");
+  if (index.retention.cutoff_lsn > index.disk_consistent_lsn ||
+      !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {
+    return corrupt_index("an impossible retention");
   }
   return index;
 }

@@ -15,13 +15,15 @@ TimelineIndex example() {
   index.disk_consistent_lsn = Lsn(0x3000);
   index.ancestor = TimelineIndex::Ancestor{TimelineId{}, Lsn(0x1000)};
   index.ancestor->id.bytes.fill(0xCD);
-  index.sequence = 7;
+  index.version = {3, 7};
   index.metadata = bytes_of("metadata");
-  index.layers.push_back({{LayerKind::kDelta,
-                           {Key::checkpoint(), Key::rel_block(test_rel(9), 5)},
-                           LsnRange(Lsn(0x1001), Lsn(0x3001))},
-                          12345});
-  index.layers.push_back({{LayerKind::kImage, KeyRange::all(), LsnRange(Lsn(0x1000), Lsn(0x1001))}, 99});
+  const LayerRange delta{
+      LayerKind::kDelta, {Key::checkpoint(), Key::rel_block(test_rel(9), 5)}, LsnRange(Lsn(0x1001), Lsn(0x3001))};
+  index.layout.level0.push_back({delta, LayerDesc{delta, 12345, 77, 20000}, 20000});
+  index.layout.insert({{LayerKind::kImage, index.layout.columns[2].keys, LsnRange(Lsn(0x1000), Lsn(0x1001))}});
+  index.retention = {Lsn(0x2000), {{Lsn(0x1800)}, {Lsn(0x1900), KeyRange::rel_blocks(1663, 5)}}};
+  index.leases = {{Lsn(0x1800), 1'800'000'600}};
+  index.samples = {{Lsn(0x3000), 1'800'000'000}};
   return index;
 }
 
@@ -47,9 +49,24 @@ TEST(TimelineIndex, RoundTripEveryTruncationAndEveryFlippedBit) {
 
 TEST(TimelineIndex, ANewerFormatIsRefusedAsSuch) {
   Bytes bytes = encode_timeline_index(example());
-  bytes[4] = std::byte{2};
+  bytes[4] = std::byte{3};
   store(&bytes[bytes.size() - 4], crc32c(ByteView(bytes).first(bytes.size() - 4)));
   EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
+}
+
+TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItSaysSo) {
+  const auto with_section = [](uint32_t tag) {
+    const Bytes known = encode_timeline_index(example());
+    ByteWriter out;
+    out.raw(ByteView(known).first(known.size() - 4));
+    out.u32(tag);
+    out.text("of a later release");
+    out.patch_u32(8, static_cast<uint32_t>(out.size() + 4));
+    out.u32(crc32c(out.view()));
+    return decode_timeline_index(out.view());
+  };
+  EXPECT_EQ(with_section(99).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(*with_section(99 | kOptionalSection), example());
 }
 
 }  // namespace

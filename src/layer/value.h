@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <utility>
 
@@ -63,5 +64,8 @@ struct Version {
   bool will_init = true;
   SharedBytes bytes;
 };
+
+// The reader has what this version comes to, and needs no older ones.
+using IsKnown = std::function<bool(const Version&)>;
 
 }  // namespace helium::layer

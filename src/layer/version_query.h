@@ -17,12 +17,13 @@ enum class Until {
 struct VersionQuery {
   Key key;
   Lsn at;     // inclusive
-  Lsn after;  // exclusive; used with kAll
+  Lsn after;  // exclusive
   Until until = Until::kWillInit;
+  const IsKnown* is_known = nullptr;
 
   // This version is the last that is wanted.
   bool ends_at(const Version& version) const {
-    return until == Until::kFirst || (until == Until::kWillInit && version.will_init);
+    return (is_known && (*is_known)(version)) || until == Until::kFirst || (until == Until::kWillInit && version.will_init);
   }
 };
 

@@ -1,41 +1,12 @@
 #include "pageserver/api.h"
 
-#include <nlohmann/json.hpp>
-
-#include "pageserver/format.h"
 #include "io/pg_distribution.h"
+#include "pageserver/api_support.h"
 
 namespace helium::pageserver {
 namespace {
 
-using nlohmann::json;
-
-http::Response answer(int status, const json& body) { return {status, body.dump(), "application/json"}; }
-
-http::Response answer(Result<json> body, int status = 200) {
-  return body ? answer(status, *body) : http::error_response(body.error());
-}
-
-Result<json> parse_body(const http::Request& request) {
-  json body = json::parse(request.body, nullptr, false);
-  if (!body.is_object()) return fail(ErrorCode::kInvalid, "the body must be a JSON object");
-  return body;
-}
-
-Result<std::string> text_field(const json& body, const char* name) {
-  if (!body.contains(name) || !body[name].is_string())
-    return fail(ErrorCode::kInvalid, fmt::format("the body needs a text field '{}'", name));
-  return body[name].get<std::string>();
-}
-
-Result<TenantTimelineId> ids_of(const http::Request& request) {
-  TenantTimelineId id;
-  HELIUM_ASSIGN(id.tenant, parse_tenant_id(request.params.at("tenant_id")));
-  HELIUM_ASSIGN(id.timeline, parse_timeline_id(request.params.at("timeline_id")));
-  return id;
-}
-
-json describe(const Tenants::Entry& entry) {
+json describe(const TimelineEntry& entry) {
   json info = {{"tenant_id", to_string(entry.id.tenant)}, {"timeline_id", to_string(entry.id.timeline)}};
   if (entry.ancestor_id) info["ancestor_timeline_id"] = to_string(*entry.ancestor_id);
   if (!entry.timeline) {
@@ -56,15 +27,27 @@ json describe(const Tenants::Entry& entry) {
   info["last_record_lsn"] = to_string(timeline.last_record_lsn());
   info["readable_lsn"] = to_string(timeline.readable_lsn());
   info["disk_consistent_lsn"] = to_string(timeline.disk_consistent_lsn());
-  info["latest_term"] = timeline.latest_term();
+  info["remote_consistent_lsn"] = to_string(timeline.store()->uploaded_lsn());
+  info["oldest_lsn"] = to_string(timeline.oldest_lsn());
+  info["latest_term"] = timeline.fence().latest_term();
   info["wal_source"] = entry.receiver->source();
   info["ingest_error"] = timeline.ingest_error();
   info["layers"] = {{"open_bytes", stats.open_bytes},
                     {"frozen", stats.frozen_layers},
+                    {"level0", stats.level0_layers},
                     {"delta", stats.delta_layers},
                     {"image", stats.image_layers},
                     {"file_bytes", stats.layer_file_bytes},
                     {"flush_errors", stats.flush_errors}};
+  return info;
+}
+
+json describe(const Tenant& tenant) {
+  json info = {{"id", to_string(tenant.id())}, {"state", "Active"}, {"generation", tenant.generation()}};
+  if (const Status active = tenant.check_active(); !active) {
+    info["state"] = tenant.is_broken() ? "Broken" : active.error().code == ErrorCode::kFenced ? "Stale" : "Attaching";
+    info["reason"] = tenant.is_broken() ? tenant.why_broken() : active.error().message;
+  }
   return info;
 }
 
@@ -80,7 +63,7 @@ Result<json> list_timelines(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(const auto entries, tenants.list_timelines(tenant));
   json list = json::array();
-  for (const Tenants::Entry& entry : entries) list.push_back(describe(entry));
+  for (const TimelineEntry& entry : entries) list.push_back(describe(entry));
   return list;
 }
 
@@ -95,8 +78,8 @@ Result<std::vector<HostPort>> parse_safekeepers(const json& list) {
   return safekeepers;
 }
 
-Result<Tenants::NewTimeline> parse_new_timeline(const json& body) {
-  Tenants::NewTimeline wanted;
+Result<NewTimeline> parse_new_timeline(const json& body) {
+  NewTimeline wanted;
   HELIUM_ASSIGN(const std::string id, text_field(body, "new_timeline_id"));
   HELIUM_ASSIGN(wanted.id, parse_timeline_id(id));
   const auto given = [&](const char* name) { return body.contains(name) && !body[name].is_null(); };
@@ -131,7 +114,7 @@ Result<Tenants::NewTimeline> parse_new_timeline(const json& body) {
 Result<json> create_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
   HELIUM_ASSIGN(const json body, parse_body(request));
-  HELIUM_ASSIGN(const Tenants::NewTimeline wanted, parse_new_timeline(body));
+  HELIUM_ASSIGN(const NewTimeline wanted, parse_new_timeline(body));
   HELIUM_TRY(tenants.create_timeline(tenant, wanted));
   HELIUM_ASSIGN(const auto entry, tenants.find_entry({tenant, wanted.id}));
   return describe(entry);
@@ -296,14 +279,11 @@ Result<json> cancel_verification(Verifications& verifications, const http::Reque
 
 void add_routes(http::Server& server, Tenants& tenants, Verifications& verifications, uint64_t pageserver_id) {
   server.set_status([&tenants, pageserver_id] {
-    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.list_tenants().size()}}.dump();
+    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.tenants().size()}}.dump();
   });
   server.route("GET", "/v1/tenant", [&tenants](const http::Request&) {
     json list = json::array();
-    for (const Tenants::TenantEntry& tenant : tenants.list_tenants()) {
-      list.push_back({{"id", to_string(tenant.id)}, {"state", tenant.broken.empty() ? "Active" : "Broken"}});
-      if (!tenant.broken.empty()) list.back()["reason"] = tenant.broken;
-    }
+    for (const auto& tenant : tenants.tenants()) list.push_back(describe(*tenant));
     return answer(200, list);
   });
   server.route("POST", "/v1/tenant",
@@ -320,6 +300,7 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
                [&tenants](const http::Request& request) { return answer(oracle(tenants, request)); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
                [&tenants](const http::Request& request) { return answer(rebuild(tenants, request), 202); });
+  add_engine_routes(server, tenants);
   constexpr const char* kVerify = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
   server.route("POST", kVerify, [&verifications](const http::Request& request) {
     return answer(start_verification(verifications, request), 202);

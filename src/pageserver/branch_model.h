@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "layer/fault_disk.h"
-#include "layer/store_reset.h"
+#include "layer/store_state.h"
 #include "pageserver/size_check.h"
 #include "pageserver/test_timeline.h"
 
@@ -54,6 +54,20 @@ class BranchModel {
     return check(branch);
   }
 
+  // Jobs on one branch, images among them, and perhaps a cutoff before.
+  std::string compact() {
+    Branch& branch = *branches_[pick(branches_.size())];
+    if (!branch.live->inherits_all()) return "";
+    layer::TimelineStore& store = *branch.live->store();
+    if (const Status done = pick(2) == 0 ? store.forget_before(store.disk_consistent_lsn(), 0) : Status(); !done)
+      return done.error().message;
+    if (auto wrong = checkpoint(branch); !wrong.empty()) return wrong;
+    const layer::JobOrder order{Lsn::max(), pick(2) == 0 ? Lsn::max() : Lsn()};
+    Result<bool> more = true;
+    while (more && *more) more = store.run_job(order);
+    return more ? check_at(branch, branch.live->oldest_lsn()) : describe(branch) + ": " + more.error().message;
+  }
+
   // All WAL comes in, and everything is compared, at many LSNs.
   std::string settle() {
     for (const auto& branch : branches_) {  // ancestors first
@@ -86,9 +100,11 @@ class BranchModel {
     for (auto it = branches_.rbegin(); it != branches_.rend(); ++it) (*it)->live.reset();
     for (const auto& branch : branches_) {
       if (branch->ancestor == nullptr) continue;
-      TimelineMetadata metadata = *decode_timeline_metadata(layer::read_store_summary(branch->dir)->metadata);
+      const layer::TimelineIndex index = *layer::read_index(*disk_, branch->dir);
+      TimelineMetadata metadata = *decode_timeline_metadata(index.metadata);
       metadata.state.reset();
-      if (const auto done = layer::reset_store(branch->dir, encode(metadata), store_options()); !done) return done.error().message;
+      const Bytes emptied = layer::encode_timeline_index(index.emptied(encode(metadata)));
+      if (const auto done = disk_->replace_file(branch->dir / "index", emptied); !done) return done.error().message;
     }
     return start();
   }
@@ -132,7 +148,9 @@ class BranchModel {
   std::string describe(const Branch& branch) const { return "timeline " + branch.dir.filename().string(); }
 
   layer::StoreOptions store_options() const {
-    layer::StoreOptions options;
+    layer::StoreOptions options = layer::StoreOptions::defaults();
+    options.scheduler = nullptr;
+    options.limits = {.deltas = 2, .column_bytes = 200'000, .gain_bytes = 100, .chain_records = 4};
     options.disk = disk_;
     return options;
   }
@@ -266,6 +284,7 @@ class BranchModel {
     const Lsn asked = now ? parent.end_lsn() : std::next(parent.states.begin(), static_cast<ptrdiff_t>(pick(ends)))->first;
     const auto point = parent.live->branch_point(asked, rounding);
     if (!point) {
+      if (point.error().code == ErrorCode::kLsnTooOld && is_given_up(parent, Lsn(asked.bytes() - 1))) return "";
       if (point.error().code == ErrorCode::kUnavailable || point.error().code == ErrorCode::kLsnInFuture) return "";
       return describe(parent) + " gives no branch point: " + point.error().message;
     }
@@ -327,6 +346,11 @@ class BranchModel {
     return check_at(branch, at);
   }
 
+  static bool is_given_up(const Branch& branch, Lsn at) {
+    if (branch.ancestor != nullptr && at <= branch.start_lsn) return at < branch.start_lsn && is_given_up(*branch.ancestor, at);
+    return at < branch.live->store()->gc_cutoff_lsn();
+  }
+
   const State& state_at(const Branch& branch, Lsn at) const {
     if (branch.ancestor != nullptr && at <= branch.start_lsn) return state_at(*branch.ancestor, at);
     return std::prev(branch.states.upper_bound(at))->second;
@@ -336,7 +360,7 @@ class BranchModel {
     if (plant_ == Plant::kNone && branch.live->readable_lsn() != readable(branch))
       return describe(branch) + " says that it can be read up to " + to_string(branch.live->readable_lsn()) + ", not " +
              to_string(readable(branch));
-    if (at < branches_[0]->start_lsn || at > readable(branch)) return "";
+    if (at < branches_[0]->start_lsn || at > readable(branch) || is_given_up(branch, at)) return "";
     const State& expected = state_at(branch, at);
     const PageReader& reader = branch.live->reader();
     const std::string where = describe(branch) + " at " + to_string(at) + ": ";

@@ -2,6 +2,7 @@
 // Method: random schedules of branch_model.h. Planted: the model must find by a seed what a release was wrong in.
 // HELIUM_BRANCH_SEED=N runs that schedule alone, HELIUM_BRANCH_COUNT=N so many.
 
+#include "base/sanitized.h"
 #include "pageserver/branch_model.h"
 
 namespace helium::pageserver {
@@ -75,6 +76,15 @@ TEST(BranchModel, WhatAChildAheadOfItsParentLeftIsFoundByVerifyAndMendedByARebui
   ASSERT_EQ(model.rebuild(), "");
   EXPECT_EQ(model.settle(), "");
   EXPECT_EQ(model.verify_sizes(), "");
+}
+
+TEST(BranchModel, JobsAndCutoffsChangeNothingThatIsRetained) {
+  for (uint64_t seed = 1; seed <= (kSanitized ? 4 : 40); ++seed) {
+    BranchModel model(seed);
+    for (int step = 1; step <= 200; ++step)
+      ASSERT_EQ(step % 10 == 0 ? model.compact() : model.step(), "") << "seed " << seed << ", step " << step;
+    ASSERT_EQ(model.settle(), "") << "seed " << seed;
+  }
 }
 
 }  // namespace

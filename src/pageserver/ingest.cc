@@ -35,7 +35,11 @@ const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
 Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
                                               IngestState state) {
   HELIUM_ASSIGN(pg::ControlFile control, reader.control_file(state.last_record_lsn));
-  return std::unique_ptr<Ingest>(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
+  HELIUM_ASSIGN(const auto stored, store->get_latest(layer::Key::wal_position(), state.last_record_lsn));
+  HELIUM_ASSIGN(const WalPosition before, stored ? decode_wal_position(stored->bytes) : WalPosition());
+  std::unique_ptr<Ingest> ingest(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
+  ingest->latest_time_ = before.time;
+  return ingest;
 }
 
 Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader, IngestState state,
@@ -55,7 +59,15 @@ Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& re
 
 WalPosition Ingest::position() const {
   return {state_.last_record_start, state_.checkpoint.next_full_xid, state_.checkpoint.next_multi,
-          state_.checkpoint.next_multi_offset, 0};
+          state_.checkpoint.next_multi_offset, latest_time_};
+}
+
+Status Ingest::store_position() {
+  if (stored_position_lsn_ >= state_.last_record_lsn) return {};
+  const Bytes value = encode(position());
+  const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
+  stored_position_lsn_ = state_.last_record_lsn;
+  return store_->write(state_.last_record_lsn, {&put, 1});
 }
 
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {

@@ -50,6 +50,9 @@ class Ingest {
   // `store_position`: somebody wants to branch or start exactly here.
   Status ingest(const pg::WalRecordView& record, bool store_position);
 
+  // At the last record, if that has none: a cutoff may come to lie there.
+  Status store_position();
+
   // As of the last record. `history` is the caller's to keep.
   const IngestState& state() const { return state_; }
   IngestState& mutable_state() { return state_; }
@@ -137,6 +140,7 @@ class Ingest {
   std::optional<pg::AuxiliaryVerdict> refused_message_;
   pg::Checkpoint stored_checkpoint_;  // the last one that went to the store
   Lsn stored_position_lsn_;
+  int64_t latest_time_ = 0;  // WalPosition::time
 };
 
 }  // namespace helium::pageserver

@@ -68,9 +68,9 @@ void Ingest::put_position(const Context& context, bool store_position) {
   }
   if (!store_position && !ends && !is_prepare(context.record) && !far && !rest_changed && !is_checkpoint(context.record))
     return;
-  const int64_t time = ends ? redo::xact_end_time(context.record).value_or(0) : 0;
+  if (ends) latest_time_ = std::max(latest_time_, redo::xact_end_time(context.record).value_or(0));
   out_.put_data(Key::wal_position(), encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid,
-                                                         checkpoint.next_multi, checkpoint.next_multi_offset, time}));
+                                                         checkpoint.next_multi, checkpoint.next_multi_offset, latest_time_}));
   stored_position_lsn_ = context.view.end_lsn;
 }
 

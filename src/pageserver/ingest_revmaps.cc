@@ -48,7 +48,8 @@ Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView
     if (!size || ref.blkno >= size->nblocks) continue;
     const auto source = reader_.get_rel_page(candidate, *size, ref.blkno, state_.last_record_lsn);
     if (!source) {
-      if (source.error().code == ErrorCode::kIo) return fail(Error(source.error()));  // it may pass: the record comes again
+      if (source.error().code == ErrorCode::kIo || may_pass(source.error()))
+        return fail(Error(source.error()));  // it may pass: the record comes again
       is_whole = false;
       continue;
     }

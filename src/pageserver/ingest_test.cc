@@ -433,7 +433,7 @@ TEST_F(IngestRecords, CountersSurviveFreezeAndReopening) {
   const Lsn lsn = ingest(commit(4321));
   restart();
   EXPECT_EQ(timeline_->last_record_lsn(), lsn);
-  EXPECT_EQ(timeline_->latest_term(), 3u);
+  EXPECT_EQ(timeline_->fence().latest_term(), 3u);
   EXPECT_EQ(timeline_->start_point(lsn)->checkpoint.next_full_xid, 4322u);
   EXPECT_EQ(*timeline_->start_ingest(), lsn);
   ingest(full_page(kRel, 0, 2));
@@ -445,7 +445,7 @@ TEST_F(IngestRecords, AStreamThatDisagreesWithWhatWeHaveIsRefused) {
   ingest(commit(1002));
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, first}}).has_value());
   EXPECT_TRUE(timeline_->announce_history({{1, kStart}, {2, timeline_->last_record_lsn()}}).has_value());
-  EXPECT_EQ(timeline_->latest_term(), 2u);
+  EXPECT_EQ(timeline_->fence().latest_term(), 2u);
 }
 
 // Its commit_lsn is behind ours, and a term began between the two.

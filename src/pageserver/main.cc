@@ -1,8 +1,9 @@
-// pageserver: keeps every version of every page, and gives them to computes.
+// pageserver: keeps the versions of every page, and gives them to computes.
 
 #include <sys/stat.h>
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/file.h>
 
 #include <CLI/CLI.hpp>
@@ -12,14 +13,16 @@
 #include "base/cluster_identity.h"
 #include "base/daemon.h"
 #include "base/log.h"
+#include "base/quantity.h"
 #include "http/server.h"
 #include "io/durable_file.h"
-#include "layer/block_cache.h"
+#include "layer/fsck.h"
+#include "layer/layer_bytes.h"
 #include "pageserver/api.h"
-#include "pageserver/metrics.h"
 #include "pageserver/page_service_server.h"
-#include "pageserver/tenants.h"
+#include "pageserver/scraped_metrics.h"
 #include "pageserver/verification.h"
+#include "store/open_store.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -37,6 +40,9 @@ struct Arguments {
   uint64_t checkpoint_distance_mb = 64;
   uint64_t checkpoint_timeout_s = 600;
   uint64_t page_cache_mb = 64;
+  StoreLocation object_store;
+  std::string disk_budget, memory_budget = "1GB";
+  std::string fsck_tenant;
   ClusterIdentity cluster;
 };
 
@@ -45,23 +51,23 @@ int complain(const Error& error) {
   return 1;
 }
 
-Metrics::Values metric_values(const Tenants& tenants, const PageCache& cache) {
-  Metrics::Values values;
-  values.page_cache_hits = cache.hits();
-  values.page_cache_misses = cache.misses();
-  for (const Tenants::TenantEntry& tenant : tenants.list_tenants()) values.broken_tenants += !tenant.broken.empty();
-  for (const Tenants::Entry& entry : tenants.all_timelines()) {
-    if (!entry.timeline) {
-      ++values.broken_timelines;
-      continue;
-    }
-    const layer::StoreStats stats = entry.timeline->store()->stats();
-    values.timelines.push_back({to_string(entry.id.tenant), to_string(entry.id.timeline),
-                                entry.timeline->last_record_lsn().bytes(),
-                                entry.timeline->disk_consistent_lsn().bytes(), stats.open_bytes, stats.frozen_layers,
-                                stats.delta_layers, stats.image_layers, stats.layer_file_bytes});
-  }
-  return values;
+// Needs neither the data directory nor a pageserver that runs.
+Result<int> run_fsck(const Arguments& arguments) {
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
+  HELIUM_ASSIGN(const auto store, open_store(arguments.object_store));
+  auto told = Clock::now();
+  const auto progress = [&](const layer::FsckReport& so_far) {
+    if (Clock::now() - told < std::chrono::seconds(1)) return;
+    told = Clock::now();
+    fmt::print(stderr, "{} layers, {} read\n", so_far.layers, format_size(so_far.layer_bytes));
+  };
+  HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck(layer::RemoteTenant(store, tenant), progress));
+  if (report.timelines == 0)
+    return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
+  for (const std::string& problem : report.problems) fmt::print("{}\n", problem);
+  fmt::print("timelines: {}, layers: {} ({}), on their way in or out: {} ({}), problems: {}\n", report.timelines, report.layers,
+             format_size(report.layer_bytes), report.unnamed_layers, format_size(report.unnamed_bytes), report.problems.size());
+  return report.problems.empty() ? 0 : 1;
 }
 
 // Only one pageserver may work on a data directory; the lock lives as long as the descriptor.
@@ -73,7 +79,24 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   return lock;
 }
 
+Status set_storage_options(const Arguments& arguments, TenantsOptions& options) {
+  HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
+  if (!arguments.disk_budget.empty()) {
+    HELIUM_ASSIGN(const uint64_t bytes, parse_size(arguments.disk_budget));
+    options.store.budget = std::make_shared<layer::DiskBudget>(bytes);
+  }
+  if (arguments.object_store.text.empty()) return {};
+  options.owner = fmt::format("{}/{}", arguments.cluster.id, arguments.id);
+  // A copy of the cluster's folder has its id, and the same store unless that lies inside: it must take nothing by itself.
+  if (!arguments.object_store.text.starts_with(arguments.cluster.folder + "/"))
+    options.owner += " " + encode_folder(arguments.cluster.folder);
+  HELIUM_ASSIGN(options.object_store,
+                open_store(arguments.object_store, [](const Error&) {}));  // the caretaker says that it is away
+  return {};
+}
+
 Result<int> run(const Arguments& arguments) {
+  block_stop_signals();
   HELIUM_ASSIGN(const HostPort listen_pg, parse_host_port(arguments.listen_pg));
   HELIUM_ASSIGN(const HostPort listen_http, parse_host_port(arguments.listen_http));
   TenantsOptions options;
@@ -92,9 +115,10 @@ Result<int> run(const Arguments& arguments) {
   options.timeline.page_cache = page_cache;
   options.timeline.metrics = metrics;
   options.store.freeze_bytes = options.timeline.checkpoint_distance_bytes;
+  HELIUM_TRY(set_storage_options(arguments, options));
 
   HELIUM_ASSIGN(const std::unique_ptr<Tenants> tenants, Tenants::open(options));
-  metrics->set_source([&] { return metric_values(*tenants, *page_cache); });
+  metrics->set_source([&](auto& families) { append_scraped_metrics(*tenants, families); });
   PageServiceServer page_service(*tenants, metrics);
   HELIUM_TRY(page_service.start(listen_pg));
   Verifications verifications(*tenants, metrics);
@@ -109,6 +133,7 @@ Result<int> run(const Arguments& arguments) {
   const int signal = wait_for_stop(FolderWatch(arguments.data_dir));
   log::info("pageserver stops", {{"signal", signal}});
   metrics->set_source(nullptr);
+  if (options.object_store) options.object_store->cancel();
   tenants->cancel_rebuilds();  // or the next line waits for them
   http.stop();
   verifications.stop();
@@ -120,7 +145,6 @@ Result<int> run(const Arguments& arguments) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  block_stop_signals();
   raise_descriptor_limit();
   ::umask(0077);  // what lies here is nobody else's to read
   Arguments arguments;
@@ -141,10 +165,18 @@ int main(int argc, char** argv) {
   app.add_option("--page-cache-mb", arguments.page_cache_mb, "memory for rebuilt pages")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
+  CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,
+                                      "folder or s3://BUCKET/PREFIX that layers go to; without it, --datadir has the only copy");
+  add_s3_options(app, arguments.object_store.s3);
+  app.add_option("--disk-budget", arguments.disk_budget, "how much of the layers stays in --datadir, like 100GB; without it, all")
+      ->needs(store);
+  app.add_option("--memory-budget", arguments.memory_budget, "for WAL that is not in layer files yet, of all timelines")
+      ->capture_default_str();
+  app.add_option("--fsck", arguments.fsck_tenant, "do not serve: check what the object store has of this tenant")->needs(store);
   app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");
   app.add_option("--cluster-folder", arguments.cluster.folder, "where it lies, for messages");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
-  const auto ended = run(arguments);
+  const auto ended = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
   return ended ? *ended : complain(ended.error());
 }

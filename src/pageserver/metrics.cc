@@ -22,13 +22,15 @@ const prometheus::Histogram::BucketBoundaries kSeconds = {0.00005, 0.0001, 0.000
                                                           0.005,   0.01,   0.025,   0.05,   0.1,   0.25,
                                                           1,       5,      30};
 
-// Gauges that are read when somebody scrapes.
 class ScrapedRegistry : public prometheus::Registry {
  public:
-  std::function<void()> refresh;
+  mutable std::mutex source_mutex;
+  Metrics::Source source;
   std::vector<prometheus::MetricFamily> Collect() const override {
-    if (refresh) refresh();
-    return prometheus::Registry::Collect();
+    std::vector<prometheus::MetricFamily> families = prometheus::Registry::Collect();
+    const std::lock_guard lock(source_mutex);
+    if (source) source(families);
+    return families;
   }
 };
 
@@ -86,54 +88,6 @@ struct Metrics::Impl {
                                        .Help("Open page service connections")
                                        .Register(*registry)
                                        .Add({});
-
-  using GaugeFamily = prometheus::Family<prometheus::Gauge>;
-  GaugeFamily& gauge(const char* name, const char* help) {
-    return prometheus::BuildGauge().Name(name).Help(help).Register(*registry);
-  }
-  GaugeFamily& last_record_lsn = gauge("pageserver_last_record_lsn", "End of the last record ingested, in bytes");
-  GaugeFamily& disk_consistent_lsn = gauge("pageserver_disk_consistent_lsn", "What survives a crash, in bytes");
-  GaugeFamily& open_layer_bytes = gauge("pageserver_open_layer_bytes", "Memory of the open layer");
-  GaugeFamily& frozen_layers = gauge("pageserver_frozen_layers", "Layers that wait to be written");
-  GaugeFamily& delta_layers = gauge("pageserver_delta_layers", "Delta layer files");
-  GaugeFamily& image_layers = gauge("pageserver_image_layers", "Image layer files");
-  GaugeFamily& layer_file_bytes = gauge("pageserver_layer_file_bytes", "Size of all layer files");
-  prometheus::Gauge& cache_hits =
-      gauge("pageserver_page_cache_hits", "Lookups of rebuilt pages that found one").Add({});
-  prometheus::Gauge& cache_misses =
-      gauge("pageserver_page_cache_misses", "Lookups of rebuilt pages that found none").Add({});
-
-  prometheus::Gauge& broken_tenants =
-      gauge("pageserver_broken_tenants", "Tenants that could not be loaded").Add({});
-  prometheus::Gauge& broken_timelines =
-      gauge("pageserver_broken_timelines", "Timelines that could not be loaded").Add({});
-
-  std::mutex source_mutex;
-  std::function<Values()> source;
-
-  void refresh() {
-    std::function<Values()> get;
-    {
-      std::lock_guard lock(source_mutex);
-      get = source;
-    }
-    if (!get) return;
-    const Values values = get();
-    cache_hits.Set(static_cast<double>(values.page_cache_hits));
-    cache_misses.Set(static_cast<double>(values.page_cache_misses));
-    broken_tenants.Set(static_cast<double>(values.broken_tenants));
-    broken_timelines.Set(static_cast<double>(values.broken_timelines));
-    for (const TimelineValues& t : values.timelines) {
-      const prometheus::Labels labels = {{"tenant_id", t.tenant}, {"timeline_id", t.timeline}};
-      last_record_lsn.Add(labels).Set(static_cast<double>(t.last_record_lsn));
-      disk_consistent_lsn.Add(labels).Set(static_cast<double>(t.disk_consistent_lsn));
-      open_layer_bytes.Add(labels).Set(static_cast<double>(t.open_layer_bytes));
-      frozen_layers.Add(labels).Set(static_cast<double>(t.frozen_layers));
-      delta_layers.Add(labels).Set(static_cast<double>(t.delta_layers));
-      image_layers.Add(labels).Set(static_cast<double>(t.image_layers));
-      layer_file_bytes.Add(labels).Set(static_cast<double>(t.layer_file_bytes));
-    }
-  }
 };
 
 Metrics::Metrics() : impl_(std::make_unique<Impl>()) {
@@ -143,10 +97,9 @@ Metrics::Metrics() : impl_(std::make_unique<Impl>()) {
                      .Register(*impl_->registry);
   for (size_t i = 0; i < kRequests; ++i)
     impl_->request_seconds[i] = &family.Add({{"request", kRequestNames[i]}}, kSeconds);
-  impl_->registry->refresh = [impl = impl_.get()] { impl->refresh(); };
 }
 
-Metrics::~Metrics() { impl_->registry->refresh = nullptr; }
+Metrics::~Metrics() = default;
 
 void Metrics::count_record(uint8_t rmgr, uint8_t info, uint64_t bytes) {
   impl_->wal_bytes.Increment(static_cast<double>(bytes));
@@ -182,9 +135,9 @@ void Metrics::count_refused_message(std::string_view reason) {
 
 void Metrics::count_connection(int change) { impl_->connections.Increment(change); }
 
-void Metrics::set_source(std::function<Values()> source) {
-  std::lock_guard lock(impl_->source_mutex);
-  impl_->source = std::move(source);
+void Metrics::set_source(Source source) {
+  std::lock_guard lock(impl_->registry->source_mutex);
+  impl_->registry->source = std::move(source);
 }
 
 std::shared_ptr<prometheus::Registry> Metrics::registry() const { return impl_->registry; }

@@ -16,6 +16,7 @@
 
 namespace prometheus {
 class Registry;
+struct MetricFamily;
 }
 
 namespace helium::pageserver {
@@ -38,24 +39,9 @@ class Metrics {
   // A logical message that claims to be a compute's and is not.
   void count_refused_message(std::string_view reason);
 
-  // Called at each scrape to set the values below.
-  struct TimelineValues {
-    std::string tenant, timeline;
-    uint64_t last_record_lsn = 0;
-    uint64_t disk_consistent_lsn = 0;
-    uint64_t open_layer_bytes = 0;
-    uint64_t frozen_layers = 0;
-    uint64_t delta_layers = 0;
-    uint64_t image_layers = 0;
-    uint64_t layer_file_bytes = 0;
-  };
-  struct Values {
-    std::vector<TimelineValues> timelines;
-    uint64_t page_cache_hits = 0;
-    uint64_t page_cache_misses = 0;
-    uint64_t broken_tenants = 0, broken_timelines = 0;
-  };
-  void set_source(std::function<Values()> source);
+  // Called at each scrape to append its own (scraped_metrics.h); not any more once another one is set.
+  using Source = std::function<void(std::vector<prometheus::MetricFamily>&)>;
+  void set_source(Source source);
 
   std::shared_ptr<prometheus::Registry> registry() const;
 

@@ -48,12 +48,13 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm || !redo::redo_is_native(record.rmgr)) continue;
     const std::string type = pg::record_type_name(record.rmgr, record.info, reader.pg_version());
-    if (!ref.image || ref.image->apply) {
+    const bool has_check_image = ref.image && !ref.image->apply;
+    const Result<std::string> compared = has_check_image ? compare(reader, record, ref, record_end_lsn) : "";
+    if (!has_check_image || (!compared && may_pass(compared.error()))) {
       std::lock_guard lock(mutex_);
       ++counts_[type].unchecked;
       continue;
     }
-    const Result<std::string> compared = compare(reader, record, ref, record_end_lsn);
     const bool differs = !compared || !compared->empty();
     if (metrics_) metrics_->count_redo_check(differs);
     std::lock_guard lock(mutex_);

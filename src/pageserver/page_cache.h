@@ -6,6 +6,8 @@
 
 #pragma once
 
+#include <array>
+#include <atomic>
 #include <cstdint>
 #include <list>
 #include <memory>
@@ -36,6 +38,8 @@ class PageCache {
 
   uint64_t hits() const;
   uint64_t misses() const;
+  // Pages that were read, by the records that it did not spare; the last: or more.
+  std::array<std::atomic<uint64_t>, 1026> pages_by_records{};
 
  private:
   struct Hash {

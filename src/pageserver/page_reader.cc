@@ -25,6 +25,14 @@ SharedBytes zero_page() {
   return page;
 }
 
+Result<SharedBytes> page_of(const Version& version) {
+  if (version.kind == ValueKind::kZeroPage) return zero_page();
+  if (version.kind != ValueKind::kImage)
+    return fail(ErrorCode::kCorrupt, fmt::format("a page has a {} as version", to_string(version.kind)));
+  if (version.bytes.size() == pg::kBlockSize) return version.bytes;
+  return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", version.bytes.size(), version.lsn));
+}
+
 }  // namespace
 
 PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<PageCache> cache)
@@ -131,33 +139,19 @@ Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
 
 // Newest first, the versions end with a base; from there, or from the newest cached page, redo runs forward.
 Result<SharedBytes> PageReader::rebuild(const Key& key, Lsn at, const Floor& floor, const Redo& redo) const {
-  HELIUM_ASSIGN(std::vector<Version> versions, store_->get_versions(key, at));
-  while (!versions.empty() && versions.back().lsn < floor.lsn) versions.pop_back();
-
   SharedBytes base;
-  size_t applied = versions.size();  // versions [0, applied) are still to be applied to `base`
-  for (size_t i = 0; i < versions.size(); ++i) {
-    if (versions[i].kind == ValueKind::kRecord) {
-      if (SharedBytes cached = cache_->find({cache_id_, key, versions[i].lsn}); !cached.empty()) {
-        base = std::move(cached);
-        applied = i;
-        break;
-      }
-      continue;
-    }
-    if (versions[i].kind == ValueKind::kImage) {
-      if (versions[i].bytes.size() != pg::kBlockSize)
-        return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", versions[i].bytes.size(),
-                                                     versions[i].lsn));
-      base = versions[i].bytes;
-    } else if (versions[i].kind == ValueKind::kZeroPage) {
-      base = zero_page();
-    } else {
-      return fail(ErrorCode::kCorrupt, fmt::format("a page has a {} as version", to_string(versions[i].kind)));
-    }
-    applied = i;
-    break;
+  const auto is_known = [&](const Version& version) {
+    if (version.lsn < floor.lsn) return true;
+    if (version.kind == ValueKind::kRecord) base = cache_->find({cache_id_, key, version.lsn});
+    return !base.empty();
+  };
+  HELIUM_ASSIGN(std::vector<Version> versions, store_->get_versions(key, at, std::cref(is_known)));
+  if (!versions.empty() && versions.back().lsn < floor.lsn) versions.pop_back();
+  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) {
+    HELIUM_ASSIGN(base, page_of(versions.back()));
   }
+  const size_t applied = versions.size() - !base.empty();  // versions [0, applied) are still to be applied to `base`
+  cache_->pages_by_records[std::min(applied, cache_->pages_by_records.size() - 1)].fetch_add(1, std::memory_order_relaxed);
   if (base.empty()) {
     if (!versions.empty() && versions.back().will_init) {
       base = zero_page();

@@ -26,6 +26,9 @@
 
 namespace helium::pageserver {
 
+// Of a read: it says nothing about the page. The object store is away, or we are stopping.
+inline bool may_pass(const Error& error) { return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled; }
+
 class PageReader {
  public:
   PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<PageCache> cache);
@@ -41,7 +44,7 @@ class PageReader {
                                           Lsn at) const;
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
-  // What rel_block and slru_block keys look like as of `at`; for the store's image maker.
+  // What rel_block and slru_block keys look like as of `at`; for images.
   Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
 
   struct RelFork {

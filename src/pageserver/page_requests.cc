@@ -35,21 +35,24 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
   std::vector<Bytes> summed;
   summed.reserve(request.blknos.size());
 
-  const auto add = [&](Result<layer::SharedBytes> page) {
+  const auto add = [&](Result<layer::SharedBytes> page) -> Status {
+    // The object store is away: the client asks again, for all.
+    if (!page && may_pass(page.error())) return fail(std::move(page).error());
     if (!page) {
       ++(page.error().code == ErrorCode::kRedo ? answer.redo_refused : answer.failed);
       reply.pages.push_back({std::move(page).error(), {}});
-      return;
+      return {};
     }
     pages.push_back(std::move(*page));
     reply.pages.push_back({std::nullopt, pages.back().view()});
+    return {};
   };
   if (const auto* rel = std::get_if<pg::RelTag>(&request.owner)) {
     HELIUM_ASSIGN(const auto size, reader.rel_size(*rel, lsn));
     if (!size) return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", *rel, lsn));
     HELIUM_ASSIGN(const bool with_checksums, timeline.data_checksums());
     for (const uint32_t blkno : request.blknos) {
-      add(reader.get_rel_page(*rel, *size, blkno, lsn));
+      HELIUM_TRY(add(reader.get_rel_page(*rel, *size, blkno, lsn)));
       if (!with_checksums || reply.pages.back().error) continue;
       summed.push_back(pages.back().to_bytes());
       pg::set_page_checksum(summed.back(), blkno);
@@ -57,7 +60,7 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
     }
   } else {
     const auto& segment = std::get<pg::SlruSegment>(request.owner);
-    for (const uint32_t page : request.blknos) add(reader.get_slru_page(segment, page, lsn));
+    for (const uint32_t page : request.blknos) HELIUM_TRY(add(reader.get_slru_page(segment, page, lsn)));
   }
   answer.frame = encode(reply);
   return answer;

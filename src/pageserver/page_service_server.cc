@@ -56,7 +56,7 @@ struct PageServiceServer::Connection {
   }
 
   bool is_superseded() const {
-    return hello.primary && hello.term > 0 && timeline->latest_term() > hello.term;
+    return hello.primary && hello.term > 0 && timeline->fence().latest_term() > hello.term;
   }
   // Its timeline was closed under it, to be rebuilt: the client comes back, to the new one.
   bool is_stale() const { return timeline->is_closed(); }
@@ -65,7 +65,7 @@ struct PageServiceServer::Connection {
   }
   Error fenced() const {
     return {ErrorCode::kFenced, fmt::format("term {} of timeline {} was superseded by term {}", hello.term,
-                                            hello.timeline.timeline, timeline->latest_term())};
+                                            hello.timeline.timeline, timeline->fence().latest_term())};
   }
 };
 
@@ -131,7 +131,7 @@ void PageServiceServer::accept_loop() {
     auto thread = start_thread([this, connection] {
       metrics_->count_connection(1);
       serve(connection);
-      if (connection->is_counted) connection->timeline->remove_primary(connection->hello.term);
+      if (connection->is_counted) connection->timeline->fence().remove_primary(connection->hello.term);
       metrics_->count_connection(-1);
       connection->output.drain();
       connection->ended = true;
@@ -224,13 +224,13 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));
   connection->hello = *hello;
   // It is taken at its word: but nobody who claims an absurd term may end the others.
-  if (const uint64_t known = connection->timeline->latest_term();
+  if (const uint64_t known = connection->timeline->fence().latest_term();
       hello->term > known && hello->term - known > wire::kGreetedTermStep) {
     return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: the latest one of timeline {} is {}", hello->term,
                                                  hello->timeline.timeline, known));
   }
   if (hello->primary) {
-    connection->timeline->add_primary(hello->term);
+    connection->timeline->fence().add_primary(hello->term);
     connection->is_counted = true;
   }
   if (connection->is_superseded()) return fail(connection->fenced());
@@ -262,39 +262,50 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   });
 }
 
+Result<Bytes> PageServiceServer::read(const Job& job, Lsn oldest_lsn, Metrics::Request& kind) {
+  const Timeline& timeline = *job.connection->timeline;
+  // The cutoff may overtake a primary's request. It might have asked a moment later, at a later position of its own.
+  const auto lsn_of = [&](const auto& request) {
+    return std::min(std::max(request.at.read_lsn, job.connection->hello.primary ? oldest_lsn : Lsn()), timeline.readable_lsn());
+  };
+  if (const auto* pages = std::get_if<wire::GetPagesRequest>(&job.message)) {
+    auto answered = answer_get_pages(timeline, *pages, lsn_of(*pages));
+    metrics_->count_pages(pages->blknos.size(), answered ? answered->redo_refused : 0,
+                          answered ? answered->failed : pages->blknos.size());
+    if (!answered) return fail(std::move(answered).error());
+    return std::move(answered->frame);
+  }
+  if (const auto* info = std::get_if<wire::RelInfoRequest>(&job.message)) {
+    kind = Metrics::Request::kRelInfo;
+    return answer_rel_info(timeline, *info, lsn_of(*info));
+  }
+  if (const auto* rels = std::get_if<wire::ListRelsRequest>(&job.message)) {
+    kind = Metrics::Request::kListRels;
+    return answer_list_rels(timeline, *rels, lsn_of(*rels));
+  }
+  if (const auto* slru = std::get_if<wire::ListSlruRequest>(&job.message)) {
+    kind = Metrics::Request::kListSlru;
+    return answer_list_slru(timeline, *slru, lsn_of(*slru));
+  }
+  kind = Metrics::Request::kBootstrap;
+  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job.message))
+    return answer_bootstrap(timeline, *bootstrap, job.connection->hello.version < 2);
+  if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&job.message)) return answer_bootstrap_files(timeline, *files);
+  return fail(ErrorCode::kInvalid, "a greeting may be said only once");
+}
+
 void PageServiceServer::answer(const std::shared_ptr<Job>& job, Status waited) {
   Connection& connection = *job->connection;
-  const Timeline& timeline = *connection.timeline;
+  const layer::TimelineStore& store = *connection.timeline->store();
   const auto begun = Clock::now();
   auto kind = Metrics::Request::kGetPages;
   Result<Bytes> frame = Bytes();
   if (!waited) {
     frame = fail(std::move(waited).error());
-  } else if (connection.is_superseded()) {
-    frame = fail(connection.fenced());
-  } else if (const auto* pages = std::get_if<wire::GetPagesRequest>(&job->message)) {
-    auto answered = answer_get_pages(timeline, *pages, std::min(pages->at.read_lsn, timeline.readable_lsn()));
-    metrics_->count_pages(pages->blknos.size(), answered ? answered->redo_refused : 0,
-                          answered ? answered->failed : pages->blknos.size());
-    if (answered) frame = std::move(answered->frame);
-    else frame = fail(std::move(answered).error());
-  } else if (const auto* info = std::get_if<wire::RelInfoRequest>(&job->message)) {
-    kind = Metrics::Request::kRelInfo;
-    frame = answer_rel_info(timeline, *info, std::min(info->at.read_lsn, timeline.readable_lsn()));
-  } else if (const auto* rels = std::get_if<wire::ListRelsRequest>(&job->message)) {
-    kind = Metrics::Request::kListRels;
-    frame = answer_list_rels(timeline, *rels, std::min(rels->at.read_lsn, timeline.readable_lsn()));
-  } else if (const auto* slru = std::get_if<wire::ListSlruRequest>(&job->message)) {
-    kind = Metrics::Request::kListSlru;
-    frame = answer_list_slru(timeline, *slru, std::min(slru->at.read_lsn, timeline.readable_lsn()));
-  } else if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->message)) {
-    kind = Metrics::Request::kBootstrap;
-    frame = answer_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
-  } else if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&job->message)) {
-    kind = Metrics::Request::kBootstrap;
-    frame = answer_bootstrap_files(timeline, *files);
-  } else {
-    frame = fail(ErrorCode::kInvalid, "a greeting may be said only once");
+  } else if (!connection.is_superseded()) {
+    Lsn cutoff_lsn;
+    do frame = read(*job, cutoff_lsn = store.gc_cutoff_lsn(), kind);
+    while (cutoff_lsn != store.gc_cutoff_lsn());
   }
   // Whatever was found: it may be of the successor's, and layers may have gone meanwhile.
   if (connection.is_superseded()) frame = fail(connection.fenced());
@@ -339,7 +350,7 @@ void PageServiceServer::end_unwanted() {
     }
     log::info("page service client fenced", {{"timeline", to_string(connection->hello.timeline)},
                                              {"term", connection->hello.term},
-                                             {"latest_term", connection->timeline->latest_term()}});
+                                             {"latest_term", connection->timeline->fence().latest_term()}});
     send(connection, encode(wire::ErrorReply{0, connection->fenced()}));
     connection->output.finish();
   }

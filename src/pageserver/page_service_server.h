@@ -53,6 +53,7 @@ class PageServiceServer {
   Status greet(const std::shared_ptr<Connection>& connection);
   void send(const std::shared_ptr<Connection>& connection, Bytes frame);
   void on_request(const std::shared_ptr<Connection>& connection, wire::ClientMessage message);
+  Result<Bytes> read(const Job& job, Lsn oldest_lsn, Metrics::Request& kind);
   void answer(const std::shared_ptr<Job>& job, Status waited);
   // Ends connections of terms that were superseded and of timelines that were closed, and joins threads of connections that ended.
   void sweep_loop();

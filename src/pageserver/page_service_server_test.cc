@@ -254,6 +254,19 @@ TEST_F(PageService, ReadsAtItsOwnPositionNeverSeeALaterPage) {
   EXPECT_EQ(static_cast<int>(client.expect<wire::GetPagesReply>().pages[0].page.back()), 1);
 }
 
+TEST_F(PageService, ACutoffThatOvertakesARequestFailsNoPrimary) {
+  const Lsn later = ingest(commit(1500));
+  ASSERT_TRUE(timeline_->checkpoint().has_value());
+  ASSERT_TRUE(timeline_->store()->forget_before(later, 0).has_value());
+  Client primary(server_->port(), id_, 3), tool(server_->port(), id_, 0);
+  for (Client* client : {&primary, &tool}) {
+    client->expect<wire::HelloAck>();
+    client->send(encode(pages(1, at_, Lsn(), {0})));
+  }
+  EXPECT_EQ(static_cast<int>(primary.expect<wire::GetPagesReply>().pages[0].page.back()), 1);
+  EXPECT_EQ(tool.expect<wire::ErrorReply>().error.code, ErrorCode::kLsnTooOld);
+}
+
 TEST_F(PageService, ASupersededComputeIsToldAtOnceAndGetsNothingMore) {
   Client old_compute(server_->port(), id_, 3);
   old_compute.expect<wire::HelloAck>();

@@ -141,7 +141,7 @@ TEST_F(Rebuild, ABranchThatAComputeWritesToMeanwhileStays) {
   const int asked = safekeeper_.asked();
   auto rebuilding = std::async(std::launch::async, [&] { return rebuild(); });
   ASSERT_TRUE(comes_true([&] { return safekeeper_.asked() > asked; }));
-  kid->add_primary(3);
+  kid->fence().add_primary(3);
   const Lsn end = wal_.add(commit(1004));
   const Status written = kid->ingest({end_, end, wal_.last_record()});
   ASSERT_TRUE(written.has_value()) << written.error().message;
@@ -158,10 +158,10 @@ TEST_F(Rebuild, ABranchWithAComputeThatHasNotWrittenYetStays) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
   const auto kid = *tenants_->find(kid_);
-  kid->add_primary(3);
+  kid->fence().add_primary(3);
   EXPECT_EQ(rebuild().error().code, ErrorCode::kUnavailable);
   EXPECT_FALSE(kid->is_closed());
-  kid->remove_primary(3);
+  kid->fence().remove_primary(3);
   const auto rebuilt = rebuild();
   EXPECT_TRUE(rebuilt.has_value()) << rebuilt.error().message;
 }

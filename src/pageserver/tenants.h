@@ -1,139 +1,79 @@
-// Tenants: every tenant and timeline of a pageserver, in memory and under <datadir>/tenants.
+// Tenants: which tenants a pageserver has: those under <datadir>/tenants, and those whose newest claim in the object store
+// names it. They come and go here, and get the broker's news; what is done for them now and then is caretaker.h's.
 //
-//   tenants/<tenant>/tenant                          the tenant exists (durable)
-//   tenants/<tenant>/timelines/<timeline>/index      the timeline exists: its store's index (docs/formats)
-//
-// Loading reads one small index per timeline, no layer. A tenant or timeline whose file is damaged or missing is kept as
-// broken, with what hangs on it, and concerns no other. Nothing of it is removed: a start removes only what a creation
-// did not finish, which has another name (unfinished_folder.h).
-// Errors: kExists, kNotFound, kInvalid, those of stores and initdb. Threads: safe from any. Creating a branch takes a
-// few milliseconds whatever its size.
+// A tenant that is broken concerns no other, and nothing of it is removed: a start removes only what a creation or a
+// removal did not finish, which has another name (layer/unfinished_folder.h).
+// Errors: kExists, kNotFound, kInvalid, those of Tenant. Threads: safe from any.
 
 #pragma once
 
-#include <atomic>
-#include <condition_variable>
-#include <filesystem>
-#include <map>
-#include <memory>
-#include <mutex>
-#include <optional>
-#include <set>
-#include <string>
-#include <thread>
-#include <vector>
-
-#include "base/ids.h"
 #include "broker/client.h"
-#include "pageserver/timeline.h"
-#include "pageserver/wal_receiver.h"
+#include "pageserver/tenant.h"
 
 namespace helium::pageserver {
 
-struct TenantsOptions {
-  std::filesystem::path data_dir;
-  std::filesystem::path pg_distrib_dir;  // empty: Debian's places
-  std::optional<HostPort> broker;
-  TimelineOptions timeline;
-  layer::StoreOptions store = layer::StoreOptions::defaults();
-};
+class Caretaker;
 
 class Tenants {
  public:
-  // A timeline, or why it could not be loaded.
-  struct Entry {
-    TenantTimelineId id;
-    std::shared_ptr<Timeline> timeline;    // empty when broken
-    std::shared_ptr<WalReceiver> receiver;
-    std::optional<TimelineId> ancestor_id;
-    std::string broken;
-    bool being_rebuilt = false;  // for a moment: it comes back
-  };
-
+  // Loads from the local disk, and waits a moment for the object store; what takes longer goes on behind.
   static Result<std::unique_ptr<Tenants>> open(TenantsOptions options);
   ~Tenants();  // stops
+  const TenantsOptions& options() const { return options_; }
 
-  Status create_tenant(const TenantId& tenant);
-  struct TenantEntry {
-    TenantId id;
-    std::string broken;  // why it could not be loaded; empty if it was
-  };
-  std::vector<TenantEntry> list_tenants() const;
+  Status create_tenant(const TenantId& id);
+  // From the object store, whoever has it: that one publishes and deletes nothing any more.
+  Status attach_tenant(const TenantId& id);
+  // It stays in the object store, and leaves this disk.
+  Status detach_tenant(const TenantId& id);
+  // Everything of it, its WAL in the object store too. May be repeated.
+  Status delete_tenant(const TenantId& id);
+  // Adds those that the object store says are ours. Until it has succeeded, a tenant that is not known is kUnavailable.
+  Status discover();
 
-  struct NewTimeline {
-    TimelineId id;
-    std::optional<int> pg_version;            // of a root, 15 if not given; a branch has its ancestor's
-    std::optional<bool> data_checksums;       // of a root; else as the version's initdb does
-    std::optional<TimelineId> ancestor_id;    // makes it a branch
-    std::optional<Lsn> ancestor_start_lsn;    // none: the ancestor's end, as far as we have it
-    bool exact = false;                       // not rounded down; may lie ahead, where a record ends (record_end.h)
-    std::vector<HostPort> safekeepers;        // that have the ancestor's WAL, besides those that the broker told of
-  };
-  Result<std::shared_ptr<Timeline>> create_timeline(const TenantId& tenant, const NewTimeline& request);
+  Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
+  std::vector<std::shared_ptr<Tenant>> tenants() const;
+  std::vector<TimelineEntry> all_timelines() const;
 
-  // rebuild.cc: forgets what a branch, and all branches that hang on it, have of their own, and takes it again from WAL,
-  // each from its branch point on. All the WAL that it was made of is read through first, so it takes as long as that;
-  // ingest follows. The ids, ancestors first. Open connections to them are closed, and come back to what is new.
-  // One at a time: it may take hours, and who asked holds one of the API's few threads, also when he has gone.
-  // Errors: kExists: another one is at work; kNotFound; kInvalid: a root; kUnavailable: a branch is just being created, a
-  // compute uses one of them, or no safekeeper answers; kLsnTooOld: none has all of one's WAL; kCanceled. Then nothing was changed.
-  // Those of the disk: those that were not made empty before are there as they were, and it can be asked for again.
-  Result<std::vector<TimelineId>> rebuild(const TenantTimelineId& id, std::vector<HostPort> safekeepers);
-
+  // As Tenant has them.
+  Result<std::shared_ptr<Timeline>> create_timeline(const TenantId& id, const NewTimeline& request);
+  Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const;
+  Result<TimelineEntry> find_entry(const TenantTimelineId& id) const;
+  Result<std::vector<TimelineEntry>> list_timelines(const TenantId& id) const;
+  void hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const;
+  // One at a time (kExists): it may take hours, and who asked holds one of the API's few threads, also when he has gone.
+  Result<std::vector<TimelineId>> rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers);
   // Those that still read WAL end with kCanceled, and so do later ones: the pageserver is about to stop.
   void cancel_rebuilds() { rebuilds_canceled_ = true; }
-
-  // kNotFound; kCorrupt when it is broken; kUnavailable while it is being rebuilt.
-  Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const;
-  Result<Entry> find_entry(const TenantTimelineId& id) const;
-  // kNotFound: no such tenant.
-  Result<std::vector<Entry>> list_timelines(const TenantId& tenant) const;
-  std::vector<Entry> all_timelines() const;
-
-  // A safekeeper that has the timeline's WAL up to `upto`.
-  void hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto);
 
   // Freezes and flushes everything (bounded by what the disk allows), then ends all threads.
   void stop();
 
  private:
-  struct Tenant {
-    std::map<TimelineId, Entry> timelines;
-    std::set<TimelineId> being_created;
-    std::string broken;
-  };
-
-  explicit Tenants(TenantsOptions options) : options_(std::move(options)) {}
+  explicit Tenants(TenantsOptions options);
   Status load();
-  void load_tenant(const TenantId& id);
-  // The folders of its timelines. An error is why the tenant is broken.
-  Result<std::vector<std::string>> open_tenant_folder(const TenantId& id) const;
-  Result<std::shared_ptr<layer::TimelineStore>> create_root_store(const TenantTimelineId& id, int pg_version);
-  Result<std::shared_ptr<Timeline>> create_root(const TenantTimelineId& id, const NewTimeline& request);
-  Result<std::shared_ptr<Timeline>> create_branch(const TenantTimelineId& id, const NewTimeline& request);
-  Status check_ahead(const std::shared_ptr<Timeline>& ancestor, Lsn lsn, const NewTimeline& request) const;
-  Status make_empty(const Entry& entry);
-  Result<std::shared_ptr<Timeline>> open_timeline(const TenantTimelineId& id, const std::shared_ptr<Timeline>& ancestor);
-  void add(const std::shared_ptr<Timeline>& timeline);
-  void on_progress(const broker::TimelineProgress& progress);
-  void housekeeping();
+  // These with lifecycle_mutex_.
+  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs);
+  Status give_up(Tenant& tenant, std::string_view successor);
+  Status remove(const TenantId& id);
+  Result<layer::Claim> claim_of(const TenantId& id) const;
 
-  std::filesystem::path tenant_dir(const TenantId& tenant) const;
-  std::filesystem::path timeline_dir(const TenantTimelineId& id) const;
+  void on_progress(const broker::TimelineProgress& progress);
+  void tell_news(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
+  std::mutex lifecycle_mutex_;  // one tenant comes or goes at a time; before mutex_
+  std::atomic<bool> has_discovered_;
+
   mutable std::mutex mutex_;
-  std::map<TenantId, Tenant> tenants_;
-  std::set<TenantId> tenants_being_created_;
+  std::map<TenantId, std::shared_ptr<Tenant>> tenants_;
   // What the broker said last, for timelines that come later.
-  std::map<std::pair<TenantTimelineId, uint64_t>, broker::TimelineProgress> progress_;
+  std::map<std::pair<TenantTimelineId, uint64_t>, std::pair<HostPort, Lsn>> news_;
 
   std::unique_ptr<broker::BrokerClient> broker_;
-  std::condition_variable stopping_changed_;
-  bool stopping_ = false;
+  std::unique_ptr<Caretaker> caretaker_;
   std::atomic<bool> rebuilds_canceled_{false};
-  std::mutex rebuild_mutex_;  // before mutex_; held by the rebuild that is at work
-  std::thread housekeeper_;
+  std::mutex rebuild_mutex_;  // held by the rebuild that is at work
 };
 
 }  // namespace helium::pageserver

@@ -53,9 +53,8 @@ class Loading : public TestTimeline {
     return all;
   }
   std::string tenant_error(const TenantId& id) const {
-    for (const Tenants::TenantEntry& entry : tenants_->list_tenants())
-      if (entry.id == id) return entry.broken;
-    return "not there";
+    const auto tenant = tenants_->tenant(id);
+    return tenant ? (*tenant)->why_broken() : "not there";
   }
   // Moves a file away, starts, and finds that nothing else is gone and that the timeline is broken, because of it.
   void expect_missing(const fs::path& file) {

@@ -22,9 +22,7 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
   HELIUM_ASSIGN(TimelineMetadata metadata, decode_timeline_metadata(store->metadata()));
   std::shared_ptr<Timeline> timeline(
       new Timeline(id, std::move(store), std::move(ancestor), std::move(metadata), std::move(options)));
-  // The flush thread outlives no timeline: close() and the destructor stop the store first.
-  timeline->store_->set_image_maker(
-      [raw = timeline.get()](const Key& key, Lsn lsn) { return raw->reader_.page_of_key(key, lsn); });
+  timeline->store_->set_interpreter(&timeline->interpreter_);  // close() and the destructor stop the store first
   // Also with a state: a rebuild may drop that, and an ancestor that stands before the branch point comes by only once.
   if (timeline->ancestor_) timeline->ancestor_->want_position(timeline->store_->ancestor_lsn());
   return timeline;
@@ -44,14 +42,18 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
   if (!metadata_.state) return;
   newest_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
   history_ = metadata_.state->history;
-  if (!history_.empty()) latest_term_ = history_term_ = history_.back().term;
+  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
 }
 
 Timeline::~Timeline() { close(); }
 
-void Timeline::close() {
+void Timeline::stop_waiting() {
   closing_ = true;
   waiters_.close();
+}
+
+void Timeline::close() {
+  stop_waiting();
   store_->stop();
 }
 
@@ -161,7 +163,9 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
     want_position(lsn);  // before the second look: ingest may have passed it meanwhile
     if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
   }
-  if (auto start = start_point(lsn)) return BranchPoint{lsn, std::move(*start)};
+  Result<StartPoint> exactly = start_point(lsn);
+  if (exactly) return BranchPoint{lsn, std::move(*exactly)};
+  if (exactly.error().code != ErrorCode::kInvalid) return fail(std::move(exactly).error());
   HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), lsn));
   if (!stored)
     return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} keeps no WAL position at or before {}", id_.timeline, lsn));
@@ -179,6 +183,18 @@ void Timeline::forget_position(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->forget_position(lsn);
   std::lock_guard lock(progress_mutex_);
   if (const auto found = wanted_.find(lsn); found != wanted_.end()) wanted_.erase(found);
+}
+
+Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
+  std::lock_guard lock(forgetting_mutex_);
+  if (history_keepers_.use_count() > 1)
+    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
+  return store_->forget_before(cutoff_lsn, now);
+}
+
+std::shared_ptr<void> Timeline::keep_history() {
+  std::lock_guard lock(forgetting_mutex_);
+  return history_keepers_;
 }
 
 // --- WAL ---
@@ -201,8 +217,9 @@ Result<Lsn> Timeline::start_ingest() {
       // Made at a position that the ancestor did not keep, and rebuilt since. The branch's first record says all.
       HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
       if (!stored) return fail(Error(start.error()));
-      HELIUM_ASSIGN(const StartPoint before, start_point(stored->lsn));
-      state = IngestState{Lsn(), start_lsn(), before.checkpoint, {}};
+      HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));
+      HELIUM_ASSIGN(const pg::Checkpoint checkpoint, checkpoint_at(start_lsn(), before));
+      state = IngestState{Lsn(), start_lsn(), checkpoint, {}};
     } else {
       return fail(Error(start.error()));
     }
@@ -261,11 +278,7 @@ Result<bool> Timeline::announce_history(const TermHistory& history) {
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                  to_string(history), to_string(history_), have));
   history_ = history;
-  if (!history_.empty()) {
-    std::lock_guard progress_lock(progress_mutex_);
-    history_term_ = std::max(history_term_, history_.back().term);
-    update_latest_term_locked();
-  }
+  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
   return true;
 }
 
@@ -274,27 +287,6 @@ Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
   if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                to_string(history), to_string(history_), upto));
-}
-
-void Timeline::add_primary(uint64_t term) {
-  std::lock_guard lock(progress_mutex_);
-  primaries_.insert(term);
-  update_latest_term_locked();
-}
-
-void Timeline::remove_primary(uint64_t term) {
-  std::lock_guard lock(progress_mutex_);
-  if (const auto found = primaries_.find(term); found != primaries_.end()) primaries_.erase(found);
-  update_latest_term_locked();
-}
-
-bool Timeline::has_primary() const {
-  std::lock_guard lock(progress_mutex_);
-  return !primaries_.empty();
-}
-
-void Timeline::update_latest_term_locked() {
-  latest_term_.store(primaries_.empty() ? history_term_ : std::max(history_term_, *primaries_.rbegin()), std::memory_order_release);
 }
 
 void Timeline::set_ingest_error(std::string why) {
@@ -312,6 +304,7 @@ std::string Timeline::ingest_error() const {
 
 Status Timeline::freeze_locked() {
   if (!ingest_ || !ingest_->state().last_record_start.is_valid()) return {};  // nothing came yet
+  HELIUM_TRY(ingest_->store_position());
   IngestState state = ingest_->state();
   state.history = history_;
   TimelineMetadata metadata = metadata_;
@@ -323,8 +316,9 @@ Status Timeline::freeze_locked() {
 
 bool Timeline::freeze_is_due_locked(Clock::time_point now) {
   const uint64_t open = store_->open_bytes();
+  const bool owes_memory = still_owes_memory();
   if (open == 0) last_freeze_ = now;
-  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->should_freeze() ||
+  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->should_freeze() || owes_memory ||
                       now - last_freeze_ >= options_.checkpoint_timeout);
 }
 
@@ -332,14 +326,27 @@ Status Timeline::freeze_if_due(Clock::time_point now) {
   while (true) {
     {
       std::lock_guard lock(ingest_mutex_);
-      if (!freeze_is_due_locked(now)) return {};
-      if (!store_->freeze_would_wait()) return freeze_locked();
+      const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->freeze_would_wait();
+      if (is_due && !must_wait) HELIUM_TRY(freeze_locked());
+      if (!must_wait && !still_owes_memory()) return {};
     }
-    while (store_->freeze_would_wait()) {
-      if (closing_) return fail(ErrorCode::kCanceled, "the timeline is being closed");
-      std::this_thread::sleep_for(kRoomPoll);
-    }
+    if (closing_) return fail(ErrorCode::kCanceled, "the timeline is being closed");
+    std::this_thread::sleep_for(kRoomPoll);
   }
+}
+
+bool Timeline::still_owes_memory() {
+  if (owes_memory_ && store_->memory_bytes() == 0) owes_memory_ = false;
+  return owes_memory_;
+}
+
+void Timeline::rest() {
+  std::lock_guard lock(ingest_mutex_);
+  if (!ingest_ || store_->freeze_would_wait() || !freeze_locked()) return;
+  metadata_.state = ingest_->state();
+  ingest_.reset();
+  std::lock_guard progress_lock(progress_mutex_);
+  recent_ = {};
 }
 
 Status Timeline::checkpoint() {

@@ -22,9 +22,11 @@
 
 #include "base/ids.h"
 #include "layer/store.h"
+#include "pageserver/fence.h"
 #include "pageserver/ingest.h"
 #include "pageserver/lsn_waiters.h"
 #include "pageserver/oracle.h"
+#include "pageserver/page_interpreter.h"
 #include "pageserver/page_reader.h"
 #include "pageserver/recent_records.h"
 #include "wire/term_history.h"
@@ -62,6 +64,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
   Lsn wanted_lsn() const { return waiters_.wanted(); }  // a reader waits for WAL up to there
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
+  Lsn oldest_lsn() const { return std::max(start_lsn(), store_->gc_cutoff_lsn()); }  // of the window of history
   Lsn readable_lsn() const;
   // Every ancestor has what this timeline inherits from it; always true of a root. While it is not, this and readable_lsn()
   // walk over the ancestors: call them without locks that others need.
@@ -84,7 +87,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   enum class Rounding { kDown, kExact };
   // Where a branch that was asked for at `lsn` begins: with kDown the last WAL position at or before it, with kExact
   // `lsn` itself (or, if that lies in the past and no record ends there, as kDown). A position ahead of
-  // last_record_lsn is remembered, and its StartPoint stays empty. Errors: kLsnTooOld: before the timeline's start;
+  // last_record_lsn is remembered, and its StartPoint stays empty. Errors: kLsnTooOld: before the timeline's window;
   // kLsnInFuture: kDown, and it lies ahead; kUnavailable: not inherits_all() yet.
   struct BranchPoint {
     Lsn lsn;
@@ -115,12 +118,16 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Everything up to last_record_lsn is on disk when it returns. The error of the first write that fails meanwhile.
   Status checkpoint();
 
-  // The highest term that was seen in a history, or that a connected primary claims: a compute of a lower one is superseded.
-  uint64_t latest_term() const { return latest_term_.load(std::memory_order_acquire); }
-  // A compute that writes, for as long as it is connected; once for each connection.
-  void add_primary(uint64_t term);
-  void remove_primary(uint64_t term);
-  bool has_primary() const;
+  // No WAL has come for a while: it is frozen, and what ingest had in memory goes until the next start_ingest().
+  void rest();
+  // It is frozen soon, and ingest waits until all is on disk. Any thread.
+  void give_memory_back() { owes_memory_ = true; }
+
+  // As the store has it; kUnavailable while anybody keeps the history: as long as the result of keep_history() lives.
+  Status forget_before(Lsn cutoff_lsn, layer::UnixSeconds now);
+  std::shared_ptr<void> keep_history();
+
+  Fence& fence() const { return fence_; }
 
   const Oracle* oracle() const { return options_.check_redo ? &oracle_ : nullptr; }
 
@@ -128,6 +135,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   void housekeep(Clock::time_point now);
   // Waiters get kCanceled; flushing stops. Reads go on until the last reference is gone.
   void close();
+  void stop_waiting();  // the first half of it: checkpoint() still works
   bool is_closed() const { return closing_; }
 
  private:
@@ -139,19 +147,22 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   bool freeze_is_due_locked(Clock::time_point now);
   // Precondition: the store's freeze would not wait. Only who holds ingest_mutex_ freezes, so that it stays so.
   Status freeze_locked();
-  void update_latest_term_locked();  // with progress_mutex_
+  bool still_owes_memory();
 
   const TenantTimelineId id_;
-  const TimelineMetadata metadata_;  // as loaded; `state` goes on in ingest_
+  TimelineMetadata metadata_;  // constant but for `state`, which ingest_mutex_ guards, and which goes on in ingest_
   const TimelineOptions options_;
   const std::shared_ptr<layer::TimelineStore> store_;
   const std::shared_ptr<Timeline> ancestor_;
   PageReader reader_;
+  const PageInterpreter interpreter_{reader_, [this] { return inherits_all(); }};
   LsnWaiters waiters_;
   Oracle oracle_;
   std::atomic<uint64_t> last_record_lsn_;
-  std::atomic<uint64_t> latest_term_{0};
-  std::atomic<bool> closing_{false};
+  mutable Fence fence_;
+  std::mutex forgetting_mutex_;
+  const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();  // by its count of uses
+  std::atomic<bool> closing_{false}, owes_memory_{false};
   mutable std::atomic<bool> inherits_all_{false};  // was seen once
 
   mutable std::mutex ingest_mutex_;  // guards the three below; held while WAL is applied, never while waiting for the disk
@@ -165,8 +176,6 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   std::optional<StartPoint> newest_;   // at last_record_lsn
   RecentRecords recent_;
   std::multiset<Lsn> wanted_;
-  uint64_t history_term_ = 0;          // the highest one of all histories
-  std::multiset<uint64_t> primaries_;  // the terms that they claim
   std::string ingest_error_;
 };
 

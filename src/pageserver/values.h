@@ -86,7 +86,7 @@ struct WalPosition {
   uint64_t next_full_xid = 0;
   uint32_t next_multi = 0;
   uint32_t next_multi_offset = 0;
-  int64_t time = 0;            // of a commit or abort: microseconds since 2000-01-01; 0 if the record has none
+  int64_t time = 0;            // the latest of all commits and aborts up to here: microseconds since 2000-01-01; 0: not known
   friend bool operator==(const WalPosition&, const WalPosition&) = default;
 };
 Bytes encode(const WalPosition& value);

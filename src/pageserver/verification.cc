@@ -24,7 +24,7 @@ Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the timeline's start, {}{}", wanted, timeline.start_lsn(),
                                                    timeline.ancestor() ? "; verify its ancestor" : ""));
   HELIUM_ASSIGN(const auto position, timeline.store()->get_latest(layer::Key::wal_position(), wanted));
-  return position ? std::max(position->lsn, timeline.start_lsn()) : timeline.start_lsn();
+  return position ? std::max(position->lsn, timeline.oldest_lsn()) : timeline.oldest_lsn();
 }
 
 }  // namespace
@@ -40,7 +40,7 @@ Verification::Verification(std::shared_ptr<Timeline> timeline, std::vector<HostP
   state_.request = request_;
   state_.from_lsn = from_lsn_;
   state_.to_lsn = to_lsn_;
-  if (auto thread = start_thread([this] { run(); })) {
+  if (auto thread = start_thread([this, kept = timeline_->keep_history()] { run(); })) {
     thread_ = std::move(*thread);
   } else {
     state_.phase = VerifyState::Phase::kFailed;
@@ -139,7 +139,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
     }
     if (now - last_feedback > kLook) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->disk_consistent_lsn())));
+      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->store()->remote_consistent_lsn())));
     }
   }
   return {};
@@ -176,25 +176,23 @@ Status Verification::check_pages() {
 }
 
 Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& request) {
-  HELIUM_ASSIGN(const Tenants::Entry entry, tenants_.find_entry(id));
+  HELIUM_ASSIGN(const TimelineEntry entry, tenants_.find_entry(id));
   if (!entry.timeline) return fail(ErrorCode::kInvalid, "the timeline is broken: " + entry.broken);
   if (!entry.timeline->inherits_all()) return fail(entry.timeline->waits_for_ancestor());
+  const auto until_it_runs = entry.timeline->keep_history();
   const Lsn end = entry.timeline->readable_lsn();
   const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
   if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead: the timeline ends at {}", to, end));
-  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(entry.timeline->start_lsn())));
+  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(entry.timeline->oldest_lsn())));
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the range from {} to {} is empty", from, to));
-
-  std::vector<HostPort> sources = entry.receiver->known_sources();
-  for (const HostPort& safekeeper : request.safekeepers)
-    if (std::ranges::find(sources, safekeeper) == sources.end()) sources.push_back(safekeeper);
 
   std::shared_ptr<Verification> last;  // ends outside of the lock
   std::lock_guard lock(mutex_);
   last = verifications_[id];
   if (last && last->is_running())
     return fail(ErrorCode::kExists, "a verification of this timeline is at work: wait for it, or cancel it (DELETE)");
-  verifications_[id] = std::make_shared<Verification>(entry.timeline, std::move(sources), request, from, to, metrics_);
+  verifications_[id] =
+      std::make_shared<Verification>(entry.timeline, entry.wal_sources(request.safekeepers), request, from, to, metrics_);
   return {};
 }
 

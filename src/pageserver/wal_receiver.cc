@@ -155,7 +155,7 @@ Status WalReceiver::stream(const HostPort& source) {
     }
     if (now - last_feedback > std::chrono::milliseconds(200)) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->disk_consistent_lsn()));
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn()));
     }
     std::lock_guard lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
@@ -168,6 +168,7 @@ Status WalReceiver::stream(const HostPort& source) {
     if (now - last_wal > kIdle && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
       log::info("WAL stream ended for now: nothing comes", {{"timeline", to_string(timeline_->id())},
                                                             {"lsn", timeline_->last_record_lsn()}});
+      timeline_->rest();
       return {};
     }
   }

@@ -177,6 +177,7 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
     Bytes buffer(std::min(size, kCopyBytes));
     for (uint64_t offset = 0; offset < size; offset += kCopyBytes) {
       const MutableByteView piece = MutableByteView(buffer).first(std::min(size - offset, kCopyBytes));
+      if (is_canceled_) return fail(ErrorCode::kCanceled, "stopping");
       HELIUM_TRY(read(offset, piece));
       HELIUM_TRY(pwrite_all(file, piece, offset));
     }

@@ -12,6 +12,7 @@
 
 #include <unistd.h>
 
+#include <atomic>
 #include <filesystem>
 #include <map>
 #include <mutex>
@@ -37,6 +38,7 @@ class DirectoryStore : public ObjectStore {
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override;
   Status remove(std::string_view key) override;
   Status remove_many(std::span<const std::string> keys) override;
+  void cancel() override { is_canceled_ = true; }  // put_from() alone: the others are short
   std::string describe() const override { return folder_.string(); }
 
  private:
@@ -56,6 +58,7 @@ class DirectoryStore : public ObjectStore {
 
   const std::filesystem::path folder_;
   const Sync sync_;
+  std::atomic<bool> is_canceled_{false};
   std::mutex durable_mutex_;
   std::map<std::string, int64_t> durable_;  // folders whose names are, and when each was made
 };

@@ -9,31 +9,39 @@
 #include <filesystem>
 #include <string>
 
-#include "base/result.h"
+#include "io/disk.h"
 
-namespace helium::pageserver {
+namespace helium::layer {
 
 class UnfinishedFolder {
  public:
-  explicit UnfinishedFolder(std::filesystem::path final_path);
+  UnfinishedFolder(Disk& disk, std::filesystem::path final_path);
   // Removes the folder, under whichever name, unless keep() was called.
   ~UnfinishedFolder();
   UnfinishedFolder(const UnfinishedFolder&) = delete;
   UnfinishedFolder& operator=(const UnfinishedFolder&) = delete;
 
-  // Removes what an earlier attempt left. The caller makes the folder.
-  Status clear();
+  // Removes what an earlier attempt left. The caller makes the folder, and its content durable.
+  Status clear() { return disk_.remove_tree(partial_); }
   const std::filesystem::path& path() const { return partial_; }
   Status publish();
   void keep() { kept_ = true; }
 
   // The name that it was to get; empty if `name` is not one of these.
   static std::string name_of(const std::string& name);
+  static void remove(Disk& disk, const std::filesystem::path& folder);  // one that a start finds; trouble is logged
 
  private:
+  Disk& disk_;
   const std::filesystem::path final_, partial_;
   bool published_ = false;
   bool kept_ = false;
 };
 
-}  // namespace helium::pageserver
+// The other way: a folder gets this ending in one durable step, and is removed then.
+inline constexpr std::string_view kDeletedSuffix = ".deleted";
+
+// What is said of a file that a folder under its own name lacks.
+std::string missing_file(const std::filesystem::path& file);
+
+}  // namespace helium::layer

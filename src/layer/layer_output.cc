@@ -1,0 +1,78 @@
+#include "layer/layer_output.h"
+
+#include "layer/interpreter.h"
+
+namespace helium::layer {
+
+LayerOutput::~LayerOutput() {
+  if (is_kept_) return;
+  for (const LayerDesc& layer : layers_)
+    (void)home_.disk->remove_file(home_.folder + "/" + layer_name(layer));  // else at the next start
+}
+
+void LayerOutput::begin(const LayerRange& covers, uint64_t split_weight, uint32_t pruned_for) {
+  entry_ = {covers, std::nullopt, 0, pruned_for};
+  split_weight_ = split_weight;
+}
+
+Status LayerOutput::begin_key(const Key& key) {
+  if (entry_.weight >= split_weight_) {
+    LayerRange rest = entry_.covers;
+    rest.keys.start = key;
+    HELIUM_TRY(end_before(key));
+    begin(rest, split_weight_, entry_.pruned_for);
+  }
+  if (!entry_.layer && !bounds_.is_image()) entry_.covers.keys.start = key;
+  if (!writer_) {
+    file_ = {.range = {bounds_.kind, {entry_.covers.keys.start, bounds_.keys.end}, bounds_.lsns},
+             .id = new_layer_id(home_.random())};
+    HELIUM_ASSIGN(writer_, LayerWriter::create(home_.disk, home_.folder + "/" + layer_name(file_), file_.range, packing_));
+  }
+  entry_.layer = file_;
+  key_ = key;
+  key_weight_ = 0;
+  return {};
+}
+
+Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_id) {
+  if (canceled_.load(std::memory_order_relaxed)) return fail(ErrorCode::kCanceled, "write a layer: stopping");
+  if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
+  // A block of an image weighs a page, also where redo refuses its records: another image would not be lighter.
+  const uint64_t weight = bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
+  if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)
+    heavy_keys_.push_back(key);
+  key_weight_ += weight;
+  entry_.weight += weight;
+  file_.weight += weight;
+  return writer_->add({key, version.lsn}, version.kind, version.will_init, version.bytes, share_id);
+}
+
+Status LayerOutput::end() {
+  if (entry_.layer && !bounds_.is_image()) entry_.covers.keys.end = key_.next();
+  if (entry_.layer || bounds_.is_image()) entries_.push_back(entry_);
+  return writer_ && file_.weight >= file_weight_ ? close_file() : Status();
+}
+
+Status LayerOutput::end_before(const Key& key) {
+  entry_.covers.keys.end = key;
+  splits_.push_back(key);
+  return end();
+}
+
+Status LayerOutput::close_file() {
+  HELIUM_ASSIGN(const LayerHeader header, writer_->finish());
+  writer_.reset();
+  file_.file_size = header.file_size;
+  layers_.push_back(file_);
+  for (LayoutEntry& entry : entries_) {
+    if (entry.layer && entry.layer->id == file_.id) entry.layer = file_;
+  }
+  return {};
+}
+
+Status LayerOutput::finish() {
+  if (writer_) HELIUM_TRY(close_file());
+  return layers_.empty() ? Status() : home_.disk->sync_folder(home_.folder);
+}
+
+}  // namespace helium::layer

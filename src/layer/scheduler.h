@@ -1,0 +1,75 @@
+// Scheduler: the threads on which all stores of a process flush, run jobs and upload; so many, however many timelines.
+//
+// A lane takes one step of each task that wants one, in turn: a timeline with much to do starves no other. A step that
+// fails is logged once, and taken again after a delay that doubles up to five seconds. Safe from any thread.
+
+#pragma once
+
+#include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <thread>
+#include <vector>
+
+#include "base/ids.h"
+#include "base/result.h"
+
+namespace helium::layer {
+
+enum class NextStep { kWhenWoken, kAtOnce, kLater };
+
+class Task;
+
+class Lane {
+ public:
+  // `what` is for the log: "<what> failed, trying again".
+  Lane(std::string what, size_t threads);
+  ~Lane();  // after its tasks
+
+ private:
+  friend class Task;
+  using TimePoint = std::chrono::steady_clock::time_point;
+  void work();
+  void enqueue_locked(Task& task, std::chrono::milliseconds delay);
+  void after_step_locked(Task& task, const Result<NextStep>& next);
+
+  const std::string what_;
+  std::mutex mutex_;  // also guards the tasks' states
+  std::condition_variable due_changed_, step_ended_;
+  std::set<std::pair<TimePoint, Task*>> due_;
+  bool stopping_ = false;
+  std::vector<std::thread> threads_;
+};
+
+class Task {
+ public:
+  // Without a lane it never runs.
+  Task(Lane* lane, TimelineId timeline, std::function<Result<NextStep>()> step)
+      : lane_(lane), timeline_(timeline), step_(std::move(step)) {}
+  ~Task() { end(); }
+
+  void wake();  // a step begins after this call; the delay after a failure is not cut short
+  void end();   // no step runs any more when it returns; not from a step
+
+ private:
+  friend class Lane;
+  Lane* const lane_;
+  const TimelineId timeline_;
+  const std::function<Result<NextStep>()> step_;
+  Lane::TimePoint due_;
+  std::chrono::milliseconds retry_delay_{0};  // 0: the last step did not fail
+  bool is_running_ = false, is_woken_ = false, has_ended_ = false;
+};
+
+struct Scheduler {
+  Lane flushes{"flushing a layer", 2};
+  Lane jobs{"compacting layers", std::max(2u, std::thread::hardware_concurrency() / 4)};
+  Lane uploads{"uploading layers", 4};
+
+  static const std::shared_ptr<Scheduler>& process_wide();
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,109 @@
+// TenantStore::attach: claim, list, take what is later there than here, let the stores upload.
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "layer/tenant_store.h"
+#include "layer/unfinished_folder.h"
+
+namespace helium::layer {
+
+Status TenantStore::check_attached() const {
+  if (!options_.remote) return {};
+  if (options_.remote->is_lost()) return fail(options_.remote->lose());
+  if (is_attached_) return {};
+  return fail(ErrorCode::kUnavailable,
+              "the tenant waits for the object store, " + options_.remote->store()->describe() + ": try again");
+}
+
+Status TenantStore::attach(Take take) {
+  if (!options_.remote || is_attached_ || options_.remote->is_lost()) return check_attached();
+  RemoteTenant& remote = *options_.remote;
+  if (remote.generation() == 0) HELIUM_TRY(claim(take));
+  HELIUM_ASSIGN(Listing listing, remote.list());
+  HELIUM_TRY(remote.confirm());  // so nothing in the list is a successor's
+  HELIUM_TRY(catch_up(listing));
+  for (const Member& member : members()) {
+    if (!member.store) continue;
+    const RemoteObjects& there = listing[member.id];
+    // An upload was cut short: a folder may list a name that is not durable, and makes all so when it is asked for one.
+    if (there.newest() != member.loaded && !there.layers.empty())
+      HELIUM_TRY(remote.store()->size(remote.layer_prefix(member.id) + there.layers.begin()->first));
+    member.store->begin_uploads(there, remove_from_);
+    // Before anybody uses it: a tombstone of the earlier owner's may still be on its way.
+    const Status owned = remove_from_ != 0 && !there.indexes.empty() ? member.store->upload() : Status();
+    if (!owned && owned.error().code != ErrorCode::kCorrupt) return owned;
+  }
+  is_attached_ = true;
+  options_.budget->enforce();
+  return {};
+}
+
+Status TenantStore::claim(Take take) {
+  RemoteTenant& remote = *options_.remote;
+  HELIUM_ASSIGN(const Claim newest, remote.newest_claim());
+  was_deleted_ = newest.owner == Claim::kDeleted;
+  if (was_deleted_) return fail(ErrorCode::kNotFound, "the tenant was deleted");
+  if (newest.generation > 0 && newest.owner != owner_) {
+    if (take == Take::kIfOurs) return fail(remote.lose());
+    if (newest.owner != Claim::kNobody) remove_from_ = options_.clock() + kLeasePeriod;
+    // Deletions that we did not finish while it was ours: others may have gone on with those timelines.
+    for (const auto& [id, ancestor_id] : removals_) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
+    HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));
+    const std::lock_guard lock(mutex_);
+    removals_.clear();
+  }
+  uint32_t generation = newest.generation;
+  for (const Member& member : members()) {
+    if (member.store) generation = std::max(generation, member.loaded.generation);
+  }
+  if (generation > newest.generation && take == Take::kIfOurs) {
+    return fail(ErrorCode::kUnavailable,
+                remote.store()->describe() +
+                    " lacks the tenant's last claim: is it mounted, and the right one? "
+                    "If it is meant to be new, 'helium tenant attach' uploads what the pageserver's disk has");
+  }
+  return remote.claim({generation + 1, owner_});
+}
+
+// An index is compared as it was loaded: what was flushed on top of a stale one since is stale, too.
+Status TenantStore::catch_up(const Listing& listing) {
+  std::vector<TimelineIndex> later;
+  std::vector<TimelineId> deleted;
+  bool must_load = std::exchange(was_interrupted_, true);
+  for (const auto& [id, there] : listing) {
+    const std::optional<Member> here = find(id);
+    const bool is_ours = here && here->store && there.newest().generation == options_.remote->generation();
+    if (removals_.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
+    if (there.indexes.empty()) continue;  // a creation that did not end, or the first upload of another disk, which may come back
+    if (there.is_deleted()) {
+      if (here || there.indexes.size() > 1 || !there.layers.empty()) deleted.push_back(id);
+      must_load |= here.has_value();
+      const std::lock_guard lock(mutex_);
+      tombstones_.insert(id);
+      continue;
+    }
+    Result<TimelineIndex> index = options_.remote->get_index(id, there.newest());
+    const ErrorCode code = index ? ErrorCode() : index.error().code;
+    if (index) later.push_back(std::move(*index));
+    else if (code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew)
+      unreadable_.emplace(id, index.error());
+    else return fail(std::move(index).error());
+    must_load = true;
+  }
+  if (must_load) stop();
+  Status done;
+  for (size_t i = 0; i < later.size() && done; ++i) done = put_local_index(later[i]);
+  for (size_t i = 0; i < deleted.size() && done; ++i) done = mark_deleted(deleted[i]);
+  if (!later.empty()) log::info("indexes taken from the object store", {{"path", dir_.string()}, {"timelines", later.size()}});
+  if (must_load) HELIUM_TRY(load());
+  was_interrupted_ = false;
+  return done;
+}
+
+Status TenantStore::put_local_index(const TimelineIndex& index) {
+  HELIUM_TRY(options_.disk->make_folders(folder_of(index.timeline_id) / "layers"));
+  return options_.disk->replace_file(folder_of(index.timeline_id) / "index", encode_timeline_index(index));
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,134 @@
+// The management API's part about history, space and the lives of tenants (docs/pageserver_api.md).
+
+#include "pageserver/api_support.h"
+#include "pageserver/lsn_at_time.h"
+
+namespace helium::pageserver {
+namespace {
+
+Result<std::shared_ptr<Tenant>> tenant_of(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  return tenants.tenant(id);
+}
+
+Result<std::shared_ptr<Timeline>> timeline_of(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  return tenants.find(id);
+}
+
+template <Status (Tenants::*kAct)(const TenantId&)>
+Result<json> act_on_tenant(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_TRY((tenants.*kAct)(id));
+  return json::object();
+}
+
+template <bool kChanges>
+Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_ASSIGN(const TenantConfig config, kChanges ? tenant->change_config(request.body) : tenant->config());
+  return json::parse(encode(config));
+}
+
+Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  const auto tenant = tenants.tenant(id.tenant);
+  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message);  // 404 would say that the timeline is gone
+  HELIUM_TRY((*tenant)->delete_timeline(id.timeline));
+  return json::object();
+}
+
+Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "name the time: ?timestamp=2026-11-22T06:00:00Z");
+  HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
+  HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
+  return json{{"lsn", to_string(lsn)}};
+}
+
+Result<json> lease(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const std::string text, text_field(body, "lsn"));
+  HELIUM_ASSIGN(const Lsn asked, parse_lsn(text));
+  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline->branch_point(asked, Timeline::Rounding::kDown));
+  // A record's end that only memory knows could be neither renewed nor started from later.
+  HELIUM_ASSIGN(const auto stored, timeline->store()->get_latest(layer::Key::wal_position(), point.lsn));
+  const Lsn lsn = stored ? stored->lsn : point.lsn;
+  const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
+  HELIUM_TRY(timeline->store()->lease({lsn, until}));
+  return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
+}
+
+Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  const Lsn oldest = timeline->oldest_lsn(), end = timeline->readable_lsn();
+  HELIUM_ASSIGN(const auto forks, timeline->reader().list_all_rels(end));
+  uint64_t blocks = 0;
+  for (const PageReader::RelFork& fork : forks) blocks += fork.size.nblocks;
+  const layer::StoreStats stats = timeline->store()->stats();
+  return json{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
+              {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
+              {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest}};
+}
+
+// By the system's clock: who asks agrees with it.
+Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_TRY(timeline->store()->correct_samples());
+  HELIUM_TRY(tenant->forget_history(tenants.options().store.clock(), timeline->id().timeline));
+  return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
+}
+
+// For about a second: it holds one of the API's few threads, and who asks again can show progress.
+Result<json> compact(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  layer::JobOrder order;
+  for (const auto& [name, text] : request.query) {
+    if (name != "upto_lsn" && name != "images_upto_lsn")
+      return fail(ErrorCode::kInvalid, "the parameters are upto_lsn and images_upto_lsn");
+    HELIUM_ASSIGN((name == "upto_lsn" ? order.compact_upto_lsn : order.image_upto_lsn), parse_lsn(text));
+  }
+  order.compact_upto_lsn = std::max(order.compact_upto_lsn, order.image_upto_lsn);
+  bool more = true;
+  for (const auto until = Clock::now() + std::chrono::seconds(1); more && Clock::now() < until;) {
+    HELIUM_ASSIGN(more, timeline->store()->run_job(order));
+  }
+  if (!more) HELIUM_TRY(timeline->store()->upload());
+  return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
+}
+
+Result<json> evict(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!tenants.options().object_store)
+    return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy");
+  HELIUM_TRY(timeline->checkpoint());
+  HELIUM_TRY(timeline->store()->upload());
+  timeline->store()->evict();
+  return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
+}
+
+}  // namespace
+
+void add_engine_routes(http::Server& server, Tenants& tenants) {
+  const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&)) {
+    server.route(method, std::string("/v1/tenant/:tenant_id") + path,
+                 [&tenants, handle](const http::Request& request) { return answer(handle(tenants, request)); });
+  };
+  route("DELETE", "", act_on_tenant<&Tenants::delete_tenant>);
+  route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
+  route("POST", "/detach", act_on_tenant<&Tenants::detach_tenant>);
+  route("GET", "/config", tenant_config<false>);
+  route("PUT", "/config", tenant_config<true>);
+  route("DELETE", "/timeline/:timeline_id", delete_timeline);
+  route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
+  route("POST", "/timeline/:timeline_id/lsn_lease", lease);
+  route("GET", "/timeline/:timeline_id/size", timeline_size);
+  route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
+  route("PUT", "/timeline/:timeline_id/compact", compact);
+  route("PUT", "/timeline/:timeline_id/evict", evict);
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,84 @@
+#include "pageserver/caretaker.h"
+
+#include <algorithm>
+
+#include "base/log.h"
+
+namespace helium::pageserver {
+
+Caretaker::Caretaker(Tenants& tenants)
+    : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
+  quick_ = std::jthread([this] {
+    while (rest(std::chrono::milliseconds(200))) look_at_timelines();
+  });
+  slow_ = std::jthread([this] {
+    do look_at_tenants();
+    while (rest(std::chrono::seconds(1)));
+  });
+  std::unique_lock lock(mutex_);
+  changed_.wait_for(lock, std::chrono::seconds(3), [this] { return has_looked_; });
+}
+
+Caretaker::~Caretaker() {
+  const std::lock_guard lock(mutex_);
+  stopping_ = true;
+  changed_.notify_all();
+}
+
+bool Caretaker::rest(std::chrono::milliseconds time) {
+  std::unique_lock lock(mutex_);
+  return !changed_.wait_for(lock, time, [this] { return stopping_; });
+}
+
+void Caretaker::look_at_timelines() {
+  const auto now = Clock::now();
+  const std::vector<TimelineEntry> entries = tenants_.all_timelines();
+  std::vector<std::pair<uint64_t, Timeline*>> by_memory;
+  for (const TimelineEntry& entry : entries) {
+    if (!entry.timeline) continue;
+    entry.timeline->housekeep(now);
+    entry.receiver->look();
+    if (const uint64_t bytes = entry.timeline->store()->memory_bytes(); bytes > 0)
+      by_memory.emplace_back(bytes, entry.timeline.get());
+  }
+  // The largest pay: a tenant that loads at full speed makes no small one wait.
+  std::sort(by_memory.begin(), by_memory.end());
+  uint64_t sum = 0;
+  for (const auto& [bytes, timeline] : by_memory)
+    if ((sum += bytes) > tenants_.options().memory_bytes) timeline->give_memory_back();
+}
+
+void Caretaker::look_at_tenants() {
+  const auto now = Clock::now();
+  std::optional<layer::UnixSeconds> history_now;
+  if (now - last_gc_ >= tenants_.options().gc_period) {
+    history_now = clock_.read(tenants_.options().store.clock(), now);
+    last_gc_ = now;
+  }
+  note(TenantId(), tenants_.discover());
+  for (const auto& tenant : tenants_.tenants())
+    if (const Status done = look_at(*tenant, history_now); !done || history_now) note(tenant->id(), done);
+  const std::lock_guard lock(mutex_);
+  has_looked_ = true;
+  changed_.notify_all();
+}
+
+Status Caretaker::look_at(Tenant& tenant, std::optional<layer::UnixSeconds> history_now) {
+  Status done = tenant.catch_up();
+  if (done) {
+    if (history_now) done = tenant.forget_history(*history_now);
+    return done || done.error().code == ErrorCode::kUnavailable ? Status() : done;  // an ancestor is behind, say: next time
+  }
+  if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
+  if (done.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kLeasePeriod);
+  return tenant.is_broken() || tenant.is_closed() || done.error().code == ErrorCode::kFenced ? Status() : done;  // those were said
+}
+
+void Caretaker::note(const TenantId& tenant, const Status& status) {
+  if (status || status.error().code == ErrorCode::kCanceled) troubles_.erase(tenant);
+  else if (std::exchange(troubles_[tenant], status.error().code) != status.error().code)
+    log::warn("the care of tenants failed, trying again",
+              {{"tenant", tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,46 @@
+// Fence: the latest term of a timeline. A compute of a lower one is superseded, and is told nothing any more.
+//
+// It is the highest that was seen in a term history, or that a connected primary claims. Safe from any thread.
+
+#pragma once
+
+#include <algorithm>
+#include <atomic>
+#include <mutex>
+#include <set>
+
+namespace helium::pageserver {
+
+class Fence {
+ public:
+  uint64_t latest_term() const { return latest_term_.load(std::memory_order_acquire); }
+
+  void saw_in_history(uint64_t term) {
+    change([&] { history_term_ = std::max(history_term_, term); });
+  }
+  // A compute that writes, for as long as it is connected; once for each connection.
+  void add_primary(uint64_t term) {
+    change([&] { primaries_.insert(term); });
+  }
+  void remove_primary(uint64_t term) {
+    change([&] { primaries_.extract(term); });
+  }
+  bool has_primary() const {
+    const std::lock_guard lock(mutex_);
+    return !primaries_.empty();
+  }
+
+ private:
+  void change(const auto& work) {
+    const std::lock_guard lock(mutex_);
+    work();
+    latest_term_.store(std::max(history_term_, primaries_.empty() ? 0 : *primaries_.rbegin()), std::memory_order_release);
+  }
+
+  std::atomic<uint64_t> latest_term_{0};
+  mutable std::mutex mutex_;
+  uint64_t history_term_ = 0;
+  std::multiset<uint64_t> primaries_;
+};
+
+}  // namespace helium::pageserver

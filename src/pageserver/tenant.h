@@ -1,0 +1,141 @@
+// Tenant: the timelines of one tenant at work: one Timeline and one WalReceiver over each store of its layer::TenantStore.
+//
+//   tenant.cc  loading, attaching, deleting, history     timeline_creation.cc  roots and branches     rebuild.cc
+//
+//   <datadir>/tenants/<tenant>/tenant     it exists; beside it what layer/tenant_store.h describes
+//
+// When stores are replaced (the object store had later indexes, a rebuild) so are their timelines: connections to the old
+// ones are closed, and come back. Errors: those of TenantStore. Threads: safe from any.
+
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <shared_mutex>
+
+#include "layer/tenant_store.h"
+#include "pageserver/tenant_config.h"
+#include "pageserver/timeline.h"
+#include "pageserver/wal_receiver.h"
+
+namespace helium::pageserver {
+
+struct TenantsOptions {
+  std::filesystem::path data_dir;
+  std::filesystem::path pg_distrib_dir;  // empty: Debian's places
+  std::optional<HostPort> broker;
+  std::shared_ptr<ObjectStore> object_store;  // empty: the local disk is the truth
+  std::string owner = "1";                    // this pageserver, in claims
+  uint64_t memory_bytes = 1 << 30;            // for the open and frozen layers of all timelines
+  std::chrono::seconds gc_period{60};
+  TimelineOptions timeline;
+  layer::StoreOptions store = layer::StoreOptions::defaults();
+};
+
+// A timeline, or why it could not be loaded.
+struct TimelineEntry {
+  TenantTimelineId id;
+  std::shared_ptr<Timeline> timeline;  // empty when broken
+  std::shared_ptr<WalReceiver> receiver;
+  std::optional<TimelineId> ancestor_id;
+  std::string broken;
+
+  // Where its WAL may be: at those that the broker told of, and at these.
+  std::vector<HostPort> wal_sources(const std::vector<HostPort>& named) const;
+};
+
+struct NewTimeline {
+  TimelineId id;
+  std::optional<int> pg_version;          // of a root, 15 if not given; a branch has its ancestor's
+  std::optional<bool> data_checksums;     // of a root; else as the version's initdb does
+  std::optional<TimelineId> ancestor_id;  // makes it a branch
+  std::optional<Lsn> ancestor_start_lsn;  // none: the ancestor's end, as far as we have it
+  bool exact = false;                     // not rounded down; may lie ahead, where a record ends (record_end.h)
+  std::vector<HostPort> safekeepers;      // that have the ancestor's WAL, besides those that the broker told of
+};
+
+class Tenant {
+ public:
+  using Take = layer::TenantStore::Take;
+  static std::filesystem::path folder(const TenantsOptions& options, const TenantId& id);
+  static Status make_folder(const TenantsOptions& options, const TenantId& id);
+
+  // Loads it from the local disk. `on_added` is told of each timeline once it can be found. `options` outlive it.
+  Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added);
+  ~Tenant() { close(); }
+
+  const TenantId& id() const { return id_; }
+  uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
+  bool is_broken() const { return !broken_.empty(); }
+  const std::string& why_broken() const { return broken_; }
+  bool is_closed() const { return is_closed_; }
+  bool was_deleted() const { return stores_.was_deleted(); }
+  // Why it cannot do all: kCorrupt: it is broken; kUnavailable: not attached yet; kFenced: somebody else has it.
+  Status check_active() const;
+  // Attaches it, reads its settings, ends deletions: as far as these are still to do.
+  Status catch_up();
+  // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
+  // else has is only closed.
+  Status give_up(std::string_view successor);
+  void stop();  // flushes what the disk takes, and closes
+  // For one that somebody else has: so long after the first call. Until then its computes can change over.
+  void stop_if_lost_for(layer::UnixSeconds seconds);
+
+  // kNotFound; kUnavailable where the object store may still bring it.
+  Result<TimelineEntry> find_entry(const TimelineId& id) const;
+  Result<std::shared_ptr<Timeline>> find(const TimelineId& id) const;  // also kCorrupt: it is broken
+  std::vector<TimelineEntry> timelines() const;
+  // A safekeeper that has the timeline's WAL up to `upto`.
+  void hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const;
+
+  // A branch takes a few milliseconds whatever its size.
+  Result<std::shared_ptr<Timeline>> create_timeline(const NewTimeline& request);
+  // With its layers and its WAL in the object store. May be repeated. Errors: kExists: it has branches, or a compute.
+  Status delete_timeline(const TimelineId& id);
+
+  // Forgets what a branch, and all branches that hang on it, have of their own, and takes it again from WAL,
+  // each from its branch point on. All the WAL that it was made of is read through first, so it takes as long as that;
+  // ingest follows. The ids, ancestors first.
+  // Errors: kNotFound; kInvalid: a root; kUnavailable: a branch came meanwhile, a compute uses one of them, or no safekeeper
+  // answers; kLsnTooOld: none has all of one's WAL; kCanceled. Then nothing was changed.
+  // Those of the disk: those that were not made empty before are there as they were, and it can be asked for again.
+  Result<std::vector<TimelineId>> rebuild(const TimelineId& id, const std::vector<HostPort>& safekeepers,
+                                          const std::atomic<bool>& canceled);
+
+  Result<TenantConfig> config() const;
+  Result<TenantConfig> change_config(std::string_view json_text);
+  // Raises the cutoffs of its timelines, or of one, to the window as of `now`. The first error, when all were tried.
+  Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
+
+ private:
+  Status load();
+  void close();
+  TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
+  void follow_stores();  // with tree_mutex_ for itself
+  Status finish_deletions();
+  Status check_all_in_store() const;
+  Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
+  Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
+  Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
+
+  const TenantId id_;
+  const TenantsOptions& options_;
+  const std::function<void(const TimelineEntry&)> on_added_;
+  const Take take_;
+  const layer::UnixSeconds loaded_at_;
+  std::atomic<layer::UnixSeconds> lost_at_{0};
+  std::string broken_;  // constant after construction
+  std::atomic<bool> is_closed_{false};
+
+  std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
+  layer::TenantStore stores_;
+
+  mutable std::mutex mutex_;  // guards what follows; never held for long
+  std::map<TimelineId, TimelineEntry> timelines_;
+  Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
+};
+
+// Of what safekeepers keep in the object store (docs/formats/object_store.md).
+inline std::string wal_prefix(const TenantId& tenant) { return "wal/" + to_string(tenant) + "/"; }
+
+}  // namespace helium::pageserver

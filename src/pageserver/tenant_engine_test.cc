@@ -1,0 +1,221 @@
+// Goal: what the engine needs of the pageserver: windows, times, copied databases, and tenants that live in an object store.
+// Method: hand-made WAL; several pageservers in this process over one store in memory. The layers' own model: layer/model.
+
+#include <gtest/gtest.h>
+
+#include "pageserver/feeding_safekeeper.h"
+#include "pageserver/history_clock.h"
+#include "pageserver/lsn_at_time.h"
+#include "pageserver/tenants.h"
+#include "pageserver/test_timeline.h"
+#include "store/memory_store.h"
+
+namespace helium::pageserver {
+namespace {
+
+class Window : public TestTimeline {
+ protected:
+  void forget_all() {
+    ASSERT_TRUE(timeline_->checkpoint().has_value());
+    ASSERT_TRUE(timeline_->store()->forget_before(timeline_->last_record_lsn(), 0).has_value());
+    for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->run_job({Lsn::max(), Lsn::max()})).has_value());
+  }
+  // Seconds behind 2040-01-01.
+  static Timestamp at_second(int second) { return *parse_timestamp("2040-01-01 00:00:00Z") + std::chrono::seconds(second); }
+  Lsn commit_at(int second) {
+    ByteWriter time;
+    time.u64(static_cast<uint64_t>((at_second(second) - *parse_timestamp("2000-01-01 00:00:00Z")).count()));
+    return ingest(RecordBuilder(pg::Rmgr::kXact, 0x00, 1000).main(time.view()));
+  }
+};
+
+TEST_F(Window, ACopyOfACopyOutlivesItsSourcesAndTheirHistory) {
+  const auto in = [](uint32_t dbnode) { return pg::RelTag{1663, dbnode, kRel.relnode, kRel.forknum}; };
+  const auto copy = [&](uint32_t from, uint32_t to) {
+    ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({to, 1663, from, 1663})));
+  };
+  ingest(full_page(in(5), 0, 1));
+  ingest(full_page(in(5), 500, 2));  // zeros between
+  copy(5, 6);
+  ingest(full_page(in(6), 0, 3));
+  copy(6, 7);
+  for (const uint32_t dbnode : {5, 6}) ingest(commit_that_drops(1001, in(dbnode)));
+  forget_all();
+  restart();
+  const Lsn end = timeline_->last_record_lsn();
+  EXPECT_EQ(fill_of(in(7), 0, end), 3);
+  EXPECT_EQ(fill_of(in(7), 250, end), 0);
+  EXPECT_EQ(fill_of(in(7), 500, end), 2);
+  ingest(commit_that_drops(1002, in(7)));
+  forget_all();
+  EXPECT_TRUE(timeline_->store()->index()->retention.points.empty());
+}
+
+TEST_F(Window, ATimeIsTheLastPositionBeforeALaterCommit) {
+  const Lsn first = commit_at(10), second = commit_at(20), out_of_order = commit_at(15);
+  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(9)), kStart);
+  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(10)), first);
+  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(19)), first);
+  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(20)), out_of_order);
+  EXPECT_EQ(lsn_at_time(*timeline_, Timestamp()).error().code, ErrorCode::kLsnTooOld);
+  restart();
+  const Lsn cutoff = ingest(full_page(kRel, 0, 1));  // no commit
+  forget_all();
+  commit_at(30);
+  restart();
+  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(25)), cutoff);
+  EXPECT_EQ(timeline_->branch_point(cutoff + 8, Timeline::Rounding::kDown)->lsn, cutoff);
+  EXPECT_TRUE(lsn_at_time(*timeline_, at_second(19)).error().message.contains("begins at 2040-01-01 00:00:20+00"));
+  EXPECT_EQ(timeline_->branch_point(second, Timeline::Rounding::kDown).error().code, ErrorCode::kLsnTooOld);
+}
+
+TEST_F(Window, ABranchOfABranchThatIsRoundedDownIntoTheRootKeepsItsPages) {
+  ingest(full_page(kRel, 0, 1));
+  const Lsn position = ingest(commit(1001)), no_position = ingest(full_page(kRel, 0, 2));
+  const auto kid = branch(timeline_, *timeline_->branch_point(no_position, Timeline::Rounding::kExact), "kid");
+  const auto leaf = branch(kid, {position}, "leaf");
+  ingest(full_page(kRel, 0, 3));
+  forget_all();
+  timeline_ = leaf;
+  EXPECT_EQ(fill_of(kRel, 0, position), 1);
+}
+
+TEST_F(Window, StaysWhileItIsVerified) {
+  auto kept = timeline_->keep_history();
+  EXPECT_EQ(timeline_->forget_before(Lsn::max(), 0).error().code, ErrorCode::kUnavailable);
+  kept.reset();
+  EXPECT_TRUE(timeline_->forget_before(Lsn::max(), 0).has_value());
+}
+
+TEST_F(Window, ATimelineGoesOnAfterARest) {
+  const Lsn before = ingest(full_page(kRel, 0, 1));
+  timeline_->rest();
+  EXPECT_EQ(*timeline_->start_ingest(), before);
+  EXPECT_EQ(fill_of(kRel, 0, ingest(full_page(kRel, 1, 2))), 1);
+}
+
+TEST_F(Window, ASizeShortensItButNotBelowAnHour) {
+  const std::vector<layer::LsnAndTime> samples{{Lsn(100), 0}, {Lsn(200), 5000}, {Lsn(300), 9000}, {Lsn(400), 10'000}};
+  EXPECT_EQ(window_start({}, samples, 10'000), Lsn());
+  EXPECT_EQ(window_start({5001, 0}, samples, 10'000), Lsn(100));
+  EXPECT_EQ(window_start({0, 0}, samples, 10'000), Lsn(400));
+  EXPECT_EQ(window_start({.pitr_max_bytes = 201}, samples, 10'000), Lsn(100));
+  EXPECT_EQ(window_start({.pitr_max_bytes = 1}, samples, 10'000), Lsn(200));
+}
+
+TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
+  constexpr layer::UnixSeconds kNow = 1'800'000'000, kWrong = kNow + 1'000'000'000;
+  const Clock::time_point start;
+  HistoryClock running(*real_disk(), folder_ / "clock");
+  EXPECT_EQ(running.read(kNow, start), kNow);
+  EXPECT_EQ(running.read(kWrong, start + std::chrono::seconds(60)), kNow + 120);
+  for (int life = 0; life < 3; ++life) EXPECT_EQ(HistoryClock(*real_disk(), folder_ / "clock").read(kWrong, start), kNow + 86'400);
+  EXPECT_EQ(HistoryClock(*real_disk(), folder_ / "clock").read(kNow + 500, start), kNow + 500);
+}
+
+// Pageserver "a" begins with a timeline that was made without an object store, as the first release made them.
+class Owners : public TestTimeline {
+ protected:
+  void SetUp() override {
+    TestTimeline::SetUp();
+    first_ = ingest(full_page(kRel, 0, 7));
+    ASSERT_TRUE(timeline_->checkpoint().has_value());
+    timeline_.reset();
+    objects_->before = [this](auto, auto) { return is_away_ ? fail(ErrorCode::kUnavailable, "away") : Status(); };
+    options_.data_dir = folder_ / "a";
+    options_.object_store = objects_;
+    options_.timeline = options();
+    ASSERT_TRUE(Tenant::make_folder(options_, tenant_).has_value());
+    std::filesystem::rename(folder_ / "root", Tenant::folder(options_, tenant_) / "timelines" / to_string(root_id_.timeline));
+  }
+  std::unique_ptr<Tenants> start(const std::string& name) {
+    options_.owner = name;
+    options_.data_dir = folder_ / name;
+    return *Tenants::open(options_);
+  }
+  void use(Tenants& tenants) {
+    ASSERT_TRUE(comes_true([&] { return tenants.find(root_id_) && (is_away_ || (*tenants.tenant(tenant_))->config()); }));
+    timeline_ = *tenants.find(root_id_);
+    ASSERT_TRUE(timeline_->start_ingest().has_value());
+  }
+  Status publish() {
+    HELIUM_TRY(timeline_->checkpoint());
+    return timeline_->store()->upload();
+  }
+  NewTimeline a_branch() const { return {.id = random_id<TimelineId>(), .ancestor_id = root_id_.timeline}; }
+
+  const TenantId tenant_ = root_id_.tenant;
+  const std::shared_ptr<MemoryStore> objects_ = std::make_shared<MemoryStore>();
+  std::atomic<bool> is_away_{false};
+  TenantsOptions options_;
+  Lsn first_;
+};
+
+TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
+  const auto a = start("a"), b = start("b");
+  use(*a);
+  const NewTimeline branch = a_branch();
+  ASSERT_TRUE(a->create_timeline(tenant_, branch).has_value());
+  ASSERT_TRUE(b->attach_tenant(tenant_).has_value());
+  const std::vector<ObjectInfo> before = *objects_->list("");
+  const Lsn later = ingest(full_page(kRel, 0, 8));
+  EXPECT_EQ(publish().error().code, ErrorCode::kFenced);
+  EXPECT_EQ(timeline_->store()->remote_consistent_lsn(), first_);
+  EXPECT_EQ(a->create_timeline(tenant_, a_branch()).error().code, ErrorCode::kFenced);
+  EXPECT_EQ((*a->tenant(tenant_))->delete_timeline(branch.id).error().code, ErrorCode::kFenced);
+  EXPECT_EQ(a->delete_tenant(tenant_).error().code, ErrorCode::kFenced);
+  EXPECT_EQ(fill_of(kRel, 0, later), 8);
+  ASSERT_TRUE(a->detach_tenant(tenant_).has_value());
+  for (const ObjectInfo& object : before) EXPECT_TRUE(objects_->size(object.key).has_value()) << object.key;
+  use(*b);
+  EXPECT_EQ(fill_of(kRel, 0, first_), 7);
+  EXPECT_TRUE(publish().has_value());
+}
+
+TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {
+  is_away_ = true;
+  auto a = start("a");
+  use(*a);
+  const Lsn later = ingest(full_page(kRel, 0, 8));
+  EXPECT_EQ(publish().error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(a->create_timeline(tenant_, a_branch()).error().code, ErrorCode::kUnavailable);
+  is_away_ = false;
+  ASSERT_TRUE(comes_true([&] { return timeline_->store()->remote_consistent_lsn() == later; }));
+  a.reset();
+  std::filesystem::remove_all(folder_ / "a");
+  is_away_ = true;
+  a = start("a");
+  EXPECT_EQ(a->find(root_id_).error().code, ErrorCode::kUnavailable) << "computes wait";
+  is_away_ = false;
+  use(*a);
+  EXPECT_EQ(fill_of(kRel, 0, later), 8);
+}
+
+TEST_F(Owners, AnIndexThatCannotBeReadStopsAllForgetting) {
+  auto a = start("a");
+  use(*a);
+  const NewTimeline branch = a_branch();
+  ASSERT_TRUE(a->create_timeline(tenant_, branch).has_value());
+  ASSERT_TRUE(a->detach_tenant(tenant_).has_value());
+  const std::string key = objects_->list("tenants/" + to_string(tenant_) + "/index/" + to_string(branch.id))->back().key;
+  ASSERT_TRUE(objects_->put(key, Bytes(200), PutMode::kReplace).has_value());
+  ASSERT_TRUE(a->attach_tenant(tenant_).has_value());
+  const auto tenant = *a->tenant(tenant_);
+  EXPECT_TRUE(tenant->forget_history(INT32_MAX).error().message.contains(key));
+  EXPECT_EQ(tenant->delete_timeline(root_id_.timeline).error().code, ErrorCode::kExists);
+  ASSERT_TRUE(tenant->delete_timeline(branch.id).has_value());
+  EXPECT_TRUE(tenant->forget_history(INT32_MAX).has_value());
+}
+
+TEST_F(Owners, MemoryAndHistoryAreGivenUpByThemselves) {
+  options_.memory_bytes = 1;
+  options_.gc_period = {};
+  const auto a = start("a");
+  use(*a);
+  ASSERT_TRUE((*a->tenant(tenant_))->change_config(R"({"pitr_interval_seconds": 0})").has_value());
+  const Lsn later = ingest(full_page(kRel, 0, 8));
+  EXPECT_TRUE(comes_true([&] { return timeline_->oldest_lsn() == later; }));
+}
+
+}  // namespace
+}  // namespace helium::pageserver

@@ -1,0 +1,96 @@
+// Tenant::create_timeline: a root from initdb, or a branch.
+
+#include "base/log.h"
+#include "io/pg_distribution.h"
+#include "pageserver/format.h"
+#include "pageserver/initdb_import.h"
+#include "pageserver/initdb_run.h"
+#include "pageserver/record_end.h"
+#include "pageserver/tenant.h"
+
+namespace helium::pageserver {
+namespace {
+
+constexpr int kDefaultPgVersion = 15;
+
+Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
+  if (request.pg_version && *request.pg_version != ancestor.pg_version())
+    return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} is of PostgreSQL {} like it, not {}",
+                                                 *request.ancestor_id, ancestor.pg_version(), *request.pg_version));
+  if (!request.data_checksums) return {};
+  HELIUM_ASSIGN(const bool data_checksums, ancestor.data_checksums());
+  if (*request.data_checksums == data_checksums) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} has data checksums {} like it", *request.ancestor_id,
+                                               data_checksums ? "on" : "off"));
+}
+
+}  // namespace
+
+Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
+  if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id is zero");
+  HELIUM_TRY(check_active());  // an attach may hold the lock for as long as the object store is silent
+  const std::shared_lock beside_others(tree_mutex_);
+  HELIUM_TRY(check_active());
+  if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} exists already", request.id));
+  TimelineEntry ancestor;
+  if (request.ancestor_id) {
+    HELIUM_TRY(find(*request.ancestor_id));
+    ancestor = *find_entry(*request.ancestor_id);
+  }
+  HELIUM_ASSIGN(const auto store, request.ancestor_id ? create_branch(request, ancestor) : create_root(request));
+  const TimelineEntry entry = open_entry({request.id, request.ancestor_id, store}, ancestor.timeline);
+  {
+    const std::lock_guard lock(mutex_);
+    timelines_[request.id] = entry;
+  }
+  if (entry.timeline) on_added_(entry);
+  return find(request.id);
+}
+
+Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
+  const int pg_version = request.pg_version.value_or(kDefaultPgVersion);
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir, find_pg_bin_dir(options_.pg_distrib_dir, pg_version));
+  const bool data_checksums = request.data_checksums.value_or(has_checksums_by_default(pg_version));
+  HELIUM_ASSIGN(const std::filesystem::path cluster,
+                cached_initdb(options_.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
+  HELIUM_ASSIGN(const InitdbImage image, InitdbImage::open(cluster, pg_version));
+  if (image.data_checksums() != data_checksums)
+    return fail(ErrorCode::kCorrupt, cluster.string() + " is not the cluster that initdb was asked for: remove it");
+  const auto fill = [&](layer::TimelineStore& store) -> Status {
+    HELIUM_TRY(image.import_into(store, new_system_identifier()));
+    return {};
+  };
+  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill));
+  log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+                                 {"pg_version", pg_version},
+                                 {"data_checksums", data_checksums},
+                                 {"lsn", store->start_lsn()}});
+  return store;
+}
+
+Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTimeline& request, const TimelineEntry& entry) {
+  Timeline& ancestor = *entry.timeline;
+  HELIUM_TRY(check_is_like(request, ancestor));
+  if (!request.ancestor_start_lsn && !ancestor.inherits_all()) return fail(ancestor.waits_for_ancestor());
+  const Lsn asked = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
+  HELIUM_ASSIGN(const Timeline::BranchPoint point,
+                ancestor.branch_point(asked, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
+  // A branch ahead of what its ancestor has here begins where a record ends, or it would never start.
+  if (!point.start && point.lsn != ancestor.start_lsn()) {
+    if (auto ends = check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn); !ends) {
+      ancestor.forget_position(point.lsn);
+      return fail(std::move(ends).error());
+    }
+  }
+  TimelineMetadata metadata{ancestor.pg_version(), ancestor.system_identifier(), std::nullopt};
+  if (point.start) metadata.state = IngestState{point.start->record_start, point.lsn, point.start->checkpoint, {}};
+  HELIUM_ASSIGN(auto store, stores_.create({request.id, point.lsn, ancestor.store(), point.lsn, encode(metadata)}));
+  log::info("branch created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+                               {"ancestor", *request.ancestor_id},
+                               {"asked", asked},
+                               {"lsn", point.lsn},
+                               {"ahead", !point.start.has_value()}});
+  return store;
+}
+
+}  // namespace helium::pageserver
