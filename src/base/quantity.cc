@@ -38,7 +38,8 @@ Result<uint64_t> parse_duration(std::string_view text) {
 
 std::string format_size(uint64_t bytes) {
   for (const Unit& unit : kSizeUnits) {
-    if (bytes >= unit.factor && unit.factor > 1) return fmt::format("{:.1f} {}", static_cast<double>(bytes) / static_cast<double>(unit.factor), unit.name);
+    if (bytes >= unit.factor && unit.factor > 1)
+      return fmt::format("{:.1f} {}", static_cast<double>(bytes) / static_cast<double>(unit.factor), unit.name);
   }
   return fmt::format("{} B", bytes);
 }

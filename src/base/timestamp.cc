@@ -15,7 +15,8 @@ Result<Timestamp> parse_timestamp(std::string_view text) {
   const char* rest = ::strptime(copy.c_str(), "%Y-%m-%d %H:%M:%S", &parts);
   microseconds fraction{0};
   if (rest != nullptr && *rest == '.') {
-    for (int unit = 100'000; std::isdigit(static_cast<unsigned char>(*++rest)); unit /= 10) fraction += microseconds((*rest - '0') * unit);
+    for (int unit = 100'000; std::isdigit(static_cast<unsigned char>(*++rest)); unit /= 10)
+      fraction += microseconds((*rest - '0') * unit);
   }
   if (rest != nullptr) rest = ::strptime(rest, "%z", &parts);
   const year_month_day date = year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;

@@ -121,4 +121,15 @@ Result<fs::path> sibling_program(std::string_view name) {
   return program;
 }
 
+Status become_sibling(std::string_view name, std::vector<std::string> arguments) {
+  HELIUM_ASSIGN(const std::filesystem::path program, sibling_program(name));
+  arguments.insert(arguments.begin(), program.string());
+  std::vector<char*> argv;
+  for (std::string& argument : arguments) argv.push_back(argument.data());
+  argv.push_back(nullptr);
+  std::fflush(nullptr);
+  ::execv(argv[0], argv.data());
+  return fail_errno(fmt::format("run '{}'", program.string()), errno);
+}
+
 }  // namespace helium::cli

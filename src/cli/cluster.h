@@ -47,7 +47,7 @@ class Cluster {
   DaemonFiles safekeeper_files(uint64_t id) const;
   DaemonFiles broker_files() const;
   DaemonFiles endpoint_files(const std::string& name) const;
-  // Where finished WAL goes; nullopt: nowhere.
+  // Where layers and finished WAL go; nullopt: nowhere.
   std::optional<StoreLocation> object_store() const {
     if (config.object_store == "none") return std::nullopt;
     return StoreLocation{config.object_store.empty() ? (folder_ / "object_store").string() : config.object_store, config.s3};
@@ -72,5 +72,7 @@ class Cluster {
 
 // A program that was built beside this one. kNotFound says how to build it.
 Result<std::filesystem::path> sibling_program(std::string_view name);
+// This process goes on as that program; returns only when that fails.
+Status become_sibling(std::string_view name, std::vector<std::string> arguments);
 
 }  // namespace helium::cli

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "cli/branch_point.h"
 #include "cli/config.h"
 #include "cli/daemons.h"
 
@@ -48,11 +49,41 @@ struct BranchOptions {
   std::string timeline_id;
   std::string branch_name;
   std::string ancestor_branch_name = "main";
-  std::string ancestor_start_lsn;  // "": everything acknowledged so far
+  Moment moment;
 };
 Status branch_timeline(const BranchOptions& options);
 Status list_timelines(const std::string& tenant_id, bool as_json);
 Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
+
+struct BranchName {
+  std::string tenant_id;  // "": the default one
+  std::string name;       // "": all, for commands that take several
+};
+Status delete_timeline_command(const BranchName& which);
+Status delete_tenant_command(const std::string& tenant_id);
+Status set_tenant_attached(const std::string& tenant_id, bool attached);
+struct RestoreOptions {
+  BranchName branch;
+  bool to_parent = false;  // a reset
+  std::string from;        // else: whose history; "": its own
+  Moment moment;
+};
+Status restore_timeline(const RestoreOptions& options);
+
+struct TenantConfigOptions {
+  std::string tenant_id;
+  std::optional<std::string> pitr_interval, pitr_max_size;  // as typed; neither: they are shown
+  bool as_json = false;
+};
+Status configure_tenant(const TenantConfigOptions& options);
+enum class Tidy { kGc, kCompact, kImages };
+Status tidy_tenant(const BranchName& which, Tidy tidy);
+Status show_lsn_at(const BranchName& which, const std::string& time);
+Status show_sizes(const BranchName& which, bool as_json);
+Status evict_timeline(const BranchName& which);
+// Both become another program: they return only when they fail.
+Status fsck_tenant(const std::string& tenant_id);
+Status dump_layers(std::vector<std::string> files, bool with_entries);
 
 struct EndpointCreateOptions {
   std::string name;

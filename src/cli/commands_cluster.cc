@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/quantity.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/output.h"
@@ -114,6 +115,11 @@ Status init_cluster(InitOptions options) {
   if (options.safekeeper_port + last > UINT16_MAX || options.safekeeper_http_port + last > UINT16_MAX) {
     return fail(ErrorCode::kInvalid, "the safekeepers' ports would pass 65535: choose lower ones");
   }
+  for (const std::string& budget : {config.disk_budget, config.memory_budget}) {
+    if (!budget.empty()) HELIUM_TRY(parse_size(budget));
+  }
+  if (!config.disk_budget.empty() && config.object_store == "none")
+    return fail(ErrorCode::kInvalid, "--disk-budget needs an object store, for what leaves the disk");
   config.safekeepers = make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();

@@ -342,16 +342,19 @@ Status end_compute(const Cluster& cluster, const std::string& name, StopMode mod
 
 }  // namespace
 
-Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_TRY(end_compute(cluster, name, mode));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
-  if (!destroy) return no_longer_want(cluster, name);
+Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
   if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
   say("endpoint {} destroyed", name);
   return {};
+}
+
+Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_TRY(end_compute(cluster, name, mode));
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  return destroy ? destroy_endpoint(cluster, name) : no_longer_want(cluster, name);
 }
 
 Status restart_endpoint(const std::string& name, StopMode mode) {

@@ -126,20 +126,14 @@ json to_json(const Cluster& cluster, const SafekeeperConfig& safekeeper, const S
 Status inspect_files(const char* command, const SafekeeperOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN([[maybe_unused]] const Daemon daemon, safekeeper_daemon(cluster, options.id));
-  HELIUM_ASSIGN(const std::filesystem::path program, sibling_program("safekeeper"));
-  std::vector<std::string> arguments{program.string(), command, "--datadir",
+  std::vector<std::string> arguments{command, "--datadir",
                                      cluster.safekeeper_files(options.id).folder.string()};
   if (!options.timeline.empty()) {
     HELIUM_ASSIGN(const TimelineId timeline, parse_timeline(cluster.config, options.tenant_id, options.timeline));
     arguments.insert(arguments.end(), {"--timeline", to_string(timeline)});
   }
   if (options.as_json) arguments.emplace_back("--json");
-  std::vector<char*> argv;
-  for (std::string& argument : arguments) argv.push_back(argument.data());
-  argv.push_back(nullptr);
-  std::fflush(nullptr);
-  ::execv(argv[0], argv.data());
-  return fail_errno(fmt::format("run '{}'", program.string()), errno);
+  return become_sibling("safekeeper", std::move(arguments));
 }
 
 }  // namespace

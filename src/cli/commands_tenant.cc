@@ -4,29 +4,22 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <chrono>
 #include <nlohmann/json.hpp>
 #include <set>
-#include <thread>
 
 #include "cli/broken.h"
 #include "cli/commands.h"
 #include "cli/names.h"
-#include "cli/notice.h"
-#include "cli/now.h"
 #include "cli/output.h"
 #include "cli/storage_api.h"
 #include "cli/text.h"
 #include "cli/timelines.h"
 #include "io/pg_distribution.h"
-#include "pg/wal_position.h"
 
 namespace helium::cli {
 namespace {
 
 using nlohmann::json;
-
-constexpr auto kIngestTimeout = std::chrono::seconds(30);
 
 // One that is not there yet, but is written down. Call under the lock.
 TimelineConfig new_root(const TimelineId& id, const std::string& branch_name, const NewCluster& wanted) {
@@ -78,46 +71,6 @@ Status check_storage(const ClusterConfig& config) {
 Status check_installed(const ClusterConfig& config, int pg_version) {
   HELIUM_ASSIGN([[maybe_unused]] const auto bin, find_pg_bin_dir(config.pg_distrib_dir, pg_version));
   return {};
-}
-
-// The position that a branch at `lsn` needs the pageserver to have seen: it rounds down to what it knows.
-Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
-  const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
-  const Notice notice(fmt::format("the pageserver to read WAL up to {}", to_string(lsn)));
-  while (true) {
-    HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
-    if (timeline.readable_lsn >= lsn) return {};
-    if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(ErrorCode::kTimeout, fmt::format("the pageserver has read WAL up to {} only, not to {}: try again later",
-                                                   to_string(timeline.readable_lsn), to_string(lsn)));
-    }
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  }
-}
-
-Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
-                                        const std::string& lsn_text) {
-  if (lsn_text.empty()) {
-    HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
-    // What it has of this branch, but not yet of the branch's own ancestors, it cannot branch from: soon after its start.
-    HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, ancestor.id}));
-    if (now > seen.start_lsn && now <= seen.last_record_lsn) HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
-    return BranchPoint{ancestor.id, now, true, {}};
-  }
-  HELIUM_ASSIGN(const Lsn named, parse_lsn(lsn_text));
-  const Lsn lsn = std::max(pg::as_record_end(named), std::min(named, ancestor.start_lsn));
-  const TenantTimelineId id{tenant, ancestor.id};
-  HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, id));
-  if (lsn > seen.last_record_lsn) {
-    HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
-    if (lsn > now) {
-      return fail(ErrorCode::kInvalid, fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one, or leave "
-                                                   "--ancestor-start-lsn out to branch at its end",
-                                                   to_string(named), ancestor.branch_name, to_string(now)));
-    }
-  }
-  HELIUM_TRY(wait_for_ingest(config, id, lsn));
-  return BranchPoint{ancestor.id, lsn, false, {}};
 }
 
 }  // namespace
@@ -246,20 +199,11 @@ Status branch_timeline(const BranchOptions& options) {
   HELIUM_TRY(finish_creation(cluster, tenant_id, ancestor_id));
   tenant = cluster.config.find_tenant(tenant_id);
   ancestor = tenant->find_timeline(ancestor_id);
-  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant_id, *ancestor, options.ancestor_start_lsn));
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant_id, *ancestor, options.moment));
   if (unfinished != nullptr) {
     HELIUM_TRY(finish_interrupted_branch(cluster, tenant_id, id, ancestor_id, point.lsn));
   } else {
-    TimelineConfig timeline;
-    timeline.id = id;
-    timeline.branch_name = options.branch_name;
-    timeline.ancestor_id = ancestor_id;
-    timeline.pg_version = ancestor->pg_version;
-    timeline.system_id = ancestor->system_id;  // a branch is the same PostgreSQL cluster in another life
-    timeline.creation = Creation{.data_checksums = std::nullopt, .ancestor_lsn = point.lsn, .exact = point.exact};
-    tenant->timelines.push_back(std::move(timeline));
-    HELIUM_TRY(cluster.store());
-    HELIUM_TRY(finish_creation(cluster, tenant_id, id));
+    HELIUM_TRY(add_branch(cluster, {tenant_id, id}, options.branch_name, point));
   }
   tenant = cluster.config.find_tenant(tenant_id);
   say("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id),

@@ -28,6 +28,7 @@ json encode_timeline(const TimelineConfig& timeline) {
            {"system_id", timeline.system_id},         {"generation", timeline.generation},
            {"members", timeline.members},             {"confirmed_by", timeline.confirmed_by}};
   if (timeline.ancestor_id) out["ancestor_timeline_id"] = to_string(*timeline.ancestor_id);
+  if (!timeline.parent_name.empty()) out["parent_name"] = timeline.parent_name;
   if (const auto& creation = timeline.creation) {
     json& order = out["creation"] = {{"ancestor_lsn", to_string(creation->ancestor_lsn)}, {"exact", creation->exact}};
     if (creation->data_checksums) order["data_checksums"] = *creation->data_checksums;
@@ -48,6 +49,7 @@ TimelineConfig decode_timeline_config(const json& in) {
   if (in.contains("ancestor_timeline_id")) {
     timeline.ancestor_id = value_or_throw(parse_timeline_id(in["ancestor_timeline_id"].get<std::string>()));
   }
+  timeline.parent_name = in.value("parent_name", "");
   if (in.contains("creation")) {
     const json& order = in["creation"];
     Creation creation;
@@ -131,10 +133,21 @@ ClusterConfig decode_or_throw(const json& in) {
     for (const json& timeline : tenant.at("timelines")) decoded.timelines.push_back(decode_timeline_config(timeline));
     config.tenants.push_back(std::move(decoded));
   }
+  for (const json& deleted : in.value("deletions", json::array())) {
+    config.deletions.push_back({value_or_throw(parse_tenant_id(deleted.at("tenant_id").get<std::string>())),
+                                value_or_throw(parse_timeline_id(deleted.at("timeline_id").get<std::string>()))});
+  }
+  config.disk_budget = in.at("pageserver").value("disk_budget", "");
+  config.memory_budget = in.at("pageserver").value("memory_budget", "");
   return config;
 }
 
 }  // namespace
+
+void ClusterConfig::forget_tenant(TenantId id) {
+  if (default_tenant == id) default_tenant.reset();
+  std::erase_if(tenants, [&](const TenantConfig& each) { return each.id == id; });
+}
 
 const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) const {
   const auto found = std::ranges::find(timelines, branch_name, &TimelineConfig::branch_name);
@@ -253,6 +266,10 @@ std::string encode_config(const ClusterConfig& config) {
     for (const TimelineConfig& timeline : tenant.timelines) timelines.push_back(encode_timeline(timeline));
     out["tenants"].push_back({{"tenant_id", to_string(tenant.id)}, {"timelines", std::move(timelines)}});
   }
+  for (const TenantTimelineId& id : config.deletions)
+    out["deletions"].push_back({{"tenant_id", to_string(id.tenant)}, {"timeline_id", to_string(id.timeline)}});
+  if (!config.disk_budget.empty()) out["pageserver"]["disk_budget"] = config.disk_budget;
+  if (!config.memory_budget.empty()) out["pageserver"]["memory_budget"] = config.memory_budget;
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

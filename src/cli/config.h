@@ -74,6 +74,7 @@ struct TimelineConfig {
   std::vector<uint64_t> members;       // safekeepers that form the quorum
   std::vector<uint64_t> confirmed_by;  // members that have created it, and so are never told to again
   std::optional<Creation> creation;    // not done yet: start_lsn and system_id are not known
+  std::string parent_name;             // where a reset or restore has made it differ from its ancestor's; its own: none
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // A branch comes into being at the safekeepers when its first endpoint starts. Nobody writes before a majority has it.
@@ -100,6 +101,7 @@ struct ClusterConfig {
   uint16_t pageserver_port = 64000;
   uint16_t pageserver_http_port = 9898;
   std::optional<HostPort> advertised_pageserver;
+  std::string disk_budget, memory_budget;  // the pageserver's, like "100GB"; empty: what it does by itself
   std::vector<SafekeeperConfig> safekeepers;
   uint16_t endpoint_port = 55432;  // of the first endpoint; its HTTP port is the next one
   std::string pg_distrib_dir;      // holds vNN/bin/postgres; empty: Debian's directories
@@ -109,6 +111,7 @@ struct ClusterConfig {
   std::optional<uint64_t> keep_wal_mb, evict_idle_after;  // for the safekeepers; unset: what they do by themselves
   std::optional<TenantId> default_tenant;
   std::vector<TenantConfig> tenants;
+  std::vector<TenantTimelineId> deletions;  // that not all safekeepers have heard of
   friend bool operator==(const ClusterConfig&, const ClusterConfig&) = default;
 
   HostPort broker() const { return {host, broker_port}; }
@@ -129,6 +132,7 @@ struct ClusterConfig {
   std::vector<uint64_t> active_safekeepers() const;
   TenantConfig* find_tenant(const TenantId& id);
   const TenantConfig* find_tenant(const TenantId& id) const;
+  void forget_tenant(TenantId id);
 };
 
 std::string new_cluster_id();

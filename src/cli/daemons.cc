@@ -146,6 +146,9 @@ Daemon pageserver_daemon(const Cluster& cluster) {
     daemon.arguments.insert(daemon.arguments.end(), {"--pg-distrib-dir", config.pg_distrib_dir});
   }
   if (config.check_redo) daemon.arguments.push_back("--check-redo");
+  if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
+  if (!config.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + config.disk_budget);
+  if (!config.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + config.memory_budget);
   daemon.ports = {{config.pageserver(), "the pageserver"}, {config.pageserver_http(), "the pageserver's HTTP"}};
   daemon.status = config.pageserver_http();
   daemon.remedy = fmt::format("stop that program, or change the pageserver's port in '{}/config.json'", cluster.shown());

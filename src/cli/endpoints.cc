@@ -134,6 +134,12 @@ Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) 
         "read '{}/endpoints/{}/endpoint.json' (remove that folder and create the endpoint anew, nothing else is lost)",
         cluster.shown(), name)));
   }
+  // It belongs to the name, which a reset or restore gives to another timeline.
+  const TenantConfig* tenant = cluster.config.find_tenant(endpoint->tenant);
+  if (const TimelineConfig* branch = tenant ? tenant->find_branch(endpoint->branch_name) : nullptr) {
+    endpoint->timeline = branch->id;
+    endpoint->pg_version = branch->pg_version;
+  }
   return endpoint;
 }
 

@@ -79,6 +79,8 @@ void note_taker(const Cluster& cluster, const Endpoint& holder, const std::strin
 // Each in turn, where no other endpoint serves the branch; goes on behind one that cannot, and returns the first error.
 // (commands_endpoint.cc)
 Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names);
+// Removes the folder of one that is stopped, and says so. Call under the cluster's lock. (commands_endpoint.cc)
+Status destroy_endpoint(const Cluster& cluster, const std::string& name);
 
 // Starts the agent; returns when its process exists. takes_over: its PostgreSQL is tried out before another is ended, and
 // it gives up when `leash` is closed, by our end at the latest, before it was elected.

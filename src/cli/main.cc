@@ -66,6 +66,22 @@ void add_new_cluster(CLI::App* command, NewCluster& cluster) {
       ->excludes(on);
 }
 
+// A shell variable that is not set must not mean "now", or the default tenant.
+CLI::Option* not_empty(CLI::Option* option) {
+  return option->check([](const std::string& text) { return std::string(text.empty() ? "it is empty" : ""); });
+}
+
+void add_tenant_id(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
+  not_empty(command->add_option(option, tenant_id, "the tenant; the default one if not given"));
+}
+
+void add_moment(CLI::App* command, const std::string& lsn_option, Moment& moment) {
+  CLI::Option* lsn = command->add_option(lsn_option, moment.lsn,
+                                         "position in the WAL (0/16F9A00), rounded down to the end of a transaction; "
+                                         "without it or --at: everything acknowledged so far");
+  not_empty(command->add_option("--at", moment.time, "a time, with its zone: '2026-11-22 06:00:00+00'"))->excludes(not_empty(lsn));
+}
+
 void add_cluster_commands(CommandLine& line) {
   static InitOptions init;
   CLI::App* command = add_command(line.app, "init", "create a cluster: its folder and its configuration");
@@ -83,13 +99,18 @@ void add_cluster_commands(CommandLine& line) {
   command->add_flag("--check-redo", init.config.check_redo,
                     "the pageserver compares its redo with the page images of wal_consistency_checking");
   command->add_option("--object-store", init.config.object_store,
-                      "directory or s3://BUCKET/PREFIX that finished WAL goes to, or 'none': then safekeepers keep all WAL; without it, "
+                      "directory or s3://BUCKET/PREFIX that layers and finished WAL go to, or 'none': then the daemons' disks "
+                      "keep all; without it, "
                       "object_store in the cluster's folder");
   add_s3_options(*command, init.config.s3);
   command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
                       "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
                       "seconds after which a branch that nobody uses leaves the safekeepers' memory and disks");
+  command->add_option("--disk-budget", init.config.disk_budget,
+                      "how much of the layers stays on the pageserver's disk, like 100GB; without it, all");
+  command->add_option("--memory-budget", init.config.memory_budget,
+                      "the pageserver's memory for WAL that is not in layers yet; without it, 1GB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
@@ -104,7 +125,7 @@ void add_cluster_commands(CommandLine& line) {
 }
 
 void add_tenant_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "tenant", "create and list tenants (a tenant owns branches)");
+  CLI::App* group = add_group(line.app, "tenant", "tenants, and how much history they keep (a tenant owns branches)");
 
   static TenantCreateOptions create;
   CLI::App* command = add_command(*group, "create", "create a tenant with a first branch 'main'");
@@ -126,31 +147,30 @@ void add_tenant_commands(CommandLine& line) {
 }
 
 void add_timeline_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "timeline", "create and list branches (a branch is a timeline with a name)");
+  CLI::App* group =
+      add_group(line.app, "timeline", "create, list, restore and delete branches (a branch is a timeline with a name)");
 
   static TimelineCreateOptions create;
   CLI::App* command = add_command(*group, "create", "create a branch with no ancestor: an empty PostgreSQL cluster");
   command->add_option("--branch-name", create.branch_name, "its name")->required();
-  command->add_option("--tenant-id", create.tenant_id, "the tenant; the default one if not given");
+  add_tenant_id(command, create.tenant_id);
   command->add_option("--timeline-id", create.timeline_id, "32 hex digits; a new one if not given");
   add_new_cluster(command, create.cluster);
   command->callback([&line] { line.action = [] { return create_timeline_command(create); }; });
 
   static BranchOptions branch;
-  command = add_command(*group, "branch", "branch off another branch, now or at an earlier LSN");
+  command = add_command(*group, "branch", "branch off another branch, now or at an earlier time or LSN");
   command->add_option("--branch-name", branch.branch_name, "name of the new branch")->required();
   command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "where it leaves from")->capture_default_str();
-  command->add_option("--ancestor-start-lsn", branch.ancestor_start_lsn,
-                      "position in the ancestor's WAL (0/16F9A00), rounded down to the end of a transaction; without it: "
-                      "everything acknowledged so far");
-  command->add_option("--tenant-id", branch.tenant_id, "the tenant; the default one if not given");
+  add_moment(command, "--ancestor-start-lsn", branch.moment);
+  add_tenant_id(command, branch.tenant_id);
   command->add_option("--timeline-id", branch.timeline_id, "32 hex digits; a new one if not given");
   command->callback([&line] { line.action = [] { return branch_timeline(branch); }; });
 
   static std::string tenant_id;
   static bool as_json = false;
   command = add_command(*group, "list", "show the tree of branches");
-  command->add_option("--tenant-id", tenant_id, "the tenant; the default one if not given");
+  add_tenant_id(command, tenant_id);
   command->add_flag("--json", as_json, "as JSON");
   command->callback([&line] { line.action = [] { return list_timelines(tenant_id, as_json); }; });
 
@@ -158,8 +178,99 @@ void add_timeline_commands(CommandLine& line) {
   command = add_command(*group, "rebuild",
                         "make what the pageserver has of a branch, and of its branches, anew from WAL (docs/verify.md)");
   command->add_option("name", rebuilt, "the branch")->required();
-  command->add_option("--tenant-id", tenant_id, "the tenant; the default one if not given");
+  add_tenant_id(command, tenant_id);
   command->callback([&line] { line.action = [] { return rebuild_timeline(rebuilt, tenant_id); }; });
+}
+
+void add_history_commands(CommandLine& line) {
+  CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
+  static TenantConfigOptions config;
+  CLI::App* command = add_command(tenant, "config", "show or change how much history is kept");
+  add_tenant_id(command, config.tenant_id);
+  not_empty(command->add_option("--pitr-interval", config.pitr_interval,
+                                "so far back one can branch and restore: 7d, 36h, 0. What is given up is gone"));
+  not_empty(command->add_option("--pitr-max-size", config.pitr_max_size,
+                                "or so much WAL of each branch, if that is less, but an hour at least: 100GB; 0: no limit"));
+  command->add_flag("--json", config.as_json, "as JSON");
+  command->callback([&line] { line.action = [] { return configure_tenant(config); }; });
+
+  static BranchName which;
+  static bool images = false, as_json = false;
+  const auto add_for_branches = [](CLI::App& group, const std::string& name, const std::string& description) {
+    CLI::App* added = add_command(group, name, description);
+    added->add_option("--branch-name,name", which.name, "only this branch");
+    add_tenant_id(added, which.tenant_id);
+    return added;
+  };
+  command = add_for_branches(tenant, "gc", "give up now what lies before the window of history; else that happens by itself");
+  command->callback([&line] { line.action = [] { return tidy_tenant(which, Tidy::kGc); }; });
+  command = add_for_branches(tenant, "compact", "merge the newest layers now; else that happens by itself");
+  command->add_flag("--images", images,
+                    "and make images wherever something has changed; a branch gets its own copy of those pages");
+  command->callback([&line] { line.action = [] { return tidy_tenant(which, images ? Tidy::kImages : Tidy::kCompact); }; });
+  command = add_for_branches(timeline, "size", "how large each branch is, and what its own layers take");
+  command->add_flag("--json", as_json, "as JSON");
+  command->callback([&line] { line.action = [] { return show_sizes(which, as_json); }; });
+  command = add_for_branches(timeline, "evict", "take layers off the pageserver's disk; the object store keeps them");
+  command->callback([&line] { line.action = [] { return evict_timeline(which); }; });
+
+  static BranchName one{.name = "main"};
+  static std::string time;
+  command = add_command(timeline, "lsn-at", "where a branch stood at a time");
+  not_empty(command->add_option("time", time, "with its zone: '2026-11-22 06:00:00+00'"))->required();
+  not_empty(command->add_option("--branch-name", one.name, "the branch"))->capture_default_str();
+  add_tenant_id(command, one.tenant_id);
+  command->callback([&line] { line.action = [] { return show_lsn_at(one, time); }; });
+}
+
+void add_lifecycle_commands(CommandLine& line) {
+  CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
+  static RestoreOptions options;
+  const auto add_for_branch = [&](const std::string& name, const std::string& description) {
+    CLI::App* added = add_command(timeline, name, description);
+    added->add_option("--branch-name,name", options.branch.name, "the branch; its endpoints must be stopped")->required();
+    add_tenant_id(added, options.branch.tenant_id);
+    return added;
+  };
+  CLI::App* command = add_for_branch("restore", "set a branch back in time; what it was is kept under another name");
+  add_moment(command, "--lsn", options.moment);
+  not_empty(command->add_option("--from", options.from, "take the history of this branch instead of its own"));
+  command->callback([&line] {
+    if (options.moment.lsn.empty() && options.moment.time.empty() && options.from.empty())
+      throw CLI::RequiredError("--at, --lsn or --from");
+    line.action = [] { return restore_timeline(options); };
+  });
+  command = add_for_branch("reset", "make a branch what its parent is now; what it was is kept under another name");
+  command->callback([&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
+  command = add_for_branch("delete", "delete a branch with its endpoints, for good");
+  command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
+
+  static std::string id;
+  command = add_command(tenant, "detach", "take a tenant off the pageserver; it stays in the object store");
+  add_tenant_id(command, id, "--tenant-id,tenant_id");
+  command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
+  command = add_command(tenant, "attach", "take a tenant from the object store, whichever pageserver had it");
+  add_tenant_id(command, id, "--tenant-id,tenant_id");
+  command->callback([&line] { line.action = [] { return set_tenant_attached(id, true); }; });
+  command = add_command(tenant, "delete", "delete a tenant with all its branches and endpoints, for good");
+  command->add_option("--tenant-id,tenant_id", id, "the tenant")->required();
+  command->callback([&line] { line.action = [] { return delete_tenant_command(id); }; });
+}
+
+void add_layer_commands(CommandLine& line) {
+  static std::string tenant_id;
+  CLI::App* command =
+      add_command(line.app, "fsck", "read and check all layers that the object store has of a tenant; nothing needs to run");
+  add_tenant_id(command, tenant_id);
+  command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
+
+  static std::vector<std::string> files;
+  static bool with_entries = false;
+  command = add_command(*add_group(line.app, "layer", "the pageserver's files"), "dump",
+                        "list what a layer file or a timeline's index holds, and check it");
+  command->add_option("file", files, "layer files or index files")->required();
+  command->add_flag("-e,--entries", with_entries, "list every version: key, LSN, kind, size");
+  command->callback([&line] { line.action = [] { return dump_layers(files, with_entries); }; });
 }
 
 void add_endpoint_commands(CommandLine& line) {
@@ -170,7 +281,7 @@ void add_endpoint_commands(CommandLine& line) {
   CLI::App* command = add_command(*group, "create", "register an endpoint on a branch");
   command->add_option("name", create.name, "its name")->required();
   command->add_option("--branch-name", create.branch_name, "the branch")->capture_default_str();
-  command->add_option("--tenant-id", create.tenant_id, "the tenant; the default one if not given");
+  add_tenant_id(command, create.tenant_id);
   command->add_option("--pg-version", create.pg_version, "major version of PostgreSQL; that of the branch if not given");
   command->add_option("--pg-port", create.pg_port, "port for clients; a free one if not given")->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("--http-port", create.http_port, "port for status and metrics; a free one if not given")
@@ -390,10 +501,13 @@ int run(int argc, char** argv) {
   add_cluster_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);
+  add_history_commands(line);
+  add_lifecycle_commands(line);
   add_endpoint_commands(line);
   add_safekeeper_commands(line);
   add_daemon_commands(line);
   add_verify_command(line);
+  add_layer_commands(line);
   try {
     line.app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {

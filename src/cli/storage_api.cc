@@ -12,6 +12,7 @@
 #include "cli/broken.h"
 #include "cli/failpoint.h"
 #include "cli/names.h"
+#include "cli/pageserver_call.h"
 #include "http/client.h"
 #include "wire/membership_json.h"
 
@@ -21,8 +22,6 @@ namespace {
 using nlohmann::json;
 
 constexpr Timeout kQuickTimeout = std::chrono::seconds(2);
-constexpr Timeout kCreateTimeout = std::chrono::seconds(120);  // an initdb may run behind it
-constexpr Timeout kRebuildTimeout = std::chrono::hours(6);     // the WAL is read through first
 constexpr auto kStragglerGrace = std::chrono::milliseconds(50);
 
 Error foreign_answer(const HostPort& server, std::string_view what) {
@@ -31,14 +30,16 @@ Error foreign_answer(const HostPort& server, std::string_view what) {
 }
 
 Result<json> call(const HostPort& server, std::string_view what, std::string_view method, const std::string& path,
-                  const std::string& body, Timeout timeout) {
+                  const std::string& body, Timeout timeout, std::string_view remedy = "") {
   if (method != "GET") may_die_here();
-  Result<std::string> answer = http::expect_ok(http::request(server, method, path, body, timeout));
+  const Result<http::Response> response = http::request(server, method, path, body, timeout);
+  Result<std::string> answer = http::expect_ok(response);
   if (method != "GET") may_die_here();
   if (!answer) {
     Error error = std::move(answer).error();
-    if (error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kTimeout) {
-      error.message = fmt::format("{} does not answer at {} ({})", what, to_string(server), error.message);
+    if (!response) {
+      error.message = fmt::format("{} does not answer at {} ({}){}", what, to_string(server), error.message,
+                                  error.code == ErrorCode::kUnavailable ? remedy : "");
     }
     // Our daemons explain their errors; a bare status with a page of HTML comes from somebody else.
     if (error.message.starts_with("HTTP status ")) return fail(foreign_answer(server, what));
@@ -50,37 +51,12 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
   return parsed;
 }
 
-Result<json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path,
-                             const json& body = nullptr, Timeout timeout = kCreateTimeout) {
-  Result<json> answer = call(config.pageserver_http(), "the pageserver", method, path,
-                             body.is_null() ? std::string() : body.dump(), timeout);
-  if (!answer && answer.error().code == ErrorCode::kUnavailable) {
-    answer.error().message += ": start it with 'helium start'";
-  }
-  return answer;
-}
-
 Result<json> call_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, std::string_view method,
                              const std::string& path, const json& body, Timeout timeout) {
   const SafekeeperConfig* safekeeper = config.find_safekeeper(safekeeper_id);
   if (safekeeper == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", safekeeper_id));
   return call({config.host, safekeeper->http_port}, fmt::format("safekeeper {}", safekeeper_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout);
-}
-
-std::string timeline_path(const TenantTimelineId& id) {
-  return fmt::format("/v1/tenant/{}/timeline/{}", to_string(id.tenant), to_string(id.timeline));
-}
-
-Result<Lsn> lsn_field(const json& object, const char* name) {
-  if (!object.contains(name) || !object[name].is_string()) {
-    return fail(ErrorCode::kInvalid, fmt::format("the answer has no field '{}': {}", name, object.dump().substr(0, 200)));
-  }
-  return parse_lsn(object[name].get<std::string>());
-}
-
-uint64_t number_field(const json& object, const char* name) {
-  return object.contains(name) && object[name].is_number() ? object[name].get<uint64_t>() : 0;
 }
 
 Result<PageserverTimeline> decode_timeline(const json& answer) {
@@ -168,6 +144,29 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
 
 }  // namespace
 
+Result<json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
+                             Timeout timeout) {
+  return call(config.pageserver_http(), "the pageserver", method, path, body.is_null() ? std::string() : body.dump(), timeout,
+              ": start it with 'helium start'");
+}
+
+Result<Lsn> lsn_field(const json& object, const char* name) {
+  if (!object.contains(name) || !object[name].is_string()) {
+    return fail(ErrorCode::kInvalid, fmt::format("the answer has no field '{}': {}", name, object.dump().substr(0, 200)));
+  }
+  return parse_lsn(object[name].get<std::string>());
+}
+
+uint64_t number_field(const json& object, const char* name) {
+  return object.contains(name) && object[name].is_number() ? object[name].get<uint64_t>() : 0;
+}
+
+Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id) {
+  const Result<json> answer = call_safekeeper(config, safekeeper_id, "DELETE", timeline_path(id), nullptr, 5 * kQuickTimeout);
+  if (!answer && answer.error().code != ErrorCode::kNotFound) return fail(answer.error());
+  return {};
+}
+
 namespace {
 
 std::map<std::string, std::string> broken_of(const ClusterConfig& config, const std::string& path, const char* id_field) {
@@ -242,7 +241,7 @@ Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& 
 
 Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
   HELIUM_ASSIGN([[maybe_unused]] const json answer,
-                call_pageserver(config, "POST", timeline_path(id) + "/rebuild", json::parse(body), kRebuildTimeout));
+                call_pageserver(config, "POST", timeline_path(id) + "/rebuild", json::parse(body), kBulkTimeout));
   return {};
 }
 

@@ -73,6 +73,8 @@ Status check_safekeeper_majority(const ClusterConfig& config);
 // Tells one member that the timeline exists; harmless when it has it already, in the same shape.
 Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
                             const TimelineConfig& timeline);
+// Fine if it does not have it.
+Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
 // Asks all members at once. Silent ones are left out; does not wait long for them once a majority has answered.
 std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id);

@@ -7,6 +7,7 @@
 #include "cli/names.h"
 #include "cli/notice.h"
 #include "cli/output.h"
+#include "cli/pageserver_call.h"
 #include "cli/suggest.h"
 #include "cli/storage_api.h"
 
@@ -56,6 +57,9 @@ Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std:
 Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text) {
   if (text.empty()) return random_id<TimelineId>();
   HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(text));
+  if (std::ranges::count(config.deletions, id, &TenantTimelineId::timeline) > 0) {
+    return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted: leave --timeline-id out to get a new id", text));
+  }
   for (const TenantConfig& tenant : config.tenants) {
     if (tenant.find_timeline(id) != nullptr) {
       return fail(ErrorCode::kExists, fmt::format("timeline {} exists already: leave --timeline-id out to get a new id", text));
@@ -138,10 +142,7 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
   if (!created) {
     if (is_refusal(created.error())) {
       std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return each.id == timeline_id; });
-      if (tenant->timelines.empty()) {
-        if (cluster.config.default_tenant == tenant_id) cluster.config.default_tenant.reset();
-        std::erase_if(cluster.config.tenants, [&](const TenantConfig& each) { return each.id == tenant_id; });
-      }
+      if (tenant->timelines.empty()) cluster.config.forget_tenant(tenant_id);
       HELIUM_TRY(cluster.store());
     }
     return fail(created.error());
@@ -152,6 +153,41 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
     HELIUM_TRY(create_at_safekeepers(cluster, tenant_id, *timeline));
   }
   timeline->creation.reset();
+  return cluster.store();
+}
+
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point) {
+  TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
+  const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
+  TimelineConfig timeline;
+  timeline.id = id.timeline;
+  timeline.branch_name = name;
+  timeline.ancestor_id = ancestor.id;
+  timeline.pg_version = ancestor.pg_version;
+  timeline.system_id = ancestor.system_id;  // a branch is the same PostgreSQL cluster in another life
+  timeline.creation = Creation{.data_checksums = std::nullopt, .ancestor_lsn = point.lsn, .exact = point.exact};
+  tenant.timelines.push_back(std::move(timeline));
+  HELIUM_TRY(cluster.store());
+  return finish_creation(cluster, id.tenant, id.timeline);
+}
+
+Status finish_deletions(Cluster& cluster) {
+  ClusterConfig& config = cluster.config;
+  if (config.deletions.empty()) return {};
+  bool all_were_told = true;
+  for (const SafekeeperConfig& safekeeper : config.safekeepers) {
+    const auto is_told = [&](const TenantTimelineId& id) { return delete_on_safekeeper(config, safekeeper.id, id).has_value(); };
+    if (safekeeper.role == SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, is_told)) continue;
+    tell("safekeeper {} keeps WAL of deleted branches until it is started", safekeeper.id);
+    all_were_told = false;
+  }
+  if (!all_were_told) return {};
+  // Once more, for WAL that was offloaded meanwhile.
+  std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
+    const auto swept =
+        call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));
+    return swept || is_refusal(swept.error());
+  });
   return cluster.store();
 }
 
@@ -182,7 +218,7 @@ Status finish_all_creations(Cluster& cluster) {
 Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  Status first;
+  Status first = finish_deletions(cluster);
   for (TenantConfig& tenant : cluster.config.tenants) {
     for (TimelineConfig& timeline : tenant.timelines) {
       if (timeline.creation || !is_member(timeline, safekeeper_id) || has_confirmed(timeline, safekeeper_id)) continue;

@@ -7,6 +7,7 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "cli/cluster.h"
+#include "cli/storage_api.h"
 
 namespace helium::cli {
 
@@ -32,11 +33,16 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
 // configuration again; after any other error it stays, and the next command that needs it tries again.
 // Call under the cluster's lock; the cluster is stored.
 Status finish_creation(Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
+// Writes a branch down, and makes it so.
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point);
 // All that commands left unfinished; says what it does. Takes the lock.
 Status finish_all_creations(Cluster& cluster);
 
-// Tells a safekeeper that just came up about the timelines whose creation it missed; goes on behind one that it refuses, and
-// returns the first error.
+// Tells the safekeepers of deleted timelines. What a silent one misses stays written down. Call under the cluster's lock.
+Status finish_deletions(Cluster& cluster);
+
+// Tells a safekeeper that just came up about the timelines whose creation or deletion it missed; goes on behind one that it
+// refuses, and returns the first error.
 Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id);
 
 }  // namespace helium::cli

@@ -271,6 +271,15 @@ class Cluster:
         time.sleep(pause)
         self.start_daemon(daemon)
 
+    def wait_for_attach(self):
+        wait_until(lambda: self.run("tenant", "config", check=False).returncode == 0, 60, "the attach of the tenant")
+
+    def lose_pageserver_disk(self):
+        self.kill("pageserver")
+        shutil.rmtree(self.repo / "pageserver_1" / "tenants")
+        self.start_daemon("pageserver")
+        self.wait_for_attach()
+
     # --- HTTP
 
     def pageserver(self, method, path, body=None, **options):

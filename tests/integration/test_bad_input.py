@@ -114,7 +114,8 @@ def test_garbage_on_every_port_harms_nobody(cluster):
         assert "running" in cluster.helium(daemon, "status")
 
 
-def test_a_damaged_layer_file_is_told_and_confined(cluster):
+def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
+    cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
     cluster.expect_log(".")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
@@ -307,7 +308,8 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
     assert not (cluster.repo / "endpoints" / "bad").exists()
 
 
-def test_a_missing_file_is_named_and_nothing_is_removed(cluster):
+def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
+    cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
     cluster.expect_log("timeline cannot be loaded", "WAL stream ended")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")

@@ -277,7 +277,7 @@ def test_a_damaged_branch_is_made_anew_from_its_wal(cluster):
     cluster.helium("pageserver", "stop")
     layers = list((cluster.repo / "pageserver_1" / "tenants" / cluster.tenant_id / "timelines" / kid_id / "layers").iterdir())
     assert layers
-    for layer in layers:
+    for layer in [*layers, *cluster.repo.glob(f"object_store/tenants/*/layers/{kid_id}/*")]:
         layer.unlink()
     cluster.start_daemon("pageserver")
     assert cluster.run("verify", "kid", check=False).returncode == 1

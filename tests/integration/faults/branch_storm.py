@@ -36,7 +36,8 @@ class Storm:
     def step(self):
         branch = self.rng.choice(self.branches)
         steps = [(self.write, 34), (self.change_tables, 6), (self.vacuum, 4), (self.checkpoint, 16), (self.remember, 6),
-                 (self.branch_off, 10), (self.kill, 14), (self.lose_compute, 4), (self.plot, 8)]
+                 (self.branch_off, 10), (self.kill, 14), (self.lose_compute, 4), (self.plot, 8), (self.tidy, 12),
+                 (self.lose_disk, 4)]
         chosen = self.rng.choices([step for step, _ in steps], [weight for _, weight in steps])[0]
         told = chosen(branch)
         return f"{branch.name}: {told}", branch
@@ -132,6 +133,20 @@ class Storm:
         daemon = self.rng.choice(DAEMONS)
         self.cluster.restart(daemon)
         return f"(kill -9 of {daemon})"
+
+    def tidy(self, branch):
+        command = self.rng.choice(("tenant compact", "tenant compact --images", "tenant gc", "timeline evict"))
+        if command == "tenant gc":
+            for each in self.branches:  # the pageserver may look at the window by itself meanwhile
+                each.memories = []
+            self.cluster.helium("tenant", "config", "--pitr-interval", "0")
+        self.cluster.helium(*command.split(), branch.name)
+        self.cluster.helium("tenant", "config", "--pitr-interval", "7d")
+        return command
+
+    def lose_disk(self, _branch):
+        self.cluster.lose_pageserver_disk()
+        return "(the pageserver's disk is lost)"
 
     def lose_compute(self, branch):
         self.destroy(branch, "immediate")

@@ -1,7 +1,8 @@
 """Goal: each branch of a growing tree has exactly the rows that were acknowledged on it, whatever died in between.
 
 Method: a storm (branch_storm.py) of random steps, one at a time: writes, DDL, vacuum, single timelines brought to the
-pageserver's disk, branches now and at remembered positions, deaths of every daemon, computes lost. After each step the
+pageserver's disk, branches now and at remembered positions, jobs and cutoffs, deaths of every daemon, computes and the
+pageserver's disk lost. After each step the
 branch concerned is compared, now and then with a compute that begins from storage; at the end all of them, with amcheck.
 HELIUM_FAULT_SEED replays it, HELIUM_STORM_STEPS makes it longer.
 """

@@ -1,0 +1,21 @@
+// Where in a branch's history a user means: its end, an LSN, or a time. Asks safekeepers and pageserver; blocking.
+
+#pragma once
+
+#include "cli/storage_api.h"
+
+namespace helium::cli {
+
+// As they were typed; at most one. Neither: everything that was acknowledged so far.
+struct Moment {
+  std::string lsn;
+  std::string time;
+};
+
+Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
+                                        const Moment& moment);
+
+// Returns when the pageserver has everything of the timeline that was acknowledged before.
+Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+
+}  // namespace helium::cli

@@ -1,0 +1,163 @@
+// Ends and new beginnings: timeline delete, reset, restore; tenant delete, detach, attach.
+// Each may be given again after it was interrupted.
+
+#include <algorithm>
+
+#include "cli/commands.h"
+#include "cli/endpoints.h"
+#include "cli/names.h"
+#include "cli/notice.h"
+#include "cli/output.h"
+#include "cli/pageserver_call.h"
+#include "cli/timelines.h"
+#include "io/durable_file.h"
+
+namespace helium::cli {
+namespace {
+
+// The endpoints of a branch, or of the whole tenant; kInvalid if one of them runs.
+Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const TenantId& tenant,
+                                                const TimelineConfig* branch = nullptr) {
+  std::vector<Endpoint> endpoints = load_endpoints(cluster);
+  std::erase_if(endpoints, [&](const Endpoint& each) {
+    return each.tenant != tenant || (branch != nullptr && each.timeline != branch->id);
+  });
+  for (const Endpoint& endpoint : endpoints) {
+    if (!find_compute(cluster, endpoint)) continue;
+    return fail(ErrorCode::kInvalid, fmt::format("endpoint '{0}' runs on branch '{1}': stop it with 'helium endpoint stop {0}'",
+                                                 endpoint.name, endpoint.branch_name));
+  }
+  return endpoints;
+}
+
+// The pageserver first: it may refuse. What it has deleted already, or never had, is as good.
+Status delete_with_endpoints(const Cluster& cluster, const std::string& path, const std::vector<Endpoint>& endpoints) {
+  const Notice notice("the pageserver to remove layers and WAL");
+  const auto deleted = call_pageserver(cluster.config, "DELETE", path, nullptr, kBulkTimeout);
+  if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
+  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+  return {};
+}
+
+// Of the branch that it was made from; its own if there is none.
+std::string parent_name_of(const TenantConfig& tenant, const TimelineConfig& branch) {
+  if (!branch.parent_name.empty()) return branch.parent_name;
+  const TimelineConfig* ancestor = branch.ancestor_id ? tenant.find_timeline(*branch.ancestor_id) : nullptr;
+  return (ancestor != nullptr ? *ancestor : branch).branch_name;
+}
+
+std::string free_name(const TenantConfig& tenant, const std::string& name, std::string_view word) {
+  for (int number = 1;; ++number) {
+    std::string free = fmt::format("{}_{}_{}", name.substr(0, kNameLengthMax - 12), word, number);
+    if (tenant.find_branch(free) == nullptr) return free;
+  }
+}
+
+// Or the subscriptions of another branch, or of an earlier time, would go on at the publisher's slots.
+Status check_subscriptions_rest(const Cluster& cluster, const Endpoint& endpoint) {
+  constexpr const char* kWorkers = "max_logical_replication_workers";
+  const std::string kept = read_text_file(cluster.endpoint_files(endpoint.name).folder / "postgresql.auto.conf").value_or("");
+  if (!endpoint.settings.contains(kWorkers) && !kept.contains(kWorkers)) return {};
+  return fail(ErrorCode::kInvalid,
+              fmt::format("endpoint '{0}' sets {1}, and would run subscriptions that are not its own: take it back "
+                          "with 'helium endpoint set {0} --unset {1}', or ALTER SYSTEM RESET",
+                          endpoint.name, kWorkers));
+}
+
+}  // namespace
+
+Status delete_timeline_command(const BranchName& which) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
+  const TenantTimelineId id{tenant->id, branch->id};
+  std::vector<std::string> children;
+  for (const TimelineConfig& each : tenant->timelines) {
+    if (each.ancestor_id == id.timeline) children.push_back(each.branch_name);
+  }
+  if (!children.empty())
+    return fail(ErrorCode::kInvalid,
+                fmt::format("branch '{}' stays as long as its branches do: {}", which.name, join_names(children)));
+  if (tenant->timelines.size() == 1) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is the tenant's last branch: 'helium tenant delete {}' deletes both",
+                                                 which.name, to_string(id.tenant)));
+  }
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
+  HELIUM_TRY(delete_with_endpoints(cluster, timeline_path(id), endpoints));
+  if (!branch->members.empty()) cluster.config.deletions.push_back(id);
+  std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return each.id == id.timeline; });
+  HELIUM_TRY(cluster.store());
+  say("Deleted branch '{}', timeline {}", which.name, to_string(id.timeline));
+  return finish_deletions(cluster);
+}
+
+Status delete_tenant_command(const std::string& tenant_id) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));  // never the default one by an empty variable
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id));
+  HELIUM_TRY(delete_with_endpoints(cluster, tenant_path(id), endpoints));
+  for (const TimelineConfig& timeline : tenant->timelines) {
+    if (!timeline.members.empty()) cluster.config.deletions.push_back({id, timeline.id});
+  }
+  cluster.config.forget_tenant(id);
+  HELIUM_TRY(cluster.store());
+  say("Deleted tenant {}", to_string(id));
+  return finish_deletions(cluster);
+}
+
+Status set_tenant_attached(const std::string& tenant_id, bool attached) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  if (!attached) HELIUM_TRY(finish_all_creations(cluster));  // later they would be refused, and forgotten
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  if (!attached) HELIUM_TRY(stopped_endpoints(cluster, tenant->id));
+  const Notice notice("the pageserver and the object store");
+  const auto done = call_pageserver(cluster.config, "POST", tenant_path(tenant->id) + (attached ? "/attach" : "/detach"), nullptr,
+                                    kBulkTimeout);
+  if (!done && (attached || done.error().code != ErrorCode::kNotFound)) return fail(done.error());
+  say("tenant {} is {}", to_string(tenant->id),
+      attached ? "attached" : "in the object store only: 'helium tenant attach' brings it back");
+  return {};
+}
+
+// A branch NAME_new_N is made; then one change of the configuration gives it the name, and with that the endpoints.
+Status restore_timeline(const RestoreOptions& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  const std::string& name = options.branch.name;
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.branch.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, name));
+  const std::string parent = parent_name_of(*tenant, *branch), backup = free_name(*tenant, name, "old");
+  if (options.to_parent && parent == name) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("branch '{0}' has no parent: 'helium timeline restore {0} --at TIME' sets it back", name));
+  }
+  const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
+  HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch));
+  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(check_subscriptions_rest(cluster, endpoint));
+  const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant->id, *from, options.moment));
+  HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, free_name(*tenant, name, "new"), point));
+
+  for (TimelineConfig& each : tenant->timelines) {
+    if (each.ancestor_id == old_id) each.parent_name = parent_name_of(*tenant, each);
+  }
+  tenant->find_timeline(old_id)->branch_name = backup;
+  TimelineConfig& now = *tenant->find_timeline(new_id);
+  now.branch_name = name;
+  now.parent_name = parent;
+  HELIUM_TRY(cluster.store());
+  say("Branch '{}' is now what '{}' was at Lsn {}. What it was before is kept as '{}'", name, from_name, to_string(now.start_lsn),
+      backup);
+  return {};
+}
+
+}  // namespace helium::cli
