@@ -347,7 +347,7 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
     while dies_at(cluster, step, "timeline", "branch", "--branch-name", f"b{step}"):
         if step % 2:
             output = cluster.start()
-            assert "Finishing" in output or f"b{step}" not in cluster.helium("timeline", "list")
+            assert "Finishing" in output or f": b{step} " not in cluster.helium("timeline", "list")
         else:
             again = cluster.run("timeline", "branch", "--branch-name", f"b{step}", check=False)
             assert again.returncode == 0 or "already" in again.stderr, again  # it died behind its last step
