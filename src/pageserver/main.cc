@@ -79,6 +79,14 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   return lock;
 }
 
+// A store beside the data directory is this cluster's alone, and moves with it. Any other may be shared: with other clusters,
+// and with a copy of this one's folder, which has its id.
+std::string owner_name(const Arguments& arguments) {
+  using Path = std::filesystem::path;
+  if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path()) return std::to_string(arguments.id);
+  return fmt::format("{}/{} {}", arguments.cluster.id, arguments.id, encode_folder(arguments.cluster.folder));
+}
+
 Status set_storage_options(const Arguments& arguments, TenantsOptions& options) {
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
   if (!arguments.disk_budget.empty()) {
@@ -86,10 +94,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
     options.store.budget = std::make_shared<layer::DiskBudget>(bytes);
   }
   if (arguments.object_store.text.empty()) return {};
-  options.owner = fmt::format("{}/{}", arguments.cluster.id, arguments.id);
-  // A copy of the cluster's folder has its id, and the same store unless that lies inside: it must take nothing by itself.
-  if (!arguments.object_store.text.starts_with(arguments.cluster.folder + "/"))
-    options.owner += " " + encode_folder(arguments.cluster.folder);
+  options.owner = owner_name(arguments);
   HELIUM_ASSIGN(options.object_store,
                 open_store(arguments.object_store, [](const Error&) {}));  // the caretaker says that it is away
   return {};
