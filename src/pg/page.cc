@@ -30,7 +30,7 @@ void page_init(MutableByteView page, uint32_t special_size) {
   const uint32_t special = kBlockSize - max_align(special_size);
   CHECK(page.size() == kBlockSize);
   CHECK(special_size <= kBlockSize - kPageHeaderSize);
-  std::ranges::fill(page, std::byte{0});
+  std::fill(page.begin(), page.end(), std::byte{0});
   set_page_lower(page, kPageHeaderSize);
   set_page_upper(page, static_cast<uint16_t>(special));
   set_page_special(page, static_cast<uint16_t>(special));

@@ -83,9 +83,9 @@ class StockPostgres : public ::testing::Test {
   }
 
   static Bytes read(const fs::path& path) {
-    std::ifstream file(path, std::ios::binary);
-    const std::string text{std::istreambuf_iterator<char>(file), {}};
-    const ByteView bytes = as_bytes(text);
+    std::ostringstream text;
+    text << std::ifstream(path, std::ios::binary).rdbuf();
+    const ByteView bytes = as_bytes(text.view());
     return {bytes.begin(), bytes.end()};
   }
   // Over an existing file, or a new one with the owner of the data directory.

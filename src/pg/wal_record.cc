@@ -205,9 +205,10 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
   if (content.size() != content_length) {
     return malformed(fmt::format("image has {} bytes in place of {}", content.size(), content_length));
   }
-  const auto rest = std::ranges::copy(content.first(std::min<size_t>(image.hole_offset, content_length)), page.begin());
-  const auto after_hole = std::fill_n(rest.out, image.hole_length, std::byte{0});
-  std::ranges::copy(content.subspan(std::min<size_t>(image.hole_offset, content_length)), after_hole);
+  // Not ranges::copy, which libstdc++ 12 does byte by byte.
+  const auto cut = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));
+  const auto hole = std::copy(content.begin(), cut, page.begin());
+  std::copy(cut, content.end(), std::fill_n(hole, image.hole_length, std::byte{0}));
   return {};
 }
 

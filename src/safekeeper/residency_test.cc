@@ -164,7 +164,7 @@ class Box {
     EXPECT_GE(timeline->view().term, promised_term);
     EXPECT_EQ(timeline->view().flush_lsn, acknowledged);
     const Bytes all = read_all();
-    EXPECT_TRUE(std::ranges::equal(all, ByteView(wal).first(all.size())));
+    EXPECT_TRUE(as_text(wal).starts_with(as_text(all)));
   }
 
   Metrics metrics;
@@ -394,7 +394,7 @@ TEST(TimelineResidency, AReaderGoesOnWhileWalIsTrimmedUnderIt) {
   std::thread reader([&] {
     while (!stop) {
       const Bytes all = box.read_all(100'000);
-      EXPECT_TRUE(std::ranges::equal(all, ByteView(box.wal).first(all.size())));
+      EXPECT_TRUE(as_text(box.wal).starts_with(as_text(all)));
     }
   });
   for (int i = 0; i < 4; ++i) {

@@ -27,11 +27,13 @@ class Segments {
     segments_.begin()->second.resize(pg::kWalSegmentSize);
   }
   void put(Lsn at, ByteView bytes) {
-    for (const std::byte b : bytes) {
+    while (!bytes.empty()) {
       Bytes& segment = segments_[pg::wal_segment_number(at)];
       segment.resize(pg::kWalSegmentSize);
-      segment[pg::wal_segment_offset(at)] = b;
-      at = at + 1;
+      const size_t count = std::min<size_t>(bytes.size(), segment.size() - pg::wal_segment_offset(at));
+      std::copy_n(bytes.data(), count, segment.data() + pg::wal_segment_offset(at));
+      bytes = bytes.subspan(count);
+      at = at + count;
     }
   }
   std::byte& at(Lsn lsn) { return segments_.at(pg::wal_segment_number(lsn))[pg::wal_segment_offset(lsn)]; }

@@ -180,8 +180,8 @@ TEST(WalStorage, TruncationLeavesZerosUpToTheEndOfAllThatWasWrittenAlsoInLaterSe
     ASSERT_TRUE(storage->truncate(fork));
     EXPECT_EQ(storage->record_end(), fork);
     const Bytes first = segment(folder, 1);
-    EXPECT_TRUE(std::all_of(first.begin() + pg::wal_segment_offset(fork), first.end(),
-                            [](std::byte b) { return b == std::byte{0}; }));
+    const std::string_view behind = as_text(first).substr(pg::wal_segment_offset(fork));
+    EXPECT_TRUE(behind == std::string(behind.size(), '\0'));
     EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 2)));
     EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 3)));
     // An equally long record of the new term: nothing of the old one shines through.
