@@ -4,6 +4,7 @@ notice. Method: Spin on the models beside this file, as they are and with one ru
 
 import pathlib
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -15,10 +16,11 @@ MEMORY_MB = 1500
 def search(folder, model, *defines):
     """(errors, states) of a search over all states of the model with these settings."""
     flags = [f"-D{define}" for define in defines]
-    subprocess.run(["spin", *flags, "-a", FOLDER / model], cwd=folder, check=True, capture_output=True)
-    # Collapsed states; no partial order reduction, which there is nothing for with one process.
-    subprocess.run(["gcc", "-O2", "-w", "-DSAFETY", "-DCOLLAPSE", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}", "-o", "pan", "pan.c"],
-                   cwd=folder, check=True)
+    shutil.copy(FOLDER / model, folder)  # pan.c names it: no path there, so that ccache knows it again
+    subprocess.run(["spin", *flags, "-a", model], cwd=folder, check=True, capture_output=True)
+    # No partial order reduction, which there is nothing for with one process.
+    subprocess.run(["ccache", "gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}", "-c", "pan.c"], cwd=folder, check=True)
+    subprocess.run(["gcc", "-o", "pan", "pan.o"], cwd=folder, check=True)
     output = subprocess.run(["./pan", "-E", "-m100000"], cwd=folder, capture_output=True, text=True).stdout
     assert "max search depth too small" not in output and "out of memory" not in output, output
     errors = int(re.search(r"errors: (\d+)", output).group(1))
