@@ -58,6 +58,12 @@ def cluster(make_cluster):
     return make_cluster()
 
 
+@pytest.fixture(params=["daily", pytest.param("full", marks=pytest.mark.long)])
+def size(request):
+    """size(10, 60): seconds, rounds or rows. Who asks is two tests: with the first numbers in ./check, with the second in --long."""
+    return lambda daily, full: daily if request.param == "daily" else full
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     outcome = yield

@@ -481,6 +481,11 @@ class PgbenchRun:
         assert self.process.returncode == 0, stdout[-2000:] + stderr[-3000:]
         return int(re.search(r"transactions actually processed: (\d+)", stdout).group(1))
 
+    def stop(self):
+        """Ends a load that has served its purpose."""
+        self.process.terminate()
+        self.abandon()
+
     def abandon(self):
         """Waits for the end of a run whose server went away."""
         stdout, _ = self.process.communicate(timeout=self.timeout)

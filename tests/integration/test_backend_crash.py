@@ -10,13 +10,13 @@ import psycopg
 from harness import pid_alive, wait_until
 
 
-def test_a_killed_backend_leads_to_a_clean_new_start(cluster):
+def test_a_killed_backend_leads_to_a_clean_new_start(cluster, size):
     cluster.expect_log("crash|exit|signal|restart|compute|connection|postgres")
     endpoint = cluster.endpoint(settings={"shared_buffers": "2MB"})
-    endpoint.pgbench_init(5)
+    endpoint.pgbench_init(size(1, 5))
     agent = endpoint.agent_pid
     acknowledged = 0
-    for _ in range(4):
+    for _ in range(size(2, 4)):
         before = endpoint.check_pgbench_sums()
         load = endpoint.start_pgbench(30, 6)
         time.sleep(2)

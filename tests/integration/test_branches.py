@@ -46,8 +46,7 @@ def test_now_is_everything_acknowledged_so_far_also_under_load(cluster):
             main.sql("INSERT INTO marks VALUES (%s)", n)
             cluster.branch(f"b{n}")
     finally:
-        load.process.terminate()
-        load.abandon()
+        load.stop()
     for n in range(5):
         endpoint = cluster.endpoint(f"b{n}")
         assert endpoint.value("SELECT max(n) FROM marks") == n

@@ -1,20 +1,20 @@
 """An ordinary PostgreSQL under load: sums agree, indexes and heaps agree, tables of every persistence work."""
 
 
-def test_pgbench_for_a_minute_with_sums_and_amcheck(cluster):
-    endpoint = cluster.endpoint(settings={"shared_buffers": "64MB"})
-    endpoint.pgbench_init(20)
-    transactions = endpoint.pgbench(60, 8)
-    assert transactions > 1000
+def test_pgbench_with_sums_and_amcheck(cluster, size):
+    endpoint = cluster.endpoint(settings={"shared_buffers": size("16MB", "64MB")})
+    endpoint.pgbench_init(size(4, 20))
+    transactions = endpoint.pgbench(size(8, 60), 8)
+    assert transactions > size(130, 1000)
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
 
 
-def test_pages_fetched_anew_make_the_same_database(cluster):
+def test_pages_fetched_anew_make_the_same_database(cluster, size):
     """Small shared buffers and a fresh compute: everything read comes from the pageserver."""
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
-    endpoint.pgbench_init(5)
-    transactions = endpoint.pgbench(10, 8)
+    endpoint.pgbench_init(size(2, 5))
+    transactions = endpoint.pgbench(size(4, 10), 8)
     endpoint.sql("VACUUM")
     endpoint.stop()
     endpoint.forget()

@@ -13,7 +13,7 @@ from harness import BIN, ROOT
 
 @pytest.mark.parametrize("options", [
     pytest.param(["--full-page-writes", "off"], id="no full pages"),
-    pytest.param(["--full-page-writes", "on", "--checksums"], id="full pages and checksums"),
+    pytest.param(["--full-page-writes", "on", "--checksums"], id="full pages and checksums", marks=pytest.mark.long),
     # Every day recorded WAL of all index types is replayed, and test_same_pages.py compares their blocks.
     pytest.param(["--indexes", "--transactions", "50"], id="every index type", marks=pytest.mark.long),
 ])

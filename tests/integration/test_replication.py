@@ -67,7 +67,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     fill(first)
     load = first.start_pgbench(20)
     standby = standby_of(first, "-X", wal_method)
-    load.abandon()
+    load.stop()
     standby.follow(safekeeper=2, name="my_standby")
     standby.start()
 

@@ -127,7 +127,7 @@ def test_verify_beside_a_running_writer(cluster):
     running = endpoint.start_pgbench(20)
     for number in (1, 2, 3, 1, 2, 3):
         assert ": good, " in cluster.helium("safekeeper", "verify", str(number))
-    running.abandon()
+    running.stop()
 
 
 def test_verify_and_dump_say_what_is_wrong_with_the_wish(cluster):

@@ -50,9 +50,9 @@ class Writers:
             assert len(stored) <= len(acknowledged) + 1
 
 
-def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster):
+def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster, size):
     endpoint = cluster.endpoint()
-    endpoint.pgbench_init(5)
+    endpoint.pgbench_init(size(1, 5))
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
     for _ in range(3):
         endpoint.sql("TRUNCATE log")

@@ -11,17 +11,17 @@ from harness import parse_lsn, wait_until
 AFTER_A_KILL = "."
 
 
-def test_every_daemon_is_killed_under_pgbench(cluster):
+def test_every_daemon_is_killed_under_pgbench(cluster, size):
     cluster.expect_log(AFTER_A_KILL)
     endpoint = cluster.endpoint(settings={"shared_buffers": "8MB"})
-    endpoint.pgbench_init(10)
-    load = endpoint.start_pgbench(36, 6)
+    endpoint.pgbench_init(size(2, 10))
+    load = endpoint.start_pgbench(size(22, 36), 6)
     time.sleep(2)
     for daemon in ("pageserver", "sk1", "sk3", "storage_broker", "pageserver", "sk2", "storage_broker", "sk1"):
         cluster.restart(daemon, pause=0.5)
-        time.sleep(2)
+        time.sleep(size(1, 2))
     transactions = load.finish()
-    assert transactions > 500
+    assert transactions > size(200, 500)
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.stop("immediate")
     endpoint.forget()

@@ -1,7 +1,7 @@
 """Every supported major version of PostgreSQL through the whole stack.
 
 The servers are what scripts/pg_versions put into its directory, and Debian's 15. They have no client tools: Debian's 15
-works against all of them. HELIUM_VERSIONS_LONG=1 also runs the load whose figures stand in docs/versions.md (-s shows them).
+works against all of them. ./check --long runs the load whose figures stand in docs/versions.md (-s shows them).
 """
 
 import json
@@ -15,13 +15,13 @@ from harness import BIN, PG_DISTRIB_DIR, http
 
 SUPPORTED = (14, 15, 16, 17, 18)
 INSTALLED = [version for version in SUPPORTED if os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK)]
-LONG = bool(os.environ.get("HELIUM_VERSIONS_LONG"))
 SUBTRANSACTIONS = 70  # more than a backend's cache of 64
 ABORTED_AT = "0/600"  # progress of a replication origin that the abort of a prepared transaction brings
 
 each_version = pytest.mark.parametrize("version", INSTALLED)
-# 15 is what all other tests run.
-each_other_version = pytest.mark.parametrize("version", [version for version in INSTALLED if LONG or version != 15])
+# The oldest and the newest every day; 15 is what all other tests run.
+outer_versions_daily = pytest.mark.parametrize("version", [
+    pytest.param(version, marks=pytest.mark.long) if version in INSTALLED[1:-1] else version for version in INSTALLED])
 
 
 @pytest.fixture
@@ -110,7 +110,7 @@ def oracle(cluster, timeline_id=None):
     return report
 
 
-@each_other_version
+@outer_versions_daily
 def test_the_life_of_a_cluster(make_cluster_with, version):
     """Load, every kind of record under the oracle, a branch, death, and a new life from nothing."""
     cluster = make_cluster_with(version, init_options=["--check-redo"])
@@ -167,7 +167,7 @@ def test_the_life_of_a_cluster(make_cluster_with, version):
     cluster.stop()
 
 
-@pytest.mark.skipif(not LONG, reason="HELIUM_VERSIONS_LONG=1 runs it")
+@pytest.mark.long
 @each_version
 def test_load(make_cluster_with, version):
     cluster = make_cluster_with(version)
@@ -188,7 +188,7 @@ def test_load(make_cluster_with, version):
 @pytest.mark.parametrize("version, options, expected", [
     (15, ["--data-checksums"], "on"),
     pytest.param(18, [], "on"),
-    pytest.param(18, ["--no-data-checksums"], "off", marks=pytest.mark.skipif(not LONG, reason="HELIUM_VERSIONS_LONG=1 runs it")),
+    pytest.param(18, ["--no-data-checksums"], "off", marks=pytest.mark.long),
 ])
 def test_pages_have_right_checksums(make_cluster_with, version, options, expected):
     if version not in INSTALLED:

@@ -1,6 +1,6 @@
 """Goal: nothing acknowledged is ever lost, nothing comes twice, whatever fails.
 
-Method: writers keep books outside of the system (ledger.py); twenty rounds of random kills, freezes and network faults
+Method: writers keep books outside of the system (ledger.py); rounds of random kills, freezes and network faults
 (nemesis.py) on all daemons and both computes; after each round, when the faults have ended, writes must go on, and then,
 in quiet, the database must hold what the books say. A run is replayed with its HELIUM_FAULT_SEED.
 """
@@ -16,11 +16,11 @@ from ledger import Ledger, create_tables
 from nemesis import Nemesis
 from system import PATIENCE_S, System, fault_seed, wait_for_progress
 
-ROUNDS = int(os.environ.get("HELIUM_FAULT_ROUNDS", 20))
 ROWS_BEFORE, ROWS_AFTER = 30, 30
 
 
-def test_twenty_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folder):
+def test_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folder, size):
+    rounds = int(os.environ.get("HELIUM_FAULT_ROUNDS", size(10, 20)))
     seed = fault_seed()
     rng = random.Random(seed)
     system = System(make_cluster_of)
@@ -29,7 +29,7 @@ def test_twenty_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of
     nemesis = Nemesis(system, rng)
     ledger.start()
     try:
-        for round_number in range(1, ROUNDS + 1):
+        for round_number in range(1, rounds + 1):
             began = time.monotonic()
             wait_for_progress(ledger.acknowledged, ROWS_BEFORE, f"round {round_number}, before the faults", ledger.state)
             faults = nemesis.begin()

@@ -17,8 +17,6 @@ from list_append import ListAppend, create_tables
 from nemesis import Nemesis
 from system import System, fault_seed, wait_for_progress
 
-ROUNDS = int(os.environ.get("HELIUM_FAULT_ROUNDS", 8))
-
 
 def run(make_cluster_of, folder, level, seed, rounds):
     rng = random.Random(seed)
@@ -58,9 +56,9 @@ def assert_clean(recorded, model):
 
 @pytest.mark.parametrize("level, model", [("SERIALIZABLE", "strict serializable"),
                                           ("REPEATABLE READ", "strong snapshot isolation")])
-def test_transactions_under_faults_are_isolated(make_cluster_of, folder, level, model):
+def test_transactions_under_faults_are_isolated(make_cluster_of, folder, level, model, size):
     seed = fault_seed()
-    recorded = run(make_cluster_of, folder, level, seed, ROUNDS)
+    recorded = run(make_cluster_of, folder, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
     assert_clean(recorded, model)
 
     # The same history with one read set back would not have passed.
