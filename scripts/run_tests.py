@@ -6,6 +6,7 @@ integration tests (pytest) on the release build. Called by ./check, which instal
 
 import argparse
 import concurrent.futures
+import fnmatch
 import itertools
 import json
 import os
@@ -42,6 +43,15 @@ SANITIZER_ENV = {
     "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
 }
 
+# Searches and bulk work in one thread, many times slower under a sanitizer: every day in the release build, under ASan in --long.
+LONG_UNDER_ASAN = {
+    "layer_test": ["StoreCrash.APowerCut*"],
+    "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of 15; those of 18 stay
+    "safekeeper_test": ["MembershipChange.CompetingChangers*"],
+    "vfs_test": ["ArenaModel.WhoeverComesLate*", "BlockState.EveryInterleaving*"],
+    "wire_test": ["PageService.AReplyPastTheFrameLimit*"],
+}
+
 # Components without a thread, in code or tests: ThreadSanitizer has nothing to find there, and they are not built for it.
 ONE_THREAD = {"pg", "redo", "sim", "wire"}
 
@@ -49,10 +59,11 @@ ONE_THREAD = {"pg", "redo", "sim", "wire"}
 # one thread, which would run for many minutes; whole stock clusters, which are other programs.
 NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
+    "compute_test": "RecordEnd.*",
     "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*",
-    "pageserver_test": "StockCluster*:RecordEnd.*:IngestAuxiliary.*",
+    "pageserver_test": "StockCluster*:IngestAuxiliary.*",
     "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",
-    "vfs_test": "BlockState.*",
+    "vfs_test": "BlockState.*:ArenaModel.*",
 }
 
 
@@ -179,19 +190,22 @@ def command_of(preset, program):
     return ["setarch", "-R", str(program)] if preset == "tsan" else [str(program)]
 
 
+def matches(case, patterns):
+    return any(fnmatch.fnmatchcase(case, pattern) for pattern in patterns)
+
+
 def gtest_filter(preset, program, names, long):
     """Which cases of a test program run: those that are asked for, without what is for --long, or only that."""
-    wanted = "*"
+    wanted = ["*"]
     if names and not any(name in program.name for name in names):
-        wanted = ":".join(f"*{name}*" for name in names)
-    if long and wanted == "*":
-        return LONG_CASES
+        wanted = [f"*{name}*" for name in names]
+    long_cases = LONG_UNDER_ASAN.get(program.name, []) if preset == "asan" else [LONG_CASES]
     if long:
-        return ":".join(f"*{name}*.Long*:*.Long*{name}*" for name in names)
-    unwanted = [LONG_CASES]
+        return ":".join(case for case in cases_in(program) if matches(case, wanted) and matches(case, long_cases)) or "-*"
+    unwanted = [LONG_CASES, *long_cases]
     if preset == "tsan" and program.name in NOT_UNDER_TSAN:
         unwanted.append(NOT_UNDER_TSAN[program.name])
-    return f"{wanted}-{':'.join(unwanted)}"
+    return f"{':'.join(wanted)}-{':'.join(unwanted)}"
 
 
 def run_unit_program(preset, program, shard, names, long):
@@ -231,7 +245,7 @@ def run_unit_tests(preset, names, long=False):
             return
         # In shards, and the longest first, so that no core ends with one program while the others have nothing to do.
         programs = sorted(test_programs(preset), key=lambda program: (program.name not in LONGEST_PROGRAMS, program.name))
-        with concurrent.futures.ThreadPoolExecutor(CORES) as pool:
+        with concurrent.futures.ThreadPoolExecutor(CORES + 1) as pool:  # one more, for those that wait
             runs = {pool.submit(run_unit_program, preset, program, shard, names, long): program
                     for program in programs for shard in range(SHARDS)}
             for run in concurrent.futures.as_completed(runs):
@@ -311,22 +325,29 @@ def list_tests(long):
         for case in cases_in(program):
             if (".Long" in case) == long:
                 print(f"{program.name} {case}")
+            elif long and matches(case, LONG_UNDER_ASAN.get(program.name, [])):
+                print(f"{program.name} {case} [asan]")
     for fuzzer in fuzzers():
         print(f"fuzz {fuzzer}")
     subprocess.run(["/usr/bin/python3", "-m", "pytest", "-q", "--collect-only", "-p", "no:cacheprovider",
                     "-m", "long" if long else "not long", *PYTEST_FOLDERS])
 
 
-def run_tests(names, quick):
+def run_all_tests():
+    with step("build, release") as tally:
+        if not build("release", tally):
+            return
+    ahead = BuildsAhead("asan", "tsan")
+    run_unit_tests("release", [])
+    run_integration_tests([])
+    for preset in ("asan", "tsan"):
+        ahead.wait_for(preset)
+        run_unit_tests(preset, [])
+    run_fuzzers([])
+
+
+def run_some_tests(names, quick):
     run_unit_tests("release", names)
-    if not quick and not names:
-        ahead = BuildsAhead("asan", "tsan")
-        run_integration_tests([])
-        for preset in ("asan", "tsan"):
-            ahead.wait_for(preset)
-            run_unit_tests(preset, [])
-        run_fuzzers([])
-        return
     if any("fuzz" in name for name in names):
         run_fuzzers(names)
     run_integration_tests(names, quick)
@@ -335,6 +356,9 @@ def run_tests(names, quick):
 def run_long_tests(names):
     """What takes too long for every day: everything of it, or what has a name in its own."""
     run_unit_tests("release", names, long=True)
+    # Asked of the release build, which is there: a name that means none of these costs no build.
+    if any(gtest_filter("asan", program, names, long=True) != "-*" for program in test_programs("release")):
+        run_unit_tests("asan", names, long=True)
     run_integration_tests(names, long=True)
     if not names or any("fuzz" in name for name in names):
         run_fuzzers(names, LONG_FUZZ_SECONDS)
@@ -360,8 +384,10 @@ def main():
         run_fuzzers(options.names, options.fuzz_seconds)
     elif options.long:
         run_long_tests(options.names)
+    elif options.names or options.quick:
+        run_some_tests(options.names, options.quick)
     else:
-        run_tests(options.names, options.quick)
+        run_all_tests()
     if total.passed + total.failed == 0:
         total.add("no test has such a name: see ./check --list; some are for ./check --long", False)
     print(f"{total.passed} passed, {total.failed} failed")
