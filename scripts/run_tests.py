@@ -11,6 +11,7 @@ import itertools
 import json
 import os
 import pathlib
+import signal
 import subprocess
 import sys
 import tempfile
@@ -375,6 +376,8 @@ def main():
     parser.add_argument("--fuzz-seconds", type=int, metavar="N", help="only the fuzzers, N seconds each (those with NAME in theirs)")
     parser.add_argument("names", nargs="*", metavar="NAME", help="only tests whose name contains NAME")
     options = parser.parse_args()
+    # A shell's background job ignores SIGINT, and so would the commands that tests interrupt.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     if options.list:
         list_tests(options.long)
         return 0

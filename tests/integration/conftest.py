@@ -3,16 +3,12 @@
 import os
 import pathlib
 import shutil
-import signal
 import tempfile
 
 import pytest
 
 from harness import Cluster
 from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
-
-# A shell's background job ignores SIGINT, and so would the commands that tests interrupt.
-signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture
