@@ -294,6 +294,19 @@ TEST(MembershipChange, ANewcomerThatPromisedMoreIsStillFilled) {
   world.judge();
 }
 
+// Two commands at once: the second one's promise overtakes the first one's last step, at one member.
+TEST(MembershipChange, AMemberThatPromisedMoreStillHearsOfTheEnd) {
+  World world;
+  MembershipChange change(replace(1, 3, 4));
+  ASSERT_EQ(world.run_until(change, State::kFilling), State::kFilling);
+  ASSERT_EQ(world.run_until(change, State::kAccepting), State::kAccepting);
+  world.at(2).install(*world.at(2).on_prepare({world.at(2).state().promised_generation + 1, ChangerId{{2}}}).persist);
+  EXPECT_EQ(world.run(change), State::kDone) << change.error() << change.waits_for();
+  EXPECT_EQ(wire::to_string(world.at(2).state().membership), wire::to_string(world.newest()));
+  EXPECT_FALSE(world.has(3));
+  world.judge();
+}
+
 TEST(MembershipChange, DiesInTheMiddleOfARound) {
   for (int messages = 0; messages < 60; ++messages) {
     SCOPED_TRACE(messages);

@@ -120,7 +120,7 @@ std::vector<uint64_t> MembershipChange::newcomers(const wire::Membership& joint)
 
 wire::Membership MembershipChange::next(const wire::Membership& current) const {
   wire::Membership after{.generation = ballot_, .members = current.members, .new_members = {}, .previous = {}};
-  const bool is_waiting = current.is_joint() && !config_.abort && !is_filled(current);
+  const bool is_waiting = !config_.abort && (current.is_joint() ? !is_filled(current) : is_goal(current));
   if (!is_in_force(current) || is_waiting) {
     // First make it a fact: nothing is ever built on what a minority holds. Or, where somebody has promised more than its
     // generation, a fact with a number that it can take.
@@ -181,6 +181,7 @@ void MembershipChange::advance_from(const wire::Membership& current) {
     if (is_over()) return;
   }
   if (in_force && is_goal(current)) {
+    if (!config_.abort && is_refused(current)) return prepare(current);
     const auto is_left = [&](const wire::Member& member) {
       return replies_.contains(member.id) && !deleted_.contains(member.id) && !wire::is_member(current, member.id);
     };
@@ -273,12 +274,12 @@ bool MembershipChange::is_filled(const wire::Membership& joint) const {
          std::ranges::all_of(newcomers(joint), [&](uint64_t id) { return ready.contains(id); });
 }
 
-// A member to come lags behind this generation and may not take it any more: a changer that died made it promise more.
-bool MembershipChange::is_refused(const wire::Membership& joint) const {
-  return std::ranges::any_of(joint.new_members, [&](const wire::Member& member) {
+// A member that is to count lags behind this generation and may not take it any more: another changer made it promise more.
+bool MembershipChange::is_refused(const wire::Membership& current) const {
+  return std::ranges::any_of(current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
     const auto reply = replies_.find(member.id);
-    return reply != replies_.end() && reply->second.membership.generation < joint.generation &&
-           reply->second.promised_generation > joint.generation;
+    return reply != replies_.end() && reply->second.membership.generation < current.generation &&
+           reply->second.promised_generation > current.generation;
   });
 }
 
