@@ -2,7 +2,8 @@
 # ccache has compiled in one clone serves all others.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 
-# Compilers are faster with their memory in huge pages.
+# Compilers are faster with their memory in huge pages, and g++ when it seldom collects garbage.
+add_compile_options($<$<CXX_COMPILER_ID:GNU>:--param=ggc-min-heapsize=786432>)
 set(CMAKE_CXX_COMPILER_LAUNCHER env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 find_program(HELIUM_CCACHE ccache)
 if(HELIUM_CCACHE)  # DEPEND: no run of the preprocessor for ccache's sake. SLOPPINESS: what it asks for precompiled headers.

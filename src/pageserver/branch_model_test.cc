@@ -8,17 +8,7 @@
 namespace helium::pageserver {
 namespace {
 
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-constexpr uint64_t kBranchSchedules = 10;
-#elif defined(__has_feature)
-#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
-constexpr uint64_t kBranchSchedules = 10;
-#else
-constexpr uint64_t kBranchSchedules = 60;
-#endif
-#else
-constexpr uint64_t kBranchSchedules = 60;
-#endif
+constexpr uint64_t kBranchSchedules = kSanitized ? 10 : 60;
 
 constexpr int kSteps = 400;
 // The first schedule in which a branch that ran ahead of its ancestor was damaged for good.
