@@ -15,7 +15,8 @@ TEST(Quantity, NeedsItsUnit) {
 }
 
 TEST(Timestamp, NeedsItsZone) {
-  for (const char* text : {"2026-11-22 06:00:00.25+01", "2026-11-22T05:00:00.250000999Z", "2026-11-21 23:30:00.25 -05:30"}) {
+  for (const char* text : {"2026-11-22 06:00:00.25+01", "2026-11-22 05:00:00.25 UTC",
+                           "2026-11-22T05:00:00.250000999Z", "2026-11-21 23:30:00.25 -05:30"}) {
     EXPECT_EQ(format_timestamp(parse_timestamp(text).value_or(Timestamp())), "2026-11-22 05:00:00.250000+00") << text;
   }
   for (const char* text : {"", "yesterday", "2026-11-22 06:00:00", "2026-02-30 06:00:00Z", "2026-11-22 06:00:00+00 x"})

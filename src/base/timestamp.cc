@@ -11,6 +11,7 @@ Result<Timestamp> parse_timestamp(std::string_view text) {
   using namespace std::chrono;
   std::string copy(text);
   if (copy.size() > 10 && copy[10] == 'T') copy[10] = ' ';
+  if (copy.ends_with(" UTC")) copy.replace(copy.size() - 4, 4, "Z");
   std::tm parts{};
   const char* rest = ::strptime(copy.c_str(), "%Y-%m-%d %H:%M:%S", &parts);
   microseconds fraction{0};
@@ -21,7 +22,8 @@ Result<Timestamp> parse_timestamp(std::string_view text) {
   if (rest != nullptr) rest = ::strptime(rest, "%z", &parts);
   const year_month_day date = year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
   if (rest != copy.data() + copy.size() || !date.ok()) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is no time: write it with its zone, like '2026-11-22 06:00:00+00'", text));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'{}' is no time: write it with its zone as an offset, like '2026-11-22 06:00:00+00'", text));
   }
   return sys_days(date) + hours(parts.tm_hour) + minutes(parts.tm_min) + seconds(parts.tm_sec - parts.tm_gmtoff) + fraction;
 }

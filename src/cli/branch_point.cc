@@ -72,9 +72,8 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
     HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
     if (lsn > now) {
       return fail(ErrorCode::kInvalid,
-                  fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one, or leave "
-                              "--ancestor-start-lsn out to branch at its end",
-                              to_string(named), ancestor.branch_name, to_string(now)));
+                  fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one",
+                                                   to_string(named), ancestor.branch_name, to_string(now)));
     }
   }
   HELIUM_TRY(wait_for_ingest(config, id, lsn));

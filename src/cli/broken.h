@@ -1,4 +1,4 @@
-// What the pageserver could not load, and why: id -> reason. Nothing if it does not answer soon.
+// What the pageserver could not load or attach, and why, by id. Nothing if it does not answer soon.
 
 #pragma once
 
@@ -9,7 +9,11 @@
 
 namespace helium::cli {
 
-std::map<std::string, std::string> broken_tenants(const ClusterConfig& config);
+struct TenantTrouble {
+  std::string state;  // "broken", "unattached", "detached"
+  std::string why;
+};
+std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config);
 std::map<std::string, std::string> broken_timelines(const ClusterConfig& config, const TenantId& tenant);
 
 }  // namespace helium::cli

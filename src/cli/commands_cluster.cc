@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/quantity.h"
+#include "cli/broken.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/output.h"
@@ -158,6 +159,9 @@ Status start_cluster(bool with_endpoints) {
     keep_first(first, create_missed_timelines(cluster, safekeeper.id));
   }
   keep_first(first, finish_all_creations(cluster));
+  for (const auto& [id, trouble] : troubled_tenants(cluster.config)) {
+    if (trouble.state != "detached") tell("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
+  }
   if (!with_endpoints) return first;
   std::vector<std::string> wanted;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {

@@ -109,7 +109,7 @@ Status list_tenants(bool as_json) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
-  const auto broken = broken_tenants(cluster.config);
+  const auto troubled = troubled_tenants(cluster.config);
   for (const TenantConfig& tenant : cluster.config.tenants) {
     const bool is_default = cluster.config.default_tenant == tenant.id;
     std::set<int> versions;
@@ -120,13 +120,13 @@ Status list_tenants(bool as_json) {
                     {"timelines", tenant.timelines.size()},
                     {"pg_versions", versions},
                     {"is_default", is_default}});
-    if (const auto found = broken.find(to_string(tenant.id)); found != broken.end()) list.back()["broken"] = found->second;
+    if (const auto found = troubled.find(tenant.id); found != troubled.end()) list.back()[found->second.state] = found->second.why;
   }
   if (as_json) {
     say("{}", list.dump(2));
   } else {
     fmt::print("{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "DEFAULT"}, rows));
-    for (const auto& [id, why] : broken) say("tenant {} is broken: {}", id, why);
+    for (const auto& [id, trouble] : troubled) say("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
   }
   return {};
 }

@@ -59,6 +59,10 @@ Result<json> call_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id
               body.is_null() ? std::string() : body.dump(), timeout);
 }
 
+std::string text_or_empty(const json& object, const char* name) {
+  return object.contains(name) && object[name].is_string() ? object[name].get<std::string>() : "";
+}
+
 Result<PageserverTimeline> decode_timeline(const json& answer) {
   PageserverTimeline timeline;
   if (!answer.is_object() || !answer.contains("timeline_id") || !answer["timeline_id"].is_string()) {
@@ -167,27 +171,30 @@ Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
   return {};
 }
 
-namespace {
-
-std::map<std::string, std::string> broken_of(const ClusterConfig& config, const std::string& path, const char* id_field) {
-  std::map<std::string, std::string> broken;
-  const Result<json> list = call_pageserver(config, "GET", path, nullptr, kQuickTimeout);
-  if (!list || !list->is_array()) return broken;
-  for (const json& item : *list) {
-    if (!item.is_object() || !item.contains("reason") || !item["reason"].is_string()) continue;
-    if (item.contains(id_field) && item[id_field].is_string()) broken[item[id_field]] = item["reason"];
+std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) {
+  std::map<TenantId, TenantTrouble> troubled;
+  const Result<json> list = call_pageserver(config, "GET", "/v1/tenant", nullptr, kQuickTimeout);
+  if (!list || !list->is_array()) return troubled;
+  for (const TenantConfig& tenant : config.tenants) {
+    if (tenant.timelines.empty() || tenant.timelines.front().creation) continue;
+    troubled[tenant.id] = {"detached", "the pageserver does not have it; 'helium tenant attach' takes it from the object store"};
   }
-  return broken;
-}
-
-}  // namespace
-
-std::map<std::string, std::string> broken_tenants(const ClusterConfig& config) {
-  return broken_of(config, "/v1/tenant", "id");
+  for (const json& item : *list) {
+    const auto id = parse_tenant_id(text_or_empty(item, "id"));
+    if (!id) continue;
+    troubled[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
+    if (troubled[*id].why.empty()) troubled.erase(*id);
+  }
+  return troubled;
 }
 
 std::map<std::string, std::string> broken_timelines(const ClusterConfig& config, const TenantId& tenant) {
-  return broken_of(config, fmt::format("/v1/tenant/{}/timeline", to_string(tenant)), "timeline_id");
+  std::map<std::string, std::string> broken;
+  for (const json& item :
+       call_pageserver(config, "GET", tenant_path(tenant) + "/timeline", nullptr, kQuickTimeout).value_or(json())) {
+    if (const std::string why = text_or_empty(item, "reason"); !why.empty()) broken[text_or_empty(item, "timeline_id")] = why;
+  }
+  return broken;
 }
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config) {

@@ -144,8 +144,10 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
       std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return each.id == timeline_id; });
       if (tenant->timelines.empty()) cluster.config.forget_tenant(tenant_id);
       HELIUM_TRY(cluster.store());
+      return fail(created.error());
     }
-    return fail(created.error());
+    return fail(created.error().code, fmt::format("{}; branch '{}' stays unfinished until 'helium start'",
+                                                  created.error().message, timeline->branch_name));
   }
   timeline->start_lsn = created->start_lsn;
   if (!timeline->ancestor_id) {

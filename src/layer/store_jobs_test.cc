@@ -150,6 +150,10 @@ TEST_F(StoreJobs, AnEmptyStoreInThePlaceOfOursGetsNothingButByOrder) {
   ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kFromAnybody)));
   EXPECT_TRUE(is_ok(store_->upload()));
   EXPECT_EQ(as_text(*tenant_->read_config()), "90 days");
+  store_->evict();
+  ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
+  restart();
+  EXPECT_FALSE(tenant_->attach(TenantStore::Take::kFromAnybody)) << "the earlier one has the only copy";
 }
 
 TEST_F(StoreJobs, ARestoredDiskDoesNotOutgrowTheStoreWhileThatIsAway) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "base/quantity.h"
 #include "layer/tenant_store.h"
 #include "layer/unfinished_folder.h"
 
@@ -54,8 +55,16 @@ Status TenantStore::claim(Take take) {
     removals_.clear();
   }
   uint32_t generation = newest.generation;
+  uint64_t elsewhere = 0;  // bytes of layers
   for (const Member& member : members()) {
-    if (member.store) generation = std::max(generation, member.loaded.generation);
+    if (!member.store) continue;
+    generation = std::max(generation, member.loaded.generation);
+    const StoreStats stats = member.store->stats();
+    elsewhere += stats.layer_file_bytes - stats.resident_bytes;
+  }
+  if (newest.generation == 0 && generation > 0 && elsewhere > 0) {
+    return fail(ErrorCode::kUnavailable, remote.store()->describe() + " does not know the tenant, and " + format_size(elsewhere) +
+                                             " of its layers are in its earlier store only: put that back, or copy it here");
   }
   if (generation > newest.generation && take == Take::kIfOurs) {
     return fail(ErrorCode::kUnavailable,

@@ -37,12 +37,12 @@ bool Uploader::has_work() const {
 // Each between two looks at our claim: what stands where the store should, a bare mount point say, has none.
 // A layer that the disk does not give keeps the index back, but no other layer.
 Status Uploader::put_layers(const LayerMap& map) {
+  HELIUM_TRY(options_.remote->confirm());
   Status all;
   for (const LayerDesc& layer : map.index.layout.layers()) {
     const std::shared_ptr<const LayerFile>& file = map.files.at(layer.identity());
     layers_[file->bytes().name()] = {file, map.index.version.sequence};
     if (file->bytes().is_stored()) continue;
-    HELIUM_TRY(options_.remote->confirm());
     if (Status put = file->bytes().upload(canceled_); !put) {
       if (put.error().code != ErrorCode::kCorrupt) return put;
       all = std::move(put);

@@ -37,7 +37,9 @@ Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time) {
     return fail(ErrorCode::kLsnTooOld,
                 fmt::format("{} lies before the window of history of timeline {}, which begins at {} ({}){}",
                             format_timestamp(time), timeline.id().timeline, format_timestamp(*begins), first,
-                            timeline.ancestor() && first == timeline.start_lsn() ? "; its ancestor may go further back" : ""));
+                            timeline.ancestor() && first == timeline.start_lsn()
+                                ? "; name its ancestor (after a restore: the backup) to go further back"
+                                : ""));
   }
   Lsn in_time = first;
   for (Lsn too_late = timeline.readable_lsn() + 1; too_late - in_time > 1;) {

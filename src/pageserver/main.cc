@@ -22,6 +22,7 @@
 #include "pageserver/page_service_server.h"
 #include "pageserver/scraped_metrics.h"
 #include "pageserver/verification.h"
+#include "store/directory_store.h"
 #include "store/open_store.h"
 
 using namespace helium;
@@ -54,7 +55,10 @@ int complain(const Error& error) {
 // Needs neither the data directory nor a pageserver that runs.
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
-  HELIUM_ASSIGN(const auto store, open_store(arguments.object_store));
+  std::shared_ptr<ObjectStore> store = DirectoryStore::absent(arguments.object_store.text);  // opening would make a folder
+  if (!arguments.object_store.is_folder()) {
+    HELIUM_ASSIGN(store, open_store(arguments.object_store));
+  }
   auto told = Clock::now();
   const auto progress = [&](const layer::FsckReport& so_far) {
     if (Clock::now() - told < std::chrono::seconds(1)) return;
@@ -83,7 +87,8 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
 // and with a copy of this one's folder, which has its id.
 std::string owner_name(const Arguments& arguments) {
   using Path = std::filesystem::path;
-  if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path()) return std::to_string(arguments.id);
+  if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path())
+    return std::to_string(arguments.id);
   return fmt::format("{}/{} {}", arguments.cluster.id, arguments.id, encode_folder(arguments.cluster.folder));
 }
 

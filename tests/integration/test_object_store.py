@@ -60,7 +60,7 @@ def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster
     cluster.helium("tenant", "detach")
     cluster.restart("pageserver")
     cluster.helium("tenant", "detach")
-    assert not local.exists()
+    assert not local.exists() and "is detached" in cluster.helium("tenant", "list")
     cluster.helium("tenant", "attach")
     main.start()
     assert main.value("SELECT sum(x) FROM t") == 500_500
@@ -71,6 +71,8 @@ def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster
         file.write(b"damage")
     found = cluster.run("fsck", check=False)
     assert found.returncode == 1 and layer.name in found.stdout
+    (cluster.repo / "object_store").rename(cluster.repo / "away")
+    assert cluster.run("fsck", check=False).returncode == 1 and not (cluster.repo / "object_store").exists()
 
 
 def test_a_pageserver_of_the_first_release_goes_on(make_cluster):
