@@ -46,6 +46,26 @@ bool is_upload_name(const std::string& name) {
   return name.size() == kUploadNameSize && name.find_first_not_of("0123456789abcdef") == std::string::npos;
 }
 
+struct Upload {
+  fs::path path;
+  Fd file;  // locked
+};
+
+// Until a new file is locked it looks abandoned, and whoever opens the store just then takes it away.
+Result<Upload> create_upload(const fs::path& uploads) {
+  for (int attempt = 0; attempt < kPublishAttempts; ++attempt) {
+    const fs::path path = uploads / hex(random_id_bytes());
+    HELIUM_ASSIGN(Fd file, open_file(path, O_CREAT | O_EXCL | O_WRONLY));
+    if (flock(file.get(), LOCK_EX | LOCK_NB) == 0) {
+      if (::access(path.c_str(), F_OK) == 0) return Upload{path, std::move(file)};
+    } else if (const int error = errno; error != EWOULDBLOCK) {
+      ::unlink(path.c_str());
+      return fail_errno("lock the upload", error);
+    }
+  }
+  return fail(ErrorCode::kIo, fmt::format("somebody keeps removing new files of '{}'", uploads.string()));
+}
+
 // Files that a crashed writer left. Whoever still writes one holds its lock.
 void remove_abandoned_uploads(const fs::path& uploads) {
   std::error_code error;
@@ -196,17 +216,15 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
   HELIUM_TRY(check_there());
   struct stat status {};
   if (mode == PutMode::kIfAbsent && ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode)) return exists();
-  const fs::path upload = uploads() / hex(random_id_bytes());
-  Result<Fd> file = open_file(upload, O_CREAT | O_EXCL | O_WRONLY);
-  if (!file) return failed(std::move(file).error());
+  Result<Upload> upload = create_upload(uploads());
+  if (!upload) return failed(std::move(upload).error());
   const auto write_and_publish = [&]() -> Status {
-    if (flock(file->get(), LOCK_EX | LOCK_NB) != 0) return fail_errno("lock the upload", errno);
-    HELIUM_TRY(write(*file));
-    if (sync_(file->get()) != 0) return fail_errno(fmt::format("sync '{}'", upload.string()), errno);
-    return publish(upload, path, mode);
+    HELIUM_TRY(write(upload->file));
+    if (sync_(upload->file.get()) != 0) return fail_errno(fmt::format("sync '{}'", upload->path.string()), errno);
+    return publish(upload->path, path, mode);
   };
   if (Status done = write_and_publish(); !done) {
-    ::unlink(upload.c_str());
+    ::unlink(upload->path.c_str());
     if (mode == PutMode::kIfAbsent && done.error().code == ErrorCode::kExists) return exists();
     return failed(std::move(done).error());
   }

@@ -87,6 +87,18 @@ TEST_F(Directory, OpeningLeavesTheUploadsOfOthersAlone) {
   EXPECT_TRUE(store->list("")->empty()) << "uploads are no objects";
 }
 
+TEST_F(Directory, NoPutFailsBecauseAnotherOpensTheStore) {
+  const auto no_sync = [](int) { return 0; };
+  const auto store = *DirectoryStore::open(folder_, no_sync);
+  const std::jthread opener([&](const std::stop_token& stop) {
+    while (!stop.stop_requested()) ASSERT_TRUE(DirectoryStore::open(folder_, no_sync));
+  });
+  for (int i = 0; i < 3000; ++i) {
+    const Status put = store->put("a", {}, PutMode::kReplace);
+    ASSERT_TRUE(put) << put.error().message;
+  }
+}
+
 TEST_F(Directory, SeveralOpeningsAreOneStore) {
   const auto one = open(), two = open();
   ASSERT_TRUE(one->put("a/b", as_bytes("x"), PutMode::kIfAbsent));
