@@ -302,8 +302,10 @@ def run_integration_tests(names, quick=False, long=False):
                 continue
             problems = [*case.findall("failure"), *case.findall("error")]
             output = "\n".join(f"{problem.get('message', '')}\n{problem.text or ''}" for problem in problems)
-            # What a test printed as HELIUM_NAME=value is what it is replayed with.
             printed = case.findtext("system-out") or ""
+            # The cluster is gone by now: what its logs complained of is all that tells why a server went away.
+            output += "".join([f"\n{line}" for line in printed.splitlines() if line.startswith("complaint: ")][:OUTPUT_LINES // 3])
+            # What a test printed as HELIUM_NAME=value is what it is replayed with.
             output += "".join(f"\n{line}" for line in printed.splitlines() if line.startswith("HELIUM_"))
             tally.add(f"{case.get('classname')}::{case.get('name')}", not problems, output, float(case.get("time") or 0))
 

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import shutil
 import tempfile
 
@@ -76,3 +77,5 @@ def _print_logs(cluster):
         lines = path.read_text(errors="replace").splitlines()
         print(f"--- {path.relative_to(cluster.repo)}, last lines")
         print("\n".join(lines[-25:]))
+        for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL died', line)][-4:]:
+            print(f"complaint: {path.relative_to(cluster.repo)}: {line[:400]}")

@@ -45,6 +45,7 @@ def test_list_and_status(cluster):
     assert timeline == {**http("GET", cluster.safekeeper_http + 1, cluster.timeline_path()),
                         "peers": timeline["peers"], "readers": timeline["readers"]} or endpoint.lsn() != lsn
 
+    wait_until(lambda: cluster.safekeeper(1)["peers"], 20, "safekeeper 1 having heard of a peer")
     text = cluster.helium("safekeeper", "status", "1")
     assert f"safekeeper 1 is running, pid: {cluster.pid('sk1')}" in text
     assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+1\s+1\s", text), text
