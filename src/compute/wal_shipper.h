@@ -12,6 +12,7 @@
 // behind the target), or damaged (then it may lie in front of it). Both look alike in the file, so such a write is *unclear*,
 // and its sync does not return: the process in it, which holds the lock of all WAL writes, writes the page again out of
 // PostgreSQL's buffers (vfs/preload/wal.cc), with that record complete within microseconds. What stays unclear is damage.
+// (If nothing of the record is in the buffers yet, that process names its start as the insert position instead.)
 //
 // Unit: LSNs are record ends; sequence numbers count writes. Ownership: callbacks must outlive it; the destructor
 // stops the thread. Errors: WAL that cannot be read or parsed although PostgreSQL must have completed it, or that stays unclear

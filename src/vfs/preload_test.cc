@@ -674,6 +674,30 @@ TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
   EXPECT_EQ(p.receive(), "0");
 }
 
+TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
+  Program p = program();
+  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  EXPECT_EQ(p("lock 1"), "0");
+  // Behind the page's header: 13 bytes of an earlier record, a record of 50, then the one in question.
+  const auto promised = [&](uint64_t page, int page_header, int crc) {
+    EXPECT_EQ(p("lsn " + std::to_string(page + 4000)), "0");
+    EXPECT_EQ(p(fmt::format("walpage {} {} 0", wal, page)), "8192");
+    EXPECT_EQ(p("walword 16 13"), "0");
+    EXPECT_EQ(p(fmt::format("walword {} 50", page_header + 16)), "0");
+    EXPECT_EQ(p(fmt::format("walword {} {}", page_header + 72 + 20, crc)), "0");
+    const uint64_t seq = cache_->wal().seq;
+    p.send("sync " + wal);
+    cache_->publish_unclear(seq);
+    const auto again = cache_->wait_wal(seq, std::chrono::seconds(30));
+    cache_->publish_flushed(again.seq);
+    EXPECT_EQ(p.receive(), "0");
+    return again.insert_upto.bytes() - page;
+  };
+  EXPECT_EQ(promised(16u << 20, 40, 0), 40u + 72);
+  EXPECT_EQ(promised((16u << 20) + 8192, 24, 0), 24u + 72);
+  EXPECT_EQ(promised((16u << 20) + 2 * 8192, 24, 1), 4000u);
+}
+
 TEST_F(Preload, AnUnclearPageIsWrittenAgainByNobodyButItsWriter) {
   const uint64_t page = (16u << 20) + 5 * 8192;
   Program p = program();

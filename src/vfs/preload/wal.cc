@@ -15,6 +15,8 @@ namespace {
 constexpr uint32_t kTickMicros = 50'000;
 constexpr uint32_t kWalPageSize = 8192;
 constexpr size_t kPageAddressAt = 8;  // xlp_pageaddr
+constexpr size_t kContinuedAt = 16;   // xlp_rem_len
+constexpr size_t kShortPageHeader = 24, kLongPageHeader = 40, kRecordHeader = 24;
 constexpr uint64_t kWalPerCheckpoint = kWalReserveBytes / 8;
 
 uint64_t segment_start(const OpenFile& file) {
@@ -38,9 +40,27 @@ void remember_last_page(ArenaHeader& header, const iovec* iov, int count, ssize_
   header.wal_page_lsn.store(upto - kWalPageSize);
 }
 
+// Where in a page of the WAL buffers the first record is of which nothing has been copied yet; kWalPageSize if there is none.
+// PostgreSQL zeroes a page before it is used, and no record has a header of zeros.
+uint64_t first_record_not_begun(const char* page, size_t page_header) {
+  constexpr char kBlank[kRecordHeader] = {};
+  const auto aligned_length_at = [&](uint64_t at) {
+    uint32_t length;
+    memcpy(&length, page + at, sizeof length);
+    return (uint64_t{length} + 7) & ~uint64_t{7};
+  };
+  for (uint64_t at = page_header + aligned_length_at(kContinuedAt); at < kWalPageSize; at += aligned_length_at(at)) {
+    const uint64_t left = kWalPageSize - at;
+    if (memcmp(page + at, kBlank, left < kRecordHeader ? left : kRecordHeader) == 0) return at;
+    if (aligned_length_at(at) < kRecordHeader) break;  // half copied, or damaged
+  }
+  return kWalPageSize;
+}
+
 // Writes the last page once more, with what PostgreSQL has copied into it meanwhile. Only under WALWriteLock: nobody else
 // writes it, and PostgreSQL does not count the page as written yet, so its buffer still holds it. The insert position stays
-// that of the first write: it is what the sync promises. False: the page is not to be had.
+// that of the first write: it is what the sync promises. But a record that is not begun lies behind the flush target, and its
+// inserter may be waiting for our lock (AdvanceXLInsertBuffer): the promise ends there. False: the page is not to be had.
 bool write_last_page_again(int fd) {
   ArenaHeader& header = g_process.arena.header();
   const uint64_t address = header.wal_page_address.load(), lsn = header.wal_page_lsn.load();
@@ -53,6 +73,8 @@ bool write_last_page_again(int fd) {
   if (page_lsn != lsn) return false;
   const auto write = [&] { return REAL(pwrite)(fd, page, sizeof page, static_cast<off_t>(lsn - start)); };
   if (write_with_reserve(sizeof page, write) != ssize_t{sizeof page}) return false;
+  const uint64_t blank = first_record_not_begun(page, lsn == start ? kLongPageHeader : kShortPageHeader);
+  if (blank < kWalPageSize && lsn + blank < header.wal_insert_upto.load()) header.wal_insert_upto.store(lsn + blank);
   announce_write(header);
   return true;
 }

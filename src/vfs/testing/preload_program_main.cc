@@ -21,6 +21,7 @@
 //   checkpoints                        how many were asked for since the last question
 //   walsender 0|1 | wal                be one; the records inserted since the last question, as hex, and "flushed N"
 //   walpage FD LSN BYTE | copied BYTE | lock 0|1   writes a page out of the WAL buffers; changes it there only; WALWriteLock
+//   walword OFFSET VALUE               changes four bytes of that page, in the buffers only
 //   cancel PENDING CRITICAL HOLDOFF    somebody wants the query out; counts of sections where it may not be
 //   way NAME FD PATH                   reads the first block in one of the ways of other_ways.h
 //   write2 FD BLKNO BYTE FLAGS         pwritev2
@@ -313,6 +314,11 @@ std::string run(std::istringstream& in) {
     return std::to_string(or_errno(pwrite(static_cast<int>(fd), g_wal_page, kBlock, static_cast<off_t>(lsn % kWalSegment))));
   }
   if (verb == "copied") return in >> byte, g_wal_page[kBlock - 1] = static_cast<char>(byte), "0";
+  if (verb == "walword") {
+    uint32_t value = 0;
+    in >> count >> value;
+    return memcpy(g_wal_page + count, &value, sizeof value), "0";
+  }
   if (verb == "lock") return in >> byte, g_holds_wal_write_lock = byte != 0, "0";
   if (verb == "cancel") {
     in >> byte >> blkno >> count;
