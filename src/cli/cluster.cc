@@ -89,8 +89,8 @@ Status Cluster::store() const {
   return {};
 }
 
-DaemonFiles Cluster::pageserver_files() const {
-  const fs::path folder = folder_ / fmt::format("pageserver_{}", config.pageserver_id);
+DaemonFiles Cluster::pageserver_files(uint64_t id) const {
+  const fs::path folder = folder_ / fmt::format("pageserver_{}", id);
   return {folder, folder / "pageserver.pid", folder / "pageserver.log"};
 }
 

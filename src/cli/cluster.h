@@ -43,7 +43,7 @@ class Cluster {
   Status store() const;
   Status load();
 
-  DaemonFiles pageserver_files() const;
+  DaemonFiles pageserver_files(uint64_t id) const;
   DaemonFiles safekeeper_files(uint64_t id) const;
   DaemonFiles broker_files() const;
   DaemonFiles endpoint_files(const std::string& name) const;

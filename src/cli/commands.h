@@ -16,7 +16,9 @@
 namespace helium::cli {
 
 struct InitOptions {
-  ClusterConfig config;  // ports, distribution; safekeepers are made from the three below
+  ClusterConfig config;  // ports, distribution; pageservers and safekeepers are made from what follows
+  uint64_t pageserver_count = 1;
+  PageserverConfig pageserver;  // the first; the others have the next ports
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
@@ -31,6 +33,7 @@ struct TenantCreateOptions {
   std::string timeline_id;  // "": a new one
   NewCluster cluster;
   bool set_default = false;
+  std::optional<uint64_t> pageserver;  // none: the emptiest
 };
 Status create_tenant_command(const TenantCreateOptions& options);
 Status list_tenants(bool as_json);
@@ -124,9 +127,15 @@ struct VerifyOptions {
 // kCorrupt: something differs; the report was printed.
 Status verify_command(const VerifyOptions& options);
 
-Status start_pageserver();
-Status stop_pageserver(StopMode mode);
-Status pageserver_status();
+// Without an id: all.
+Status start_pageserver(std::optional<uint64_t> id);
+Status stop_pageserver(std::optional<uint64_t> id, StopMode mode);
+Status pageserver_status(std::optional<uint64_t> id);
+Status list_pageservers(bool as_json);
+// Ports that are 0 are found, budgets that are empty are those of the newest pageserver.
+Status add_pageserver(PageserverConfig wanted);
+Status remove_pageserver(uint64_t id);
+
 Status start_safekeeper(uint64_t id);
 Status stop_safekeeper(uint64_t id, StopMode mode);
 Status list_safekeepers(bool as_json);

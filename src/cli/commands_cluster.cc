@@ -1,8 +1,7 @@
-// init, start, stop, and the commands for single daemons.
+// init, start, stop, and the commands for the broker.
 
 #include <fmt/format.h>
 
-#include "base/quantity.h"
 #include "cli/broken.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
@@ -116,11 +115,16 @@ Status init_cluster(InitOptions options) {
   if (options.safekeeper_port + last > UINT16_MAX || options.safekeeper_http_port + last > UINT16_MAX) {
     return fail(ErrorCode::kInvalid, "the safekeepers' ports would pass 65535: choose lower ones");
   }
-  for (const std::string& budget : {config.disk_budget, config.memory_budget}) {
-    if (!budget.empty()) HELIUM_TRY(parse_size(budget));
+  config.pageservers.clear();
+  config.last_pageserver_id = 0;
+  for (uint64_t i = 0; i < options.pageserver_count; ++i) {
+    PageserverConfig pageserver = options.pageserver;
+    if (std::max(pageserver.port, pageserver.http_port) + i > UINT16_MAX)
+      return fail(ErrorCode::kInvalid, "the pageservers' ports would pass 65535: choose lower ones");
+    pageserver.port += i;
+    pageserver.http_port += i;
+    HELIUM_TRY(config.add_pageserver(std::move(pageserver)));
   }
-  if (!config.disk_budget.empty() && config.object_store == "none")
-    return fail(ErrorCode::kInvalid, "--disk-budget needs an object store, for what leaves the disk");
   config.safekeepers = make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
@@ -130,9 +134,12 @@ Status init_cluster(InitOptions options) {
   }
 
   config.cluster_id = new_cluster_id();
-  say("Initializing pageserver node {} at '{}' in \"{}\".", config.pageserver_id, to_string(config.pageserver()), cluster.shown());
   cluster.config = std::move(config);
-  HELIUM_TRY(make_folders(cluster.pageserver_files().folder));
+  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
+    say("Initializing pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(HostPort{cluster.config.host, pageserver.port}),
+        cluster.shown());
+    HELIUM_TRY(make_folders(cluster.pageserver_files(pageserver.id).folder));
+  }
   for (const SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     HELIUM_TRY(make_folders(cluster.safekeeper_files(safekeeper.id).folder));
   }
@@ -186,22 +193,6 @@ Status stop_cluster(StopMode mode) {
   std::vector<Daemon> daemons = storage_daemons(cluster);
   std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
   return stop_daemons(daemons, mode);
-}
-
-Status start_pageserver() {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
-  return start_one(pageserver_daemon(cluster));
-}
-
-Status stop_pageserver(StopMode mode) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  return stop_one(pageserver_daemon(cluster), mode);
-}
-
-Status pageserver_status() {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  return print_daemon_status(pageserver_daemon(cluster));
 }
 
 Status start_broker() {

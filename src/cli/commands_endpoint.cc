@@ -110,7 +110,7 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
 void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
   const Result<Fd> lock = cluster.take_lock();
   if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
-  const Result<ClusterIdentity> storage = check_pageserver(cluster.config);
+  const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
   if (!storage) return;
   for (Endpoint& other : load_endpoints(cluster)) {
     if (other.name == endpoint.name || other.timeline != endpoint.timeline || !other.wanted || find_compute(cluster, other)) continue;
@@ -151,7 +151,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         std::error_code error;
         compute.log_from = fs::file_size(cluster.endpoint_files(name).log_file, error);
       } else {
-        HELIUM_ASSIGN(storage, check_pageserver(cluster.config));
+        HELIUM_ASSIGN(storage, check_pageserver(cluster.config, endpoint.tenant));
         holders = other_holders(cluster, endpoint);
         const auto serving = std::ranges::find_if(holders, &Holder::serves);
         if (serving != holders.end() && when_served == WhenServed::kLeaveAlone) {

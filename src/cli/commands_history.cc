@@ -19,7 +19,7 @@ Status for_branches(const BranchName& which,
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
   if (!which.name.empty()) HELIUM_TRY(find_branch(*tenant, which.name));
-  HELIUM_TRY(check_pageserver(cluster.config));
+  HELIUM_TRY(check_pageserver(cluster.config, tenant->id));
   Status first;
   for (const TimelineConfig& timeline : tenant->timelines) {
     if (which.name.empty() ? !timeline.creation : timeline.branch_name == which.name)
@@ -131,7 +131,8 @@ Status fsck_tenant(const std::string& tenant_id) {
   if (!store)
     return fail(ErrorCode::kInvalid,
                 "this cluster has no object store: 'helium layer dump FILE...' checks files of the pageserver's disk");
-  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files().folder.string(), "--fsck", to_string(tenant->id)};
+  std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).folder.string(), "--fsck",
+                                     to_string(tenant->id)};
   append_arguments(*store, arguments);
   return become_sibling("pageserver", std::move(arguments));
 }

@@ -42,7 +42,7 @@ TenantConfig* find_unfinished_tenant(ClusterConfig& config, const TenantCreateOp
     if (tenant.timelines.size() != 1 || !is_as_wanted(tenant.timelines.front(), options.cluster)) continue;
     const bool is_wanted = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
     const bool has_id = options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
-    if (is_wanted && has_id) return &tenant;
+    if (is_wanted && has_id && options.pageserver.value_or(tenant.pageserver) == tenant.pageserver) return &tenant;
   }
   return nullptr;
 }
@@ -57,14 +57,16 @@ Result<TenantConfig*> add_tenant(ClusterConfig& config, const TenantCreateOption
     return fail(ErrorCode::kExists, fmt::format("tenant {} exists already: leave --tenant-id out to get a new id", to_string(tenant.id)));
   }
   HELIUM_ASSIGN(const TimelineId timeline_id, choose_timeline_id(config, options.timeline_id));
+  HELIUM_ASSIGN(tenant.pageserver, options.pageserver ? *options.pageserver : choose_pageserver(config));
+  HELIUM_TRY(config.find_pageserver(tenant.pageserver));
   tenant.timelines.push_back(new_root(timeline_id, "main", options.cluster));
   config.tenants.push_back(std::move(tenant));
   return &config.tenants.back();
 }
 
 // Before anything is written down or created anywhere.
-Status check_storage(const ClusterConfig& config) {
-  HELIUM_TRY(check_pageserver(config));
+Status check_storage(const ClusterConfig& config, const TenantId& tenant) {
+  HELIUM_TRY(check_pageserver(config, tenant));
   return check_safekeeper_majority(config);
 }
 
@@ -84,7 +86,7 @@ Status create_tenant_command(const TenantCreateOptions& options) {
     HELIUM_TRY(check_installed(cluster.config, options.cluster.pg_version));
     HELIUM_ASSIGN(tenant, add_tenant(cluster.config, options));
   }
-  HELIUM_TRY(check_storage(cluster.config));
+  HELIUM_TRY(check_storage(cluster.config, tenant->id));
   const TenantId id = tenant->id;
   const TimelineId main = tenant->timelines.front().id;
   const std::optional<TenantId> default_before = cluster.config.default_tenant;
@@ -99,7 +101,7 @@ Status create_tenant_command(const TenantCreateOptions& options) {
     return done;
   }
   const TimelineConfig* timeline = cluster.config.find_tenant(id)->find_timeline(main);
-  say("tenant {} successfully created on the pageserver", to_string(id));
+  say("tenant {} successfully created on {}", to_string(id), cluster.config.pageserver_name(cluster.config.pageserver_of(id).id));
   say("Created an initial timeline '{}' at Lsn {} for tenant: {}", to_string(main), to_string(timeline->start_lsn), to_string(id));
   if (options.set_default) say("Setting tenant {} as a default one", to_string(id));
   return {};
@@ -115,17 +117,18 @@ Status list_tenants(bool as_json) {
     std::set<int> versions;
     for (const TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
     rows.push_back({to_string(tenant.id), std::to_string(tenant.timelines.size()), fmt::format("{}", fmt::join(versions, ", ")),
-                    is_default ? "yes" : ""});
+                    std::to_string(tenant.pageserver), is_default ? "yes" : ""});
     list.push_back({{"tenant_id", to_string(tenant.id)},
                     {"timelines", tenant.timelines.size()},
                     {"pg_versions", versions},
+                    {"pageserver", tenant.pageserver},
                     {"is_default", is_default}});
     if (const auto found = troubled.find(tenant.id); found != troubled.end()) list.back()[found->second.state] = found->second.why;
   }
   if (as_json) {
     say("{}", list.dump(2));
   } else {
-    fmt::print("{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "DEFAULT"}, rows));
+    fmt::print("{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
     for (const auto& [id, trouble] : troubled) say("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
   }
   return {};
@@ -154,7 +157,7 @@ Status create_timeline_command(const TimelineCreateOptions& options) {
     HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
     HELIUM_ASSIGN(id.timeline, choose_timeline_id(cluster.config, options.timeline_id));
     HELIUM_TRY(check_installed(cluster.config, options.cluster.pg_version));
-    HELIUM_TRY(check_storage(cluster.config));
+    HELIUM_TRY(check_storage(cluster.config, tenant->id));
     tenant->timelines.push_back(new_root(id.timeline, options.branch_name, options.cluster));
     HELIUM_TRY(cluster.store());
   }

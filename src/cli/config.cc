@@ -6,6 +6,9 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "base/quantity.h"
+#include "cli/names.h"
+
 namespace helium::cli {
 namespace {
 
@@ -68,6 +71,50 @@ std::optional<HostPort> decode_advertised(const json& daemon) {
   return HostPort{in.at("host").get<std::string>(), in.at("port").get<uint16_t>()};
 }
 
+void advertise(json& daemon, const std::optional<HostPort>& address) {
+  if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
+}
+
+json encode_pageserver(const PageserverConfig& pageserver) {
+  json out{{"id", pageserver.id}, {"port", pageserver.port}, {"http_port", pageserver.http_port}};
+  advertise(out, pageserver.advertised);
+  if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
+  if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
+  return out;
+}
+
+void decode_pageservers(const json& in, ClusterConfig& config) {
+  config.pageservers.clear();
+  config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
+  for (const json& each : in.at("format_version") == 1 ? json::array({in.at("pageserver")}) : in.at("pageservers")) {
+    const auto id = each.at("id").get<uint64_t>();
+    if (config.find_pageserver(id)) throw Malformed(fmt::format("there are two pageservers {}", id));
+    config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
+                                  decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", "")});
+    config.last_pageserver_id = std::max(config.last_pageserver_id, id);
+  }
+  if (config.pageservers.empty()) throw Malformed("there is no pageserver");
+}
+
+json encode_tenant(const TenantConfig& tenant) {
+  json out{{"tenant_id", to_string(tenant.id)}, {"pageserver", tenant.pageserver}, {"timelines", json::array()}};
+  for (const TimelineConfig& timeline : tenant.timelines) out["timelines"].push_back(encode_timeline(timeline));
+  if (tenant.moving_to) out["moving_to"] = *tenant.moving_to;
+  if (!tenant.left_at.empty()) out["left_at"] = tenant.left_at;
+  return out;
+}
+
+TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
+  const auto known = [&](const json& id) { return value_or_throw(config.find_pageserver(id.get<uint64_t>())).id; };
+  TenantConfig tenant;
+  tenant.id = value_or_throw(parse_tenant_id(in.at("tenant_id").get<std::string>()));
+  for (const json& timeline : in.at("timelines")) tenant.timelines.push_back(decode_timeline_config(timeline));
+  tenant.pageserver = in.contains("pageserver") ? known(in["pageserver"]) : config.pageservers.front().id;
+  if (in.contains("moving_to")) tenant.moving_to = known(in["moving_to"]);
+  for (const json& id : in.value("left_at", json::array())) tenant.left_at.insert(known(id));
+  return tenant;
+}
+
 constexpr std::pair<SafekeeperRole, const char*> kRoles[] = {
     {SafekeeperRole::kActive, "active"}, {SafekeeperRole::kSpare, "spare"}, {SafekeeperRole::kRetired, "retired"}};
 
@@ -110,10 +157,7 @@ ClusterConfig decode_or_throw(const json& in) {
   config.broker_port = in.at("storage_broker").at("port").get<uint16_t>();
   config.broker_http_port = in.at("storage_broker").at("http_port").get<uint16_t>();
   config.advertised_broker = decode_advertised(in["storage_broker"]);
-  config.pageserver_id = in.at("pageserver").at("id").get<uint64_t>();
-  config.pageserver_port = in.at("pageserver").at("port").get<uint16_t>();
-  config.pageserver_http_port = in.at("pageserver").at("http_port").get<uint16_t>();
-  config.advertised_pageserver = decode_advertised(in["pageserver"]);
+  decode_pageservers(in, config);
   for (const json& safekeeper : in.at("safekeepers")) config.safekeepers.push_back(decode_safekeeper(safekeeper));
   config.endpoint_port = in.at("endpoint_port").get<uint16_t>();
   config.pg_distrib_dir = in.at("pg_distrib_dir").get<std::string>();
@@ -127,18 +171,11 @@ ClusterConfig decode_or_throw(const json& in) {
   if (in.contains("default_tenant_id")) {
     config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
   }
-  for (const json& tenant : in.at("tenants")) {
-    TenantConfig decoded;
-    decoded.id = value_or_throw(parse_tenant_id(tenant.at("tenant_id").get<std::string>()));
-    for (const json& timeline : tenant.at("timelines")) decoded.timelines.push_back(decode_timeline_config(timeline));
-    config.tenants.push_back(std::move(decoded));
-  }
+  for (const json& tenant : in.at("tenants")) config.tenants.push_back(decode_tenant(tenant, config));
   for (const json& deleted : in.value("deletions", json::array())) {
     config.deletions.push_back({value_or_throw(parse_tenant_id(deleted.at("tenant_id").get<std::string>())),
                                 value_or_throw(parse_timeline_id(deleted.at("timeline_id").get<std::string>()))});
   }
-  config.disk_budget = in.at("pageserver").value("disk_budget", "");
-  config.memory_budget = in.at("pageserver").value("memory_budget", "");
   return config;
 }
 
@@ -161,6 +198,50 @@ const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const {
 
 TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) {
   return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
+}
+
+Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
+  for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget}) {
+    if (!budget.empty()) HELIUM_TRY(parse_size(budget));
+  }
+  if (!pageserver.disk_budget.empty() && object_store == "none")
+    return fail(ErrorCode::kInvalid, "--disk-budget needs an object store, for what leaves the disk");
+  pageserver.id = ++last_pageserver_id;
+  pageservers.push_back(std::move(pageserver));
+  return {};
+}
+
+Result<PageserverConfig> ClusterConfig::find_pageserver(uint64_t id) const {
+  std::vector<std::string> ids;
+  for (const PageserverConfig& pageserver : pageservers) {
+    if (pageserver.id == id) return pageserver;
+    ids.push_back(std::to_string(pageserver.id));
+  }
+  return fail(ErrorCode::kNotFound, fmt::format("there is no pageserver {}: this cluster has {}", id, join_names(ids)));
+}
+
+PageserverConfig ClusterConfig::pageserver_of(const TenantId& tenant) const {
+  const TenantConfig* known = find_tenant(tenant);
+  return known != nullptr ? find_pageserver(known->pageserver).value() : pageservers.front();
+}
+
+std::string ClusterConfig::pageserver_name(uint64_t id) const {
+  return pageservers.size() == 1 ? "the pageserver" : fmt::format("pageserver {}", id);
+}
+
+std::vector<TenantId> ClusterConfig::tenants_at(uint64_t pageserver_id) const {
+  std::vector<TenantId> ids;
+  for (const TenantConfig& tenant : tenants) {
+    if (tenant.pageserver == pageserver_id) ids.push_back(tenant.id);
+  }
+  return ids;
+}
+
+std::vector<uint64_t> ClusterConfig::emptiest_pageservers() const {
+  std::vector<uint64_t> ids;
+  for (const PageserverConfig& pageserver : pageservers) ids.push_back(pageserver.id);
+  std::ranges::sort(ids, {}, [&](uint64_t id) { return std::pair(tenants_at(id).size(), id); });
+  return ids;
 }
 
 const SafekeeperConfig* ClusterConfig::find_safekeeper(uint64_t id) const {
@@ -204,9 +285,11 @@ namespace {
 
 std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig& config) {
   std::vector<std::pair<uint16_t, std::string>> ports{{config.broker_port, "the storage broker"},
-                                                      {config.broker_http_port, "the storage broker's HTTP"},
-                                                      {config.pageserver_port, "the pageserver"},
-                                                      {config.pageserver_http_port, "the pageserver's HTTP"}};
+                                                      {config.broker_http_port, "the storage broker's HTTP"}};
+  for (const PageserverConfig& pageserver : config.pageservers) {
+    ports.emplace_back(pageserver.port, config.pageserver_name(pageserver.id));
+    ports.emplace_back(pageserver.http_port, config.pageserver_name(pageserver.id) + "'s HTTP");
+  }
   for (const SafekeeperConfig& safekeeper : config.safekeepers) {
     ports.emplace_back(safekeeper.pg_port, fmt::format("safekeeper {}", safekeeper.id));
     ports.emplace_back(safekeeper.http_port, fmt::format("safekeeper {}'s HTTP", safekeeper.id));
@@ -241,19 +324,15 @@ std::string encode_config(const ClusterConfig& config) {
            {"cluster_id", config.cluster_id},
            {"host", config.host},
            {"storage_broker", {{"port", config.broker_port}, {"http_port", config.broker_http_port}}},
-           {"pageserver",
-            {{"id", config.pageserver_id}, {"port", config.pageserver_port}, {"http_port", config.pageserver_http_port}}},
+           {"last_pageserver_id", config.last_pageserver_id},
            {"safekeepers", json::array()},
            {"endpoint_port", config.endpoint_port},
            {"pg_distrib_dir", config.pg_distrib_dir},
            {"check_redo", config.check_redo},
            {"object_store", config.object_store},
            {"tenants", json::array()}};
-  const auto advertise = [](json& daemon, const std::optional<HostPort>& address) {
-    if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
-  };
   advertise(out["storage_broker"], config.advertised_broker);
-  advertise(out["pageserver"], config.advertised_pageserver);
+  for (const PageserverConfig& pageserver : config.pageservers) out["pageservers"].push_back(encode_pageserver(pageserver));
   for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
   if (const S3Access& s3 = config.s3; s3 != S3Access()) {
     out["s3"] = {{"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
@@ -261,15 +340,9 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.default_tenant) out["default_tenant_id"] = to_string(*config.default_tenant);
-  for (const TenantConfig& tenant : config.tenants) {
-    json timelines = json::array();
-    for (const TimelineConfig& timeline : tenant.timelines) timelines.push_back(encode_timeline(timeline));
-    out["tenants"].push_back({{"tenant_id", to_string(tenant.id)}, {"timelines", std::move(timelines)}});
-  }
+  for (const TenantConfig& tenant : config.tenants) out["tenants"].push_back(encode_tenant(tenant));
   for (const TenantTimelineId& id : config.deletions)
     out["deletions"].push_back({{"tenant_id", to_string(id.tenant)}, {"timeline_id", to_string(id.timeline)}});
-  if (!config.disk_budget.empty()) out["pageserver"]["disk_budget"] = config.disk_budget;
-  if (!config.memory_budget.empty()) out["pageserver"]["memory_budget"] = config.memory_budget;
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -22,7 +23,7 @@
 
 namespace helium::cli {
 
-inline constexpr int kConfigFormatVersion = 1;
+inline constexpr int kConfigFormatVersion = 2;  // 1 had one pageserver
 inline constexpr int kDefaultPgVersion = 15;
 
 // What a branch without an ancestor begins as: an empty PostgreSQL cluster.
@@ -55,6 +56,15 @@ struct SafekeeperConfig {
   friend bool operator==(const SafekeeperConfig&, const SafekeeperConfig&) = default;
 };
 
+struct PageserverConfig {
+  uint64_t id = 1;
+  uint16_t port = 64000;
+  uint16_t http_port = 9898;
+  std::optional<HostPort> advertised;
+  std::string disk_budget, memory_budget;  // like "100GB"; empty: what it does by itself
+  friend bool operator==(const PageserverConfig&, const PageserverConfig&) = default;
+};
+
 // What a timeline was ordered with, while it is being created: whoever was interrupted left enough to go on.
 struct Creation {
   std::optional<bool> data_checksums;  // of one without an ancestor
@@ -84,8 +94,14 @@ struct TimelineConfig {
 struct TenantConfig {
   TenantId id;
   std::vector<TimelineConfig> timelines;
+  uint64_t pageserver = 1;            // that has it
+  std::optional<uint64_t> moving_to;  // a migration has begun, and its computes have not all changed over
+  std::set<uint64_t> left_at;         // other pageservers that may still have it on their disks
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
+  bool needs_pageserver(uint64_t which) const {
+    return pageserver == which || moving_to == which || (moving_to && left_at.contains(which));
+  }
   const TimelineConfig* find_branch(std::string_view branch_name) const;
   TimelineConfig* find_timeline(const TimelineId& id);
   const TimelineConfig* find_timeline(const TimelineId& id) const;
@@ -97,11 +113,8 @@ struct ClusterConfig {
   uint16_t broker_port = 50051;
   uint16_t broker_http_port = 50052;
   std::optional<HostPort> advertised_broker;
-  uint64_t pageserver_id = 1;
-  uint16_t pageserver_port = 64000;
-  uint16_t pageserver_http_port = 9898;
-  std::optional<HostPort> advertised_pageserver;
-  std::string disk_budget, memory_budget;  // the pageserver's, like "100GB"; empty: what it does by itself
+  std::vector<PageserverConfig> pageservers{PageserverConfig()};  // never empty; has all that tenants name
+  uint64_t last_pageserver_id = 1;  // claims name their owner by it, so none is given twice
   std::vector<SafekeeperConfig> safekeepers;
   uint16_t endpoint_port = 55432;  // of the first endpoint; its HTTP port is the next one
   std::string pg_distrib_dir;      // holds vNN/bin/postgres; empty: Debian's directories
@@ -116,15 +129,22 @@ struct ClusterConfig {
 
   HostPort broker() const { return {host, broker_port}; }
   HostPort broker_http() const { return {host, broker_http_port}; }
-  HostPort pageserver() const { return {host, pageserver_port}; }
-  HostPort pageserver_http() const { return {host, pageserver_http_port}; }
 
   // The way that other daemons take.
   HostPort broker_for_others() const { return advertised_broker.value_or(broker()); }
-  HostPort pageserver_for_others() const { return advertised_pageserver.value_or(pageserver()); }
+  HostPort address_for_others(const PageserverConfig& pageserver) const {
+    return pageserver.advertised.value_or(HostPort{host, pageserver.port});
+  }
   SafekeeperAddress address_for_others(const SafekeeperConfig& safekeeper) const {
     return safekeeper.advertised.value_or(SafekeeperAddress{host, safekeeper.pg_port, safekeeper.http_port});
   }
+
+  Status add_pageserver(PageserverConfig pageserver);           // as the last, with a new id. kInvalid: its budgets
+  Result<PageserverConfig> find_pageserver(uint64_t id) const;  // kNotFound names those that there are
+  PageserverConfig pageserver_of(const TenantId& tenant) const;  // the first one, of a tenant that is not known
+  std::string pageserver_name(uint64_t id) const;                // "pageserver 2"; "the pageserver" if it is alone
+  std::vector<TenantId> tenants_at(uint64_t pageserver_id) const;
+  std::vector<uint64_t> emptiest_pageservers() const;  // all, those with the fewest tenants first
 
   const SafekeeperConfig* find_safekeeper(uint64_t id) const;
   SafekeeperConfig* find_safekeeper(uint64_t id);

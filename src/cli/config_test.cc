@@ -22,8 +22,9 @@ ClusterConfig sample() {
   config.evict_idle_after = 60;
   config.safekeepers[1].advertised = {"storage.example", 15455, 17677};
   config.advertised_broker = {"10.0.0.7", 1};
-  config.advertised_pageserver = {"10.0.0.8", 2};
-  TenantConfig tenant{random_id<TenantId>(), {}};
+  config.pageservers.push_back({3, 64002, 9900, HostPort{"10.0.0.8", 2}, "10GB", "2GB"});
+  config.last_pageserver_id = 4;
+  TenantConfig tenant{random_id<TenantId>(), {}, 3, 3, {1}};
   TimelineConfig main{random_id<TimelineId>(), "main", std::nullopt, Lsn(0x16B5A50), 15, "7300000000000000001", 1, {1, 2, 3}, {1, 3}};
   TimelineConfig branch = main;
   branch.id = random_id<TimelineId>();
@@ -56,6 +57,30 @@ TEST(Config, AClusterOfAnEarlierReleaseHasNoIdYet) {
   EXPECT_EQ(decoded->cluster_id, "");
 }
 
+TEST(Config, TheOnePageserverOfFormat1HasAllTenants) {
+  const Result<ClusterConfig> decoded = decode_config(R"({
+    "format_version": 1, "host": "127.0.0.1", "storage_broker": {"port": 1, "http_port": 2}, "safekeepers": [],
+    "pageserver": {"id": 7, "port": 3, "http_port": 4, "disk_budget": "1GB", "advertised": {"host": "there", "port": 5}},
+    "endpoint_port": 6, "pg_distrib_dir": "", "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": []}]})");
+  ASSERT_TRUE(decoded) << decoded.error().message;
+  EXPECT_EQ(decoded->pageserver_of(decoded->tenants.at(0).id), (PageserverConfig{7, 3, 4, HostPort{"there", 5}, "1GB", ""}));
+  EXPECT_EQ(decoded->last_pageserver_id, 7u);
+}
+
+TEST(Config, ATenantAtAPageserverThatIsNotThereIsAnError) {
+  ClusterConfig config = sample();
+  config.pageservers.pop_back();
+  const Result<ClusterConfig> decoded = decode_config(encode_config(config));
+  ASSERT_FALSE(decoded);
+  EXPECT_THAT(decoded.error().message, HasSubstr("no pageserver 3"));
+}
+
+TEST(Config, ANewPageserverHasANewIdAndIsAmongTheEmptiest) {
+  ClusterConfig config = sample();
+  ASSERT_TRUE(config.add_pageserver({}));
+  EXPECT_THAT(config.emptiest_pageservers(), testing::ElementsAre(1, 5, 3));
+}
+
 TEST(Config, APortOfTheClusterHasAName) {
   EXPECT_EQ(port_owner(sample(), 7677), "safekeeper 2's HTTP");
   EXPECT_EQ(port_owner(sample(), 50051), "the storage broker");
@@ -84,7 +109,7 @@ TEST(Config, WrongTypesAreErrors) {
 TEST(Config, TwoPartsOnOnePortAreRefusedByName) {
   ClusterConfig config = sample();
   EXPECT_TRUE(check_ports_differ(config));
-  config.pageserver_http_port = 7677;
+  config.pageservers[0].http_port = 7677;
   const Status status = check_ports_differ(config);
   ASSERT_FALSE(status);
   EXPECT_THAT(status.error().message, HasSubstr("port 7677"));

@@ -129,28 +129,29 @@ Daemon broker_daemon(const Cluster& cluster) {
   return daemon;
 }
 
-Daemon pageserver_daemon(const Cluster& cluster) {
+Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver) {
   const ClusterConfig& config = cluster.config;
+  const HostPort pages{config.host, pageserver.port}, http{config.host, pageserver.http_port};
+  const std::string name = config.pageserver_name(pageserver.id);
   Daemon daemon;
-  daemon.name = "pageserver";
-  daemon.announced = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", config.pageserver_id,
-                                 to_string(config.pageserver()), cluster.shown());
+  daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
+  daemon.announced = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.shown());
   daemon.program = "pageserver";
-  daemon.files = cluster.pageserver_files();
-  daemon.arguments = {"--id",          std::to_string(config.pageserver_id),
+  daemon.files = cluster.pageserver_files(pageserver.id);
+  daemon.arguments = {"--id",          std::to_string(pageserver.id),
                       "--datadir",     daemon.files.folder.string(),
-                      "--listen-pg",   to_string(config.pageserver()),
-                      "--listen-http", to_string(config.pageserver_http()),
+                      "--listen-pg",   to_string(pages),
+                      "--listen-http", to_string(http),
                       "--broker",      to_string(config.broker_for_others())};
   if (!config.pg_distrib_dir.empty()) {
     daemon.arguments.insert(daemon.arguments.end(), {"--pg-distrib-dir", config.pg_distrib_dir});
   }
   if (config.check_redo) daemon.arguments.push_back("--check-redo");
   if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
-  if (!config.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + config.disk_budget);
-  if (!config.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + config.memory_budget);
-  daemon.ports = {{config.pageserver(), "the pageserver"}, {config.pageserver_http(), "the pageserver's HTTP"}};
-  daemon.status = config.pageserver_http();
+  if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
+  if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
+  daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
+  daemon.status = http;
   daemon.remedy = fmt::format("stop that program, or change the pageserver's port in '{}/config.json'", cluster.shown());
   add_cluster(cluster, daemon);
   return daemon;
@@ -199,7 +200,8 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
 }
 
 std::vector<Daemon> storage_daemons(const Cluster& cluster) {
-  std::vector<Daemon> daemons{broker_daemon(cluster), pageserver_daemon(cluster)};
+  std::vector<Daemon> daemons{broker_daemon(cluster)};
+  for (const PageserverConfig& pageserver : cluster.config.pageservers) daemons.push_back(pageserver_daemon(cluster, pageserver));
   for (const SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     if (safekeeper.role == SafekeeperRole::kRetired) continue;
     if (Result<Daemon> daemon = safekeeper_daemon(cluster, safekeeper.id)) daemons.push_back(std::move(*daemon));

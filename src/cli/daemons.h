@@ -27,10 +27,10 @@ struct Daemon {
 };
 
 Daemon broker_daemon(const Cluster& cluster);
-Daemon pageserver_daemon(const Cluster& cluster);
+Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver);
 // kNotFound for an id that the cluster does not have; names those that it has.
 Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id);
-// Broker, pageserver, safekeepers: the order of `helium start`.
+// Broker, pageservers, safekeepers: the order of `helium start`.
 std::vector<Daemon> storage_daemons(const Cluster& cluster);
 
 // Its process, found by the pid file or by its port.

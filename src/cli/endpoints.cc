@@ -81,7 +81,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"host", config.host},
                  {"pg_port", endpoint.pg_port},
                  {"http_port", endpoint.http_port},
-                 {"pageserver", to_string(config.pageserver_for_others())},
+                 {"pageserver", to_string(config.address_for_others(config.pageserver_of(endpoint.tenant)))},
                  {"safekeepers", std::move(safekeepers)},
                  {"generation", timeline.generation},
                  {"pg_bin_dir", pg_bin_dir.string()},

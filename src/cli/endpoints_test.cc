@@ -48,7 +48,7 @@ TEST(Endpoint, RegistrationNamesStorageAndOnlyTheTimelinesMembers) {
 TEST(Endpoint, RegistrationNamesTheAddressesThatOthersReach) {
   Sample s = sample_endpoint();
   s.config.safekeepers[2].advertised = {"10.0.0.3", 1, 2};
-  s.config.advertised_pageserver = {"10.0.0.9", 3};
+  s.config.pageservers[0].advertised = {"10.0.0.9", 3};
   const auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   EXPECT_EQ(json["pageserver"], "10.0.0.9:3");
   EXPECT_EQ(json["safekeepers"][0]["host"], "127.0.0.1");

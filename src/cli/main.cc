@@ -82,15 +82,25 @@ void add_moment(CLI::App* command, const std::string& lsn_option, Moment& moment
   not_empty(command->add_option("--at", moment.time, "a time, with its zone: '2026-11-22 06:00:00+00'"))->excludes(not_empty(lsn));
 }
 
+void add_budgets(CLI::App* command, PageserverConfig& pageserver, const std::string& usual_disk, const std::string& usual_memory) {
+  command->add_option("--disk-budget", pageserver.disk_budget,
+                      "how much of the layers stays on a pageserver's disk, like 100GB; without it, " + usual_disk);
+  command->add_option("--memory-budget", pageserver.memory_budget,
+                      "a pageserver's memory for WAL that is not in layers yet; without it, " + usual_memory);
+}
+
 void add_cluster_commands(CommandLine& line) {
   static InitOptions init;
   CLI::App* command = add_command(line.app, "init", "create a cluster: its folder and its configuration");
   command->add_option("--num-safekeepers", init.safekeeper_count, "how many safekeepers keep the WAL")->capture_default_str();
+  command->add_option("--num-pageservers", init.pageserver_count, "how many pageservers share the tenants")
+      ->check(CLI::Range(1, 64))
+      ->capture_default_str();
   command->add_option("--pg-distrib-dir", init.config.pg_distrib_dir,
                       "directory that holds vNN/bin/postgres, a folder or link per major version from 14 to 18; without "
                       "it /usr/lib/postgresql, where Debian has them");
-  add_port(command, "--pageserver-port", init.config.pageserver_port, "page service");
-  add_port(command, "--pageserver-http-port", init.config.pageserver_http_port, "pageserver's management API and metrics");
+  add_port(command, "--pageserver-port", init.pageserver.port, "page service of pageserver 1; the others follow");
+  add_port(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP of pageserver 1; the others follow");
   add_port(command, "--safekeeper-port", init.safekeeper_port, "WAL service of safekeeper 1; the others follow");
   add_port(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP of safekeeper 1; the others follow");
   add_port(command, "--storage-broker-port", init.config.broker_port, "storage broker");
@@ -107,14 +117,11 @@ void add_cluster_commands(CommandLine& line) {
                       "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
                       "seconds after which a branch that nobody uses leaves the safekeepers' memory and disks");
-  command->add_option("--disk-budget", init.config.disk_budget,
-                      "how much of the layers stays on the pageserver's disk, like 100GB; without it, all");
-  command->add_option("--memory-budget", init.config.memory_budget,
-                      "the pageserver's memory for WAL that is not in layers yet; without it, 1GB");
+  add_budgets(command, init.pageserver, "all", "1GB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
-  command = add_command(line.app, "start", "start the storage daemons (broker, pageserver, safekeepers) and the endpoints that ran");
+  command = add_command(line.app, "start", "start the storage daemons (broker, pageservers, safekeepers) and the endpoints that ran");
   command->add_flag("--no-endpoints", without_endpoints, "only the storage daemons");
   command->callback([&line] { line.action = [] { return start_cluster(!without_endpoints); }; });
 
@@ -132,6 +139,7 @@ void add_tenant_commands(CommandLine& line) {
   command->add_option("--tenant-id", create.tenant_id, "32 hex digits; a new one if not given");
   command->add_option("--timeline-id", create.timeline_id, "32 hex digits for the first branch; a new one if not given");
   add_new_cluster(command, create.cluster);
+  command->add_option("--pageserver", create.pageserver, "which pageserver has it; the one with the fewest tenants if not given");
   command->add_flag("--set-default", create.set_default, "use this tenant where no --tenant-id is given");
   command->callback([&line] { line.action = [] { return create_tenant_command(create); }; });
 
@@ -374,19 +382,42 @@ void add_safekeeper_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return replace_safekeeper(replace); }; });
 }
 
-void add_daemon_commands(CommandLine& line) {
+void add_pageserver_commands(CommandLine& line) {
   static StopMode mode = StopMode::kFast;
+  static std::optional<uint64_t> id;
+  CLI::App* group = add_group(line.app, "pageserver", "the pageservers: start and stop one, add and remove one");
+  const auto add = [&](const char* name, const char* description, const Action& action) {
+    return add_command(*group, name, description)->callback([&line, action] { line.action = action; });
+  };
+  const auto with_id = [](CLI::App* command) {
+    command->add_option("id", id, "which pageserver; all if not given");
+    return command;
+  };
+  const auto restart = []() -> Status {
+    HELIUM_TRY(stop_pageserver(id, mode));
+    return start_pageserver(id);
+  };
+  with_id(add("start", "start it", [] { return start_pageserver(id); }));
+  add_mode(with_id(add("stop", "stop it; clients wait until it is back", [] { return stop_pageserver(id, mode); })), mode);
+  add_mode(with_id(add("restart", "stop it and start it", restart)), mode);
+  with_id(add("status", "tell whether it runs and answers", [] { return pageserver_status(id); }));
+  static bool as_json = false;
+  add("list", "list pageservers", [] { return list_pageservers(as_json); })->add_flag("--json", as_json, "as JSON");
 
-  CLI::App* group = add_group(line.app, "pageserver", "the pageserver by itself");
-  add_command(*group, "start", "start it")->callback([&line] { line.action = start_pageserver; });
-  CLI::App* command = add_command(*group, "stop", "stop it; clients wait until it is back");
-  add_mode(command, mode);
-  command->callback([&line] { line.action = [] { return stop_pageserver(mode); }; });
-  add_command(*group, "status", "tell whether it runs and answers")->callback([&line] { line.action = pageserver_status; });
+  static PageserverConfig added{.port = 0, .http_port = 0};
+  CLI::App* command = add("add", "make and start another pageserver", [] { return add_pageserver(added); });
+  command->add_option("--port", added.port, "port of its page service; a free one if not given");
+  command->add_option("--http-port", added.http_port, "port of its HTTP; a free one if not given");
+  add_budgets(command, added, "as the newest one", "as the newest one");
+  command = add("remove", "stop one that has no tenants, and take it out of the cluster", [] { return remove_pageserver(*id); });
+  command->add_option("id", id, "which pageserver")->required();
+}
 
-  group = add_group(line.app, "storage_broker", "the storage broker by itself");
+void add_broker_commands(CommandLine& line) {
+  static StopMode mode = StopMode::kFast;
+  CLI::App* group = add_group(line.app, "storage_broker", "the storage broker by itself");
   add_command(*group, "start", "start it")->callback([&line] { line.action = start_broker; });
-  command = add_command(*group, "stop", "stop it; data keeps flowing between those who know each other");
+  CLI::App* command = add_command(*group, "stop", "stop it; data keeps flowing between those who know each other");
   add_mode(command, mode);
   command->callback([&line] { line.action = [] { return stop_broker(mode); }; });
   add_command(*group, "status", "tell whether it runs and answers")->callback([&line] { line.action = broker_status; });
@@ -505,7 +536,8 @@ int run(int argc, char** argv) {
   add_lifecycle_commands(line);
   add_endpoint_commands(line);
   add_safekeeper_commands(line);
-  add_daemon_commands(line);
+  add_pageserver_commands(line);
+  add_broker_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
   try {

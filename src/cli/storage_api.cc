@@ -148,10 +148,20 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
 
 }  // namespace
 
+Result<json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
+                             const json& body, Timeout timeout) {
+  HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
+              body.is_null() ? std::string() : body.dump(), timeout, ": start it with 'helium start'");
+}
+
 Result<json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
                              Timeout timeout) {
-  return call(config.pageserver_http(), "the pageserver", method, path, body.is_null() ? std::string() : body.dump(), timeout,
-              ": start it with 'helium start'");
+  for (const TenantConfig& tenant : config.tenants) {
+    if (path.starts_with(tenant_path(tenant.id))) return call_pageserver(config, tenant.pageserver, method, path, body, timeout);
+  }
+  HELIUM_ASSIGN(const uint64_t any, choose_pageserver(config));
+  return call_pageserver(config, any, method, path, body, timeout);
 }
 
 Result<Lsn> lsn_field(const json& object, const char* name) {
@@ -173,17 +183,19 @@ Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
 
 std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) {
   std::map<TenantId, TenantTrouble> troubled;
-  const Result<json> list = call_pageserver(config, "GET", "/v1/tenant", nullptr, kQuickTimeout);
-  if (!list || !list->is_array()) return troubled;
-  for (const TenantConfig& tenant : config.tenants) {
-    if (tenant.timelines.empty() || tenant.timelines.front().creation) continue;
-    troubled[tenant.id] = {"detached", "the pageserver does not have it; 'helium tenant attach' takes it from the object store"};
-  }
-  for (const json& item : *list) {
-    const auto id = parse_tenant_id(text_or_empty(item, "id"));
-    if (!id) continue;
-    troubled[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
-    if (troubled[*id].why.empty()) troubled.erase(*id);
+  for (const PageserverConfig& pageserver : config.pageservers) {
+    const Result<json> list = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kQuickTimeout);
+    if (!list || !list->is_array()) continue;
+    for (const TenantConfig& tenant : config.tenants) {
+      if (tenant.pageserver != pageserver.id || tenant.timelines.empty() || tenant.timelines.front().creation) continue;
+      troubled[tenant.id] = {"detached", "the pageserver does not have it; 'helium tenant attach' takes it from the object store"};
+    }
+    for (const json& item : *list) {
+      const auto id = parse_tenant_id(text_or_empty(item, "id"));
+      if (!id || config.pageserver_of(*id).id != pageserver.id) continue;
+      troubled[*id] = {text_or_empty(item, "state") == "Broken" ? "broken" : "unattached", text_or_empty(item, "reason")};
+      if (troubled[*id].why.empty()) troubled.erase(*id);
+    }
   }
   return troubled;
 }
@@ -197,14 +209,31 @@ std::map<std::string, std::string> broken_timelines(const ClusterConfig& config,
   return broken;
 }
 
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config) {
-  HELIUM_ASSIGN([[maybe_unused]] const json answer, call_pageserver(config, "GET", "/v1/status", nullptr, kQuickTimeout));
-  const Result<http::Response> response = http::request(config.pageserver_http(), "GET", "/v1/status", "", kQuickTimeout);
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {
+  HELIUM_TRY(call_pageserver(config, pageserver_id, "GET", "/v1/status", nullptr, kQuickTimeout));
+  const Result<http::Response> response =
+      http::request({config.host, config.find_pageserver(pageserver_id)->http_port}, "GET", "/v1/status", "", kQuickTimeout);
   return response ? response->cluster : ClusterIdentity();
 }
 
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant) {
+  return check_pageserver(config, config.pageserver_of(tenant).id);
+}
+
+Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except) {
+  Error why{ErrorCode::kNotFound, "there is no other pageserver: 'helium pageserver add' makes one"};
+  for (const uint64_t id : config.emptiest_pageservers()) {
+    if (id == except) continue;
+    const Result<ClusterIdentity> answer = check_pageserver(config, id);
+    if (answer) return id;
+    why = answer.error();
+  }
+  return fail(std::move(why));
+}
+
 Status create_tenant(const ClusterConfig& config, const TenantId& tenant) {
-  const Result<json> answer = call_pageserver(config, "POST", "/v1/tenant", {{"new_tenant_id", to_string(tenant)}});
+  const Result<json> answer =
+      call_pageserver(config, config.pageserver_of(tenant).id, "POST", "/v1/tenant", {{"new_tenant_id", to_string(tenant)}});
   if (answer || answer.error().code == ErrorCode::kExists) return {};
   return fail(answer.error());
 }

@@ -34,7 +34,12 @@ struct BranchPoint {
 };
 
 // The pageserver answers, or kUnavailable. Which cluster it says it belongs to: none if it was started by an earlier release.
-Result<ClusterIdentity> check_pageserver(const ClusterConfig& config);
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id);
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant);
+// For a tenant to go to: of those that answer, the one with the fewest.
+Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
+
+// These ask the tenant's pageserver.
 // Creations may be repeated: what is there already is as good.
 Status create_tenant(const ClusterConfig& config, const TenantId& tenant);
 // A timeline of its own, from a fresh initdb.

@@ -86,8 +86,8 @@ class ProxiedCluster(Cluster):
         for i, name in enumerate(SAFEKEEPERS):
             config["safekeepers"][i]["advertised"] = {"host": "127.0.0.1", "pg_port": routes[name][0],
                                                       "http_port": routes[f"{name}-http"][0]}
-        for name in ("pageserver", "storage_broker"):
-            config[name]["advertised"] = {"host": "127.0.0.1", "port": routes[name][0]}
+        for name, daemon in (("pageserver", config["pageservers"][0]), ("storage_broker", config["storage_broker"])):
+            daemon["advertised"] = {"host": "127.0.0.1", "port": routes[name][0]}
         config_file.write_text(json.dumps(config, indent=2))
 
     def proxied_endpoint(self, name, branch="main", settings=None, start=False):
