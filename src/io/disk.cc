@@ -127,6 +127,13 @@ Result<std::unique_ptr<OpenFile>> Disk::open_file(const fs::path& path, Access a
   return std::unique_ptr<OpenFile>(std::make_unique<RealOpenFile>(std::move(fd), path));
 }
 
+Status Disk::link(const fs::path& from, const fs::path& to) {
+  if (::link(from.c_str(), to.c_str()) == 0) return {};
+  HELIUM_ASSIGN(const Bytes content, read_all(from));
+  const Piece all{0, content};
+  return create_filled(to, {&all, 1}, content.size(), content.size());
+}
+
 Status Disk::remove_tree(const fs::path& path) {
   std::error_code error;
   fs::remove_all(path, error);

@@ -61,6 +61,8 @@ class Disk {
                                uint64_t room);
   enum class Access { kRead, kReadWrite };
   virtual Result<std::unique_ptr<OpenFile>> open_file(const std::filesystem::path& path, Access access);
+  // A second name for a file that never changes; a synced copy where the file system has no links. The name is not durable.
+  virtual Status link(const std::filesystem::path& from, const std::filesystem::path& to);
   virtual Status remove_tree(const std::filesystem::path& path);   // fine if it is not there
   virtual Status make_folders(const std::filesystem::path& path);  // with those above, durably; fine if they exist
   // Held as long as the result lives. Errors: kExists: another process holds it.

@@ -205,6 +205,14 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
   });
 }
 
+Status DirectoryStore::copy(std::string_view from, std::string_view to) {
+  HELIUM_ASSIGN(const fs::path source, path_of(from));
+  HELIUM_ASSIGN(const fs::path target, path_of(to));
+  HELIUM_TRY(size(from));
+  if (make_folders(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0) return make_object_durable(target);
+  return ObjectStore::copy(from, to);  // the name is taken, say, or the file has all the links that it can have
+}
+
 Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::function<Status(const Fd&)>& write) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   const auto failed = [&](Error error) { return fail(std::move(error).context(fmt::format("put object '{}'", key))); };

@@ -26,6 +26,11 @@ Status ObjectStore::put_from(std::string_view key, uint64_t size, const ContentR
   return put(key, content, PutMode::kReplace);
 }
 
+Status ObjectStore::copy(std::string_view from, std::string_view to) {
+  HELIUM_ASSIGN(const uint64_t bytes, size(from));
+  return put_from(to, bytes, [&](uint64_t offset, MutableByteView piece) { return get_range(from, offset, piece); });
+}
+
 Status ObjectStore::remove_many(std::span<const std::string> keys) {
   for (const std::string& key : keys) HELIUM_TRY(remove(key));
   return {};

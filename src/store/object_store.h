@@ -45,6 +45,8 @@ class ObjectStore {
   virtual Status put(std::string_view key, ByteView content, PutMode mode) = 0;
   // As put() with kReplace, in bounded memory. An error of `read` ends the put, keeps its code, and changes nothing.
   virtual Status put_from(std::string_view key, uint64_t size, const ContentReader& read);
+  // As put() with kReplace of what `from` has, up to 5 GiB; the bytes do not leave the store.
+  virtual Status copy(std::string_view from, std::string_view to);
   virtual Result<Bytes> get(std::string_view key) = 0;
   // Bytes [offset, offset + to.size()) of the object.
   virtual Status get_range(std::string_view key, uint64_t offset, MutableByteView to) = 0;

@@ -72,6 +72,17 @@ TEST_P(EveryStore, WhatWasPutIsThereWholeAndInParts) {
   EXPECT_EQ(store_->size("wal/a/b/1"), 0u);
 }
 
+TEST_P(EveryStore, ACopyIsAnObjectOfItsOwn) {
+  EXPECT_EQ(store_->copy("a/1", "b/1").error().code, ErrorCode::kNotFound);
+  ASSERT_TRUE(store_->put("a/1", as_bytes("first"), PutMode::kReplace));
+  for (const char* to : {"b/1", "b/2"}) ASSERT_EQ(error_text(store_->copy("a/1", to)), "");
+  ASSERT_TRUE(store_->put("a/1", as_bytes("second"), PutMode::kReplace));
+  ASSERT_EQ(error_text(store_->copy("a/1", "b/2")), "");
+  ASSERT_TRUE(store_->remove("a/1"));
+  EXPECT_EQ(text("b/1"), "first");
+  EXPECT_EQ(text("b/2"), "second");
+}
+
 TEST_P(EveryStore, WhatIsNotThereIsNotFound) {
   ASSERT_TRUE(store_->put("a/b", as_bytes("x"), PutMode::kReplace));
   Bytes part(1);

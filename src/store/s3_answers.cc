@@ -128,6 +128,11 @@ Result<std::string> parse_upload_id(std::string_view xml) {
   return std::string(begun.text_of("UploadId"));
 }
 
+Status parse_copy(std::string_view xml) {
+  HELIUM_TRY(parse_xml(xml, "CopyObjectResult"));
+  return {};
+}
+
 Status parse_completion(std::string_view xml) {
   HELIUM_TRY(parse_xml(xml, "CompleteMultipartUploadResult"));
   return {};

@@ -38,7 +38,8 @@ struct ListPage {
 Result<ListPage> parse_list_page(std::string_view xml);
 Result<std::string> parse_upload_id(std::string_view xml);
 
-// These two may tell of a failure under status 200.
+// These may tell of a failure under status 200.
+Status parse_copy(std::string_view xml);
 Status parse_completion(std::string_view xml);
 Status parse_removals(std::string_view xml);
 

@@ -16,6 +16,7 @@ void parse_as_everything(std::string_view text) {
     for (const ObjectInfo& object : page->objects) CHECK(!object.key.empty());
   }
   if (const auto id = s3::parse_upload_id(text)) CHECK(!id->empty());
+  (void)s3::parse_copy(text);
   (void)s3::parse_completion(text);
   (void)s3::parse_removals(text);
 }

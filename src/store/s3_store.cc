@@ -154,6 +154,16 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   return fail(completed.error());
 }
 
+Status S3Store::copy(std::string_view from, std::string_view to) {
+  HELIUM_TRY(check_object_key(from));
+  HELIUM_TRY(check_object_key(to));
+  s3::Request copy = request("PUT", to);
+  copy.headers["x-amz-copy-source"] = request("GET", from).path;
+  const auto copied =
+      client_.demand(std::move(copy), [](const s3::Answer& answer) { return s3::parse_copy(as_text(answer.body)); });
+  return copied ? Status() : failed("copy object", from, copied.error());
+}
+
 Result<bool> S3Store::was_put_by(std::string_view key, const std::string& put_id) {
   const Result<s3::Answer> there = head(key);
   if (!there && there.error().code != ErrorCode::kNotFound) return fail(there.error());

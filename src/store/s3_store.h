@@ -24,6 +24,7 @@ class S3Store : public ObjectStore {
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
   Status put_from(std::string_view key, uint64_t size, const ContentReader& read) override;
+  Status copy(std::string_view from, std::string_view to) override;
   Result<Bytes> get(std::string_view key) override;
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override;
   Result<uint64_t> size(std::string_view key) override;

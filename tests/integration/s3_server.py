@@ -216,7 +216,15 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         metadata = {name: value for name, value in self.headers.items() if name.lower().startswith("x-amz-meta-")}
         return metadata | {"ETag": f'"{uuid.uuid4().hex}"'}
 
+    def copy(self, source, key):
+        if source not in self.server.objects:
+            raise Refusal(404, "NoSuchKey")
+        self.server.objects[key] = made = self.server.objects[source]
+        return 200, {}, _document("CopyObjectResult", _fields(ETag=made.headers["ETag"]))
+
     def put(self, key):
+        if source := self.headers["x-amz-copy-source"]:
+            return self.copy(unquote(source).removeprefix(f"/{self.server.bucket}/"), key)
         if self.headers["if-none-match"] == "*" and self.server.flaw != "ignores_conditions":
             if self.server.flaw == "refuses_conditions":
                 raise Refusal(501, "NotImplemented")
