@@ -24,6 +24,9 @@ Status dump_index(ByteView bytes) {
   fmt::print("timeline {}\nstart_lsn {}\ndisk_consistent_lsn {}\n", to_string(index.timeline_id),
              to_string(index.start_lsn), to_string(index.disk_consistent_lsn));
   if (index.ancestor) fmt::print("ancestor {} at {}\n", to_string(index.ancestor->id), to_string(index.ancestor->lsn));
+  if (index.inherited_lsn.is_valid()) fmt::print("promoted, with the history from {} on\n", to_string(index.inherited_lsn));
+  if (index.former_ancestor.is_valid()) fmt::print("still leaving {}\n", to_string(index.former_ancestor));
+  if (index.is_archived()) fmt::print("archived\n");
   fmt::print("generation {}\nsequence {}\nmetadata {} bytes\ngc_cutoff_lsn {}\n", index.version.generation, index.version.sequence,
              index.metadata.size(), to_string(index.retention.cutoff_lsn));
   for (const RetainedPoint& point : index.retention.points) {

@@ -63,6 +63,8 @@ struct BranchName {
   std::string name;       // "": all, for commands that take several
 };
 Status delete_timeline_command(const BranchName& which);
+Status promote_timeline(const BranchName& which);
+Status set_timeline_archived(const BranchName& which, bool archived);
 Status delete_tenant_command(const std::string& tenant_id);
 Status set_tenant_attached(const std::string& tenant_id, bool attached);
 struct RestoreOptions {

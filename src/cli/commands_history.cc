@@ -102,6 +102,7 @@ Status show_sizes(const BranchName& which, bool as_json) {
         std::vector<std::string>& row = rows.emplace_back(1, timeline.branch_name);
         for (const char* name : {"logical_bytes", "physical_bytes", "history_bytes", "resident_bytes"})
           row.push_back(format_size(number_field(size, name)));
+        if (size.value("is_archived", false)) row[0] += " (archived)";
         row.push_back(to_string(oldest));
         size["branch_name"] = timeline.branch_name;
         size["timeline_id"] = to_string(id.timeline);

@@ -1,7 +1,8 @@
-// Ends and new beginnings: timeline delete, reset, restore; tenant delete, detach, attach.
+// Ends and new beginnings: timeline delete, reset, restore, promote, archive; tenant delete, detach, attach.
 // Each may be given again after it was interrupted.
 
 #include <algorithm>
+#include <set>
 
 #include "cli/commands.h"
 #include "cli/endpoints.h"
@@ -37,6 +38,11 @@ Status delete_with_endpoints(const Cluster& cluster, const std::string& path, co
   if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
   for (const Endpoint& endpoint : endpoints) HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
   return {};
+}
+
+Result<nlohmann::json> put_and_wait(const Cluster& cluster, const std::string& path) {
+  const Notice notice("the pageserver and the object store");
+  return call_pageserver(cluster.config, "PUT", path, nullptr, kBulkTimeout);
 }
 
 // Of the branch that it was made from; its own if there is none.
@@ -79,7 +85,9 @@ Status delete_timeline_command(const BranchName& which) {
   }
   if (!children.empty())
     return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' stays as long as its branches do: {}", which.name, join_names(children)));
+                fmt::format("branch '{}' stays as long as its branches do: {}. Delete them, or make them stand by themselves "
+                            "with 'helium timeline promote NAME'",
+                            which.name, join_names(children)));
   if (tenant->timelines.size() == 1) {
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is the tenant's last branch: 'helium tenant delete {}' deletes both",
                                                  which.name, to_string(id.tenant)));
@@ -91,6 +99,48 @@ Status delete_timeline_command(const BranchName& which) {
   HELIUM_TRY(cluster.store());
   say("Deleted branch '{}', timeline {}", which.name, to_string(id.timeline));
   return finish_deletions(cluster);
+}
+
+Status promote_timeline(const BranchName& which) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_TRY(finish_all_creations(cluster));  // they name the ancestors of now
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
+  if (!branch->ancestor_id) {
+    say("Branch '{}' has no ancestor: it stands by itself already", which.name);
+    return {};
+  }
+  HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));
+  HELIUM_ASSIGN(const auto answer, put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + "/promote"));
+  const auto its_branches = answer.value("branches", std::set<std::string>());
+  std::vector<std::string> moved;
+  for (TimelineConfig& each : tenant->timelines) {
+    if (&each != branch && (each.ancestor_id == branch->id || !its_branches.contains(to_string(each.id)))) continue;
+    each.parent_name = parent_name_of(*tenant, each);  // what a reset goes back to stays
+    each.ancestor_id = &each == branch ? std::nullopt : std::optional(branch->id);
+    if (each.ancestor_id) moved.push_back(each.branch_name);
+  }
+  HELIUM_TRY(cluster.store());
+  say("Branch '{}' stands by itself, with the history that led to it", which.name);
+  if (!moved.empty()) say("Branches that left that history are its own now: {}", join_names(moved));
+  return {};
+}
+
+Status set_timeline_archived(const BranchName& which, bool archived) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
+  if (archived) {
+    HELIUM_TRY(stopped_endpoints(cluster, tenant->id, branch));
+    HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));  // the rest of its WAL would bring it back
+  }
+  HELIUM_TRY(put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + (archived ? "/archive" : "/unarchive")));
+  say("Branch '{}' {}", which.name,
+      archived ? "rests in the object store; its history stays as it is until it is started or unarchived"
+               : "is on the pageserver's disk again");
+  return {};
 }
 
 Status delete_tenant_command(const std::string& tenant_id) {

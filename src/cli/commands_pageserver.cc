@@ -101,6 +101,7 @@ Status add_pageserver(PageserverConfig wanted) {
   HELIUM_ASSIGN(wanted.http_port, choose_pageserver_port(cluster, wanted.http_port, last.http_port, wanted.port));
   if (wanted.disk_budget.empty()) wanted.disk_budget = last.disk_budget;
   if (wanted.memory_budget.empty()) wanted.memory_budget = last.memory_budget;
+  if (wanted.job_budget.empty()) wanted.job_budget = last.job_budget;
   HELIUM_TRY(cluster.config.add_pageserver(std::move(wanted)));
   HELIUM_TRY(check_ports_differ(cluster.config));
   HELIUM_TRY(cluster.store());

@@ -80,6 +80,7 @@ json encode_pageserver(const PageserverConfig& pageserver) {
   advertise(out, pageserver.advertised);
   if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
   if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
+  if (!pageserver.job_budget.empty()) out["job_budget"] = pageserver.job_budget;
   return out;
 }
 
@@ -90,7 +91,8 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
     const auto id = each.at("id").get<uint64_t>();
     if (config.find_pageserver(id)) throw Malformed(fmt::format("there are two pageservers {}", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
-                                  decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", "")});
+                                  decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", ""),
+                                  each.value("job_budget", "")});
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
   if (config.pageservers.empty()) throw Malformed("there is no pageserver");
@@ -201,7 +203,7 @@ TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) {
 }
 
 Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
-  for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget}) {
+  for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget, pageserver.job_budget}) {
     if (!budget.empty()) HELIUM_TRY(parse_size(budget));
   }
   if (!pageserver.disk_budget.empty() && object_store == "none")

@@ -61,7 +61,7 @@ struct PageserverConfig {
   uint16_t port = 64000;
   uint16_t http_port = 9898;
   std::optional<HostPort> advertised;
-  std::string disk_budget, memory_budget;  // like "100GB"; empty: what it does by itself
+  std::string disk_budget, memory_budget, job_budget;  // like "100GB"; empty: what it does by itself
   friend bool operator==(const PageserverConfig&, const PageserverConfig&) = default;
 };
 

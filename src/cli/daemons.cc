@@ -150,6 +150,7 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
   if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
   if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
+  if (!pageserver.job_budget.empty()) daemon.arguments.push_back("--job-budget=" + pageserver.job_budget);
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
   daemon.status = http;
   daemon.remedy = fmt::format("stop that program, or change the pageserver's port in '{}/config.json'", cluster.shown());

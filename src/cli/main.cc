@@ -87,6 +87,8 @@ void add_budgets(CLI::App* command, PageserverConfig& pageserver, const std::str
                       "how much of the layers stays on a pageserver's disk, like 100GB; without it, " + usual_disk);
   command->add_option("--memory-budget", pageserver.memory_budget,
                       "a pageserver's memory for WAL that is not in layers yet; without it, " + usual_memory);
+  command->add_option("--job-budget", pageserver.job_budget,
+                      "what a pageserver's compaction writes a second, before compression, like 256MB; 0: no limit");
 }
 
 void add_cluster_commands(CommandLine& line) {
@@ -234,9 +236,10 @@ void add_history_commands(CommandLine& line) {
 void add_lifecycle_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static RestoreOptions options;
-  const auto add_for_branch = [&](const std::string& name, const std::string& description) {
+  const auto add_for_branch = [&](const std::string& name, const std::string& description,
+                                  const char* which = "the branch; its endpoints must be stopped") {
     CLI::App* added = add_command(timeline, name, description);
-    added->add_option("--branch-name,name", options.branch.name, "the branch; its endpoints must be stopped")->required();
+    added->add_option("--branch-name,name", options.branch.name, which)->required();
     add_tenant_id(added, options.branch.tenant_id);
     return added;
   };
@@ -252,6 +255,12 @@ void add_lifecycle_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
   command = add_for_branch("delete", "delete a branch with its endpoints, for good");
   command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
+  command = add_for_branch("archive", "put a branch to rest in the object store, with all its history; a start brings it back");
+  command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, true); }; });
+  command = add_for_branch("unarchive", "bring an archived branch back to the pageserver's disk", "the branch");
+  command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, false); }; });
+  command = add_for_branch("promote", "make a branch stand by itself, so that its ancestor can be deleted", "the branch");
+  command->callback([&line] { line.action = [] { return promote_timeline(options.branch); }; });
 
   static std::string id;
   command = add_command(tenant, "detach", "take a tenant off the pageserver; it stays in the object store");

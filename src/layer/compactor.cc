@@ -40,6 +40,7 @@ const LiveBlocks* Compactor::live_blocks(const Interpreter& interpreter, Lsn at)
 void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& interpreter) {
   const LiveBlocks* live = job.kind == Job::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
   JobRun run({store_, map, state_.home(), interpreter, options_.limits, live, canceled_}, job);
+  run.output().keep_to(options_.job_pace.get());
   const auto run_and_publish = [&]() -> Status {
     HELIUM_ASSIGN(std::vector<Column> columns, run.run());
     Status published = state_.publish([&](TimelineIndex& index) {

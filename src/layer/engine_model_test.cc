@@ -31,11 +31,12 @@ class EngineModel : public ::testing::Test {
       EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
       EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
           << "seed " << seed << " does not repeat";
-      for (const auto figure : {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::takeovers, &Outcome::reads})
+      for (const auto figure :
+           {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions, &Outcome::takeovers, &Outcome::reads})
         sum.*figure += outcome.*figure;
     }
-    std::printf("%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu take-overs, %lu databases read\n", count, sum.jobs,
-                sum.cutoffs, sum.deletions, sum.takeovers, sum.reads);
+    std::printf("%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
+                count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
   }
 
   static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
@@ -55,7 +56,7 @@ TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
   for (uint64_t seed = 1; seed < 1000; ++seed) {  // the first that has all kinds of work
     const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .is_calm = true});
-    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.takeovers > 3)
+    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
   }
   FAIL() << "schedules do too little";

@@ -23,12 +23,19 @@ void History::release(const TimelineId& branch) {
   branch_points_.erase(branch);
 }
 
+std::vector<Lsn> History::branch_points() {
+  const std::lock_guard lock(mutex_);
+  std::vector<Lsn> points;
+  for (const auto& [branch, lsn] : branch_points_) points.push_back(lsn);
+  return points;
+}
+
 Status History::lease(LsnAndTime lease) {
   const std::lock_guard change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
-  if (lease.lsn < map->index.start_lsn) {
+  if (lease.lsn < map->index.first_lsn()) {
     return fail(ErrorCode::kLsnTooOld,
-                to_string(lease.lsn) + " lies before the timeline began, at " + to_string(map->index.start_lsn));
+                to_string(lease.lsn) + " lies before the timeline began, at " + to_string(map->index.first_lsn()));
   }
   {
     const std::lock_guard lock(mutex_);
@@ -75,6 +82,11 @@ Status History::add_points_read_from(Retention& retention, const TimelineIndex& 
   return {};
 }
 
+Status History::complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+  const std::lock_guard change_lock(change_mutex_);
+  return add_points_read_from(retention, index, interpreter);
+}
+
 Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
   const std::lock_guard change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
@@ -82,7 +94,7 @@ Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter
   std::vector<LsnAndTime> leases = before.leases;
   std::erase_if(leases, [&](const LsnAndTime& lease) { return lease.time < now; });
   cutoff_lsn = std::min(cutoff_lsn, before.disk_consistent_lsn);
-  Retention retention = narrow_grants(cutoff_lsn > before.start_lsn ? cutoff_lsn : Lsn(), leases);
+  Retention retention = narrow_grants(cutoff_lsn > before.first_lsn() ? cutoff_lsn : Lsn(), leases);
   if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_points_read_from(retention, before, interpreter));
   const bool has_no_age = before.samples.empty() && before.disk_consistent_lsn > before.start_lsn;  // of the first release
   if (retention == before.retention && leases == before.leases && !has_no_age) return {};

@@ -26,6 +26,10 @@ class History {
   Status lease(LsnAndTime lease);
   Status forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
 
+  std::vector<Lsn> branch_points();
+  // To the points of `retention` those that reads at them, and in its window, go on to.
+  Status complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
+
  private:
   Retention narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
   Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);

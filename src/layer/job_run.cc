@@ -89,14 +89,11 @@ Result<std::vector<Column>> JobRun::run() {
 }
 
 void JobRun::split(Layout& layout, const Key& key) const {
-  layout.split(key, [&](const LayoutEntry& entry) {
+  layout.split(key, [&](const LayoutEntry& entry, const Key&) {
     const auto known = context_.map.files.find(entry.layer->identity());
     const auto file =
         known != context_.map.files.end() ? known->second : std::make_shared<const LayerFile>(context_.home, *entry.layer, true);
-    const auto begin = file->offset_of(entry.covers.keys.start), at = file->offset_of(key),
-               end = file->offset_of(entry.covers.keys.end);
-    if (!begin || !at || !end || *begin == *end) return 0.5;  // weights only say when work is due
-    return static_cast<double>(*at - *begin) / static_cast<double>(*end - *begin);
+    return share_before(*file, entry.covers.keys, key);
   });
 }
 

@@ -163,6 +163,21 @@ void LayerBytes::evict() {
   ++home_->budget->evictions_;
 }
 
+// The link first: a file that was evicted meanwhile is in the store.
+Status LayerBytes::share_with(const LayerHome& other, const std::string& name) const {
+  const Status linked = home_->disk->link(path(), other.folder + "/" + name);
+  return is_stored_ ? home_->store->copy(home_->key_prefix + name_, other.key_prefix + name) : linked;
+}
+
+Status LayerBytes::download(const std::atomic<bool>& canceled) {
+  const uint64_t piece = 16 * home_->extent_bytes;
+  for (uint64_t offset = 0; offset < size_ && local_bytes_ < size_; offset += piece) {
+    if (canceled) return fail(ErrorCode::kCanceled, "download: stopping");
+    HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));  // its readers check it
+  }
+  return {};
+}
+
 Status LayerBytes::upload(const std::atomic<bool>& canceled) const {
   return home_->store->put_from(home_->key_prefix + name_, size_, [&](uint64_t offset, MutableByteView to) -> Status {
     if (canceled) return fail(ErrorCode::kCanceled, "upload: stopping");

@@ -81,6 +81,10 @@ class LayerBytes {
   Result<Bytes> read(uint64_t offset, size_t size, const Decode& decode);
   // Puts the whole local file into the store. Errors: kCorrupt: it is not here; kCanceled.
   Status upload(const std::atomic<bool>& canceled) const;
+  // Another timeline has the same bytes under `name` afterwards, wherever this one has them whole. Its folder is not synced.
+  Status share_with(const LayerHome& other, const std::string& name) const;
+  // All of it comes to the local disk, as far as the budget lets it stay.
+  Status download(const std::atomic<bool>& canceled);
 
   bool is_stored() const { return is_stored_; }
   void set_stored() { is_stored_ = true; }

@@ -31,4 +31,11 @@ inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& 
   return std::span(stack).subspan(begin, end - begin);
 }
 
+// For Layout::ShareBefore. Weights only say when work is due, so a file that cannot be read is no error.
+inline double share_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
+  const auto begin = file.offset_of(keys.start), at = file.offset_of(key), end = file.offset_of(keys.end);
+  if (!begin || !at || !end || *begin == *end) return 0.5;
+  return static_cast<double>(*at - *begin) / static_cast<double>(*end - *begin);
+}
+
 }  // namespace helium::layer

@@ -44,6 +44,7 @@ Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_i
   key_weight_ += weight;
   entry_.weight += weight;
   file_.weight += weight;
+  if (pace_ != nullptr && (unpaid_ += weight) >= 8 * kPageBytes) pace_->spend(std::exchange(unpaid_, 0), canceled_);
   return writer_->add({key, version.lsn}, version.kind, version.will_init, version.bytes, share_id);
 }
 

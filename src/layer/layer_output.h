@@ -10,6 +10,7 @@
 #include "layer/layer_bytes.h"
 #include "layer/layer_writer.h"
 #include "layer/layout.h"
+#include "layer/pace.h"
 
 namespace helium::layer {
 
@@ -20,6 +21,7 @@ class LayerOutput {
               const std::atomic<bool>& canceled)
       : home_(home), bounds_(bounds), packing_(packing), file_weight_(file_weight), canceled_(canceled) {}
   ~LayerOutput();
+  void keep_to(Pace* pace) { pace_ = pace; }  // by weight; null: none
 
   // An entry for `covers`; a delta's shrinks to its keys, and an empty one is left out. At `split_weight` another one follows.
   void begin(const LayerRange& covers, uint64_t split_weight = UINT64_MAX, uint32_t pruned_for = 0);
@@ -45,6 +47,8 @@ class LayerOutput {
   const uint64_t file_weight_;
   const std::atomic<bool>& canceled_;
 
+  Pace* pace_ = nullptr;
+  uint64_t unpaid_ = 0;
   std::unique_ptr<LayerWriter> writer_;
   LayerDesc file_;  // writer_'s
   LayoutEntry entry_;

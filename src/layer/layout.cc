@@ -36,6 +36,23 @@ bool is_vacant(const Column& column) {
          (column.stack.empty() || (column.stack.size() == 1 && !column.stack[0].layer));
 }
 
+// `entry` keeps what lies from `key` on.
+LayoutEntry cut_off_before(LayoutEntry& entry, const Key& key, const Layout::ShareBefore& share_before) {
+  LayoutEntry before = entry;
+  before.weight = entry.layer ? static_cast<uint64_t>(static_cast<double>(entry.weight) * share_before(entry, key)) : 0;
+  before.covers.keys.end = entry.covers.keys.start = key;
+  entry.weight -= before.weight;
+  return before;
+}
+
+void cut_off_above(std::vector<LayoutEntry>& stack, Lsn lsn) {
+  while (!stack.empty() && stack.back().covers.lsns.start() > lsn) stack.pop_back();
+  if (stack.empty() || stack.back().covers.last_lsn() <= lsn) return;
+  LayoutEntry& top = stack.back();
+  const LsnRange whole = std::exchange(top.covers.lsns, LsnRange(top.covers.lsns.start(), lsn + 1));
+  top.weight = static_cast<uint64_t>(1.0 * top.weight * (lsn + 1 - whole.start()) / (whole.end() - whole.start()));
+}
+
 }  // namespace
 
 size_t Column::top_deltas_begin() const {
@@ -86,7 +103,7 @@ void Layout::insert(LayoutEntry entry) {
   stack.insert(stack.begin() + static_cast<ptrdiff_t>(below), std::move(entry));
 }
 
-void Layout::split(const Key& key, const std::function<double(const LayoutEntry&)>& share_before) {
+void Layout::split(const Key& key, const ShareBefore& share_before) {
   const size_t at = column_of(key);
   if (key == columns[at].keys.start || key == Key::max()) return;
   Column left{{columns[at].keys.start, key}, {}}, right{{key, columns[at].keys.end}, {}};
@@ -96,14 +113,31 @@ void Layout::split(const Key& key, const std::function<double(const LayoutEntry&
       (keys.end <= key ? left : right).stack.push_back(entry);
       continue;
     }
-    LayoutEntry& before = left.stack.emplace_back(entry);
-    LayoutEntry& behind = right.stack.emplace_back(entry);
-    before.covers.keys.end = behind.covers.keys.start = key;
-    before.weight = entry.layer ? static_cast<uint64_t>(static_cast<double>(entry.weight) * share_before(entry)) : 0;
-    behind.weight = entry.weight - before.weight;
+    left.stack.push_back(cut_off_before(right.stack.emplace_back(entry), key, share_before));
   }
   columns[at] = std::move(right);
   columns.insert(columns.begin() + static_cast<ptrdiff_t>(at), std::move(left));
+}
+
+Layout Layout::seen_at(Lsn lsn) const {
+  Layout seen = *this;
+  cut_off_above(seen.level0, lsn);
+  for (Column& column : seen.columns) cut_off_above(column.stack, lsn);
+  return seen;
+}
+
+void Layout::lay_over(const Layout& below, const ShareBefore& share_before) {
+  for (const Column& column : below.columns) split(column.keys.start, share_before);
+  below.for_each_entry([&](LayoutEntry rest) {
+    rest.pruned_for = 0;  // for another timeline's points
+    for (bool is_last = false; !is_last;) {
+      const Column& column = columns[column_of(rest.covers.keys.start)];
+      is_last = rest.covers.keys.end <= column.keys.end;
+      const LayoutEntry piece = is_last ? rest : cut_off_before(rest, column.keys.end, share_before);
+      // Both may have an image at the branch point.
+      if (!piece.covers.is_image() || std::ranges::count(column.stack, piece.covers, &LayoutEntry::covers) == 0) insert(piece);
+    }
+  });
 }
 
 // The later image serves both. Between the two, a branch sees its ancestor's versions of blocks that lie behind their

@@ -52,8 +52,14 @@ struct Layout {
 
   // Into the column that holds its keys, at its place by LSN.
   void insert(LayoutEntry entry);
-  // A column begins at `key` afterwards. `share_before`: how much of an entry, 0 to 1, lies before the key.
-  void split(const Key& key, const std::function<double(const LayoutEntry&)>& share_before);
+  // How much of an entry that has a layer, 0 to 1, lies before a key.
+  using ShareBefore = std::function<double(const LayoutEntry&, const Key&)>;
+  // A column begins at `key` afterwards.
+  void split(const Key& key, const ShareBefore& share_before);
+  // What a branch at `lsn` sees of it.
+  Layout seen_at(Lsn lsn) const;
+  // Takes an ancestor's entries, which lie below all of its own, into its columns.
+  void lay_over(const Layout& below, const ShareBefore& share_before);
   // Neighbours in which nothing lives become one column.
   void join_vacant();
 

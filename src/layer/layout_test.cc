@@ -21,7 +21,7 @@ TEST(LayerMap, FindsWhatALoopFinds) {
       if (random() % 4 == 0) ranges.push_back({LayerKind::kImage, layout.columns.back().keys, LsnRange(Lsn(lsn), Lsn(lsn + 1))});
     }
     for (size_t i = ranges.size(); i-- > 0;) layout.insert({ranges[i], LayerDesc{ranges[i], 1, i + 1}, 100});
-    for (int i = 0; i < 10; ++i) layout.split(block(random() % 150), [](const LayoutEntry&) { return 0.5; });
+    for (int i = 0; i < 10; ++i) layout.split(block(random() % 150), [](const LayoutEntry&, const Key&) { return 0.5; });
     ASSERT_TRUE(is_ok(layout.check(Lsn(10 * count))));
     for (int i = 0; i < 300; ++i) {
       const Key key = block(random() % 150);

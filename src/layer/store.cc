@@ -69,6 +69,8 @@ StoreImpl::StoreImpl(StoreOptions options, std::unique_ptr<StoreState> state, st
       state_(std::move(state)),
       timeline_id_(index()->timeline_id),
       start_lsn_(index()->start_lsn),
+      first_lsn_(index()->first_lsn()),
+      birth_lsn_(index()->birth_lsn()),
       ancestor_(std::move(ancestor)),
       history_(*state_),
       uploader_(*state_, options_, stopping_),
@@ -127,7 +129,7 @@ Result<bool> StoreImpl::run_job(const JobOrder& order) {
 }
 
 Result<NextStep> StoreImpl::job_step() {
-  if (interpreter_ == nullptr) return NextStep::kWhenWoken;
+  if (interpreter_ == nullptr || index()->is_archived()) return NextStep::kWhenWoken;
   if (wanting_turn_ > 0 || !interpreter_.load()->is_ready()) return NextStep::kLater;
   HELIUM_ASSIGN(const auto turn, turn_for_job());
   if (compactor_.step(*interpreter_, {}, deep_reads_)) return NextStep::kAtOnce;
@@ -154,6 +156,7 @@ Status StoreImpl::correct_samples() {
 }
 
 Status StoreImpl::forget_before(Lsn cutoff_lsn, UnixSeconds now) {
+  if (index()->is_archived()) return {};
   HELIUM_ASSIGN(const auto turn, turn_for_job());
   return history_.forget_before(cutoff_lsn, now, *interpreter_);
 }
@@ -187,6 +190,27 @@ Result<NextStep> StoreImpl::upload_step() {
 void StoreImpl::evict() {
   const std::shared_ptr<const LayerMap> map = state_->map();
   for (const auto& [identity, file] : map->files) file->bytes().evict();
+}
+
+Status StoreImpl::archive() {
+  HELIUM_TRY(upload());  // a store that is away leaves it as it was
+  {
+    HELIUM_ASSIGN(const auto turn, turn_for_job());
+    HELIUM_TRY(amend([](TimelineIndex& index) { index.archived_lsn = index.disk_consistent_lsn; }));
+  }
+  HELIUM_TRY(upload());
+  evict();
+  return {};
+}
+
+Status StoreImpl::unarchive() {
+  HELIUM_TRY(amend([](TimelineIndex& index) { index.archived_lsn = Lsn(); }));
+  const std::shared_ptr<const LayerMap> map = state_->map();
+  Layout at_end = map->index.layout;
+  for (Column& column : at_end.columns)
+    column.stack.erase(column.stack.begin(), column.stack.end() - std::ssize(entries_for(column.stack, Lsn::max())));
+  for (const LayerDesc& layer : at_end.layers()) HELIUM_TRY(map->files.at(layer.identity())->bytes().download(stopping_));
+  return upload();
 }
 
 // --- facts ---

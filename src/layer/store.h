@@ -192,11 +192,25 @@ class TimelineStore {
   virtual Lsn remote_consistent_lsn() const = 0;
   virtual Lsn uploaded_lsn() const = 0;  // by whichever life: to show, not to act on
   virtual void evict() = 0;              // layers that are uploaded leave the local disk
+  // What is flushed goes to the object store and leaves the disk. Jobs and cutoff rest until more is flushed, or unarchive().
+  virtual Status archive() = 0;
+  // Also brings the layers back that reads at its end need.
+  virtual Status unarchive() = 0;
+
+  // --- for TenantStore ---
+
+  // Stops a branch, and gives the index with which it needs no ancestor; the layers of that are durable. After an error it may
+  // be stopped, too. Errors: kUnavailable: an ancestor is not flushed up to the branch point.
+  virtual Result<TimelineIndex> stop_as_root() = 0;
+  // Writes the index with a change of neither layers nor retention.
+  virtual Status amend(const std::function<void(TimelineIndex&)>& change) = 0;
 
   // --- facts ---
 
   virtual const TimelineId& timeline_id() const = 0;
-  virtual Lsn start_lsn() const = 0;
+  virtual Lsn start_lsn() const = 0;  // of its own WAL
+  virtual Lsn first_lsn() const = 0;  // of its own history: lower, if it was promoted
+  virtual Lsn birth_lsn() const = 0;  // its branch point, also if it was promoted; 0 if it never was a branch
   virtual std::shared_ptr<TimelineStore> ancestor() const = 0;  // empty for a root
   virtual Lsn ancestor_lsn() const = 0;
   virtual std::shared_ptr<const TimelineIndex> index() const = 0;  // keeps its layers: not for long

@@ -3,6 +3,7 @@
 //
 //   store.cc        create, open, background steps, facts    store_write.cc   write, freeze, flush
 //   store_read.cc   reads of one key    store_scan.cc  scans    store_import.cc  the first images
+//   store_promote.cc  an index without an ancestor
 //
 // Locks, in the order in which they may be taken: write_mutex_, flush_mutex_ or job_mutex_, those of the parts, mutex_.
 
@@ -61,9 +62,16 @@ class StoreImpl final : public TimelineStore {
   Lsn remote_consistent_lsn() const override { return options_.remote ? uploader_.confirmed_lsn() : disk_consistent_lsn(); }
   Lsn uploaded_lsn() const override { return options_.remote ? uploader_.uploaded_lsn() : disk_consistent_lsn(); }
   void evict() override;
+  Status archive() override;
+  Status unarchive() override;
+
+  Result<TimelineIndex> stop_as_root() override;
+  Status amend(const std::function<void(TimelineIndex&)>& change) override { return state_->publish(change); }
 
   const TimelineId& timeline_id() const override { return timeline_id_; }
   Lsn start_lsn() const override { return start_lsn_; }
+  Lsn first_lsn() const override { return first_lsn_; }
+  Lsn birth_lsn() const override { return birth_lsn_; }
   std::shared_ptr<TimelineStore> ancestor() const override { return ancestor_; }
   Lsn ancestor_lsn() const override { return ancestor_ ? start_lsn_ : Lsn(); }
   std::shared_ptr<const TimelineIndex> index() const override;
@@ -94,7 +102,7 @@ class StoreImpl final : public TimelineStore {
   const StoreOptions options_;
   const std::unique_ptr<StoreState> state_;
   const TimelineId timeline_id_;
-  const Lsn start_lsn_;
+  const Lsn start_lsn_, first_lsn_, birth_lsn_;
   const std::shared_ptr<StoreImpl> ancestor_;
   std::atomic<const Interpreter*> interpreter_{nullptr};
   std::atomic<bool> stopping_{false};  // written under mutex_

@@ -9,6 +9,7 @@
 #include "layer/fsck.h"
 #include "layer/layer_bytes.h"
 #include "layer/model/toy_database.h"
+#include "layer/pace.h"
 #include "layer/tenant_store.h"
 #include "layer/test_support.h"
 
@@ -68,6 +69,26 @@ class StoreJobs : public ::testing::Test {
   std::unique_ptr<model::ToyReader> reader_;
   std::unique_ptr<TenantStore> tenant_;
 };
+
+TEST(Pace, WhatWasNotUsedCountsForASecond) {
+  using std::chrono::seconds;
+  const Pace::Clock::time_point now(seconds(100));
+  Pace pace(1000);
+  EXPECT_EQ(pace.book(1000, now), now);
+  EXPECT_EQ(pace.book(3000, now), now + seconds(3));
+  EXPECT_EQ(pace.book(2000, now + seconds(60)), now + seconds(61));
+}
+
+TEST_F(StoreJobs, AJobWaitsForItsBudgetAndFlushesReadsAndAStopDoNot) {
+  options_.job_pace = std::make_shared<Pace>(1);
+  start();
+  for (size_t end = 100; end <= 500; end += 100) flush_upto(end);
+  ASSERT_TRUE(happens([&] { return options_.job_pace->book(0, {}) > Pace::Clock::now(); }));
+  flush_upto(600);
+  EXPECT_TRUE(reads(599));
+  tenant_->stop();
+  EXPECT_EQ(options_.counters->jobs, 0u);
+}
 
 TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
   options_.budget = std::make_shared<DiskBudget>(100'000);

@@ -17,6 +17,7 @@ namespace helium::layer {
 
 class BlockCache;    // layer/block_cache.h
 class DiskBudget;    // layer/layer_bytes.h
+class Pace;          // layer/pace.h
 class RemoteTenant;  // layer/remote_tenant.h
 struct Scheduler;    // layer/scheduler.h
 
@@ -49,6 +50,7 @@ struct StoreOptions {
   std::shared_ptr<BlockCache> cache;
   std::shared_ptr<Disk> disk;
   std::shared_ptr<DiskBudget> budget;
+  std::shared_ptr<Pace> job_pace;  // of the weight that jobs write; empty: no limit
   std::shared_ptr<StoreCounters> counters;
   std::function<UnixSeconds()> clock;
   std::function<uint64_t()> random;

@@ -61,13 +61,14 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   }
   // A process that was killed may have renamed its index into place and no more: the one before names its inputs.
   if (!leftovers_.empty()) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
+  birth_lsn_ = index.birth_lsn();
   remove_leftovers(index.disk_consistent_lsn);
   return files;
 }
 
 void StoreState::remove_leftovers(Lsn upto) {
   std::erase_if(leftovers_, [&](const LayerDesc& layer) {
-    if (layer.range.last_lsn() > upto) return false;
+    if (layer.range.last_lsn() > upto && layer.range.lsns.start() > birth_lsn_) return false;
     const std::string path = home_->folder + "/" + layer_name(layer);
     log::info("removing a layer file that the index does not name", {{"path", path}});
     const Status removed = home_->disk->remove_file(path);

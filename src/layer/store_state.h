@@ -60,6 +60,7 @@ class StoreState {
   std::mutex publish_mutex_;
   std::vector<LayerDesc> leftovers_;  // files of another life; guarded by publish_mutex_, as what follows
   std::vector<LayerDesc> in_doubt_;   // an index that failed may name them
+  Lsn birth_lsn_;                     // a layer that begins before it is a promotion's, however far it reaches
   bool is_closed_ = false;
   uint32_t generation_ = 0;
 

@@ -37,6 +37,8 @@ std::optional<TenantStore::Member> TenantStore::find(const TimelineId& id) const
 
 void TenantStore::put(Member member) {
   const std::lock_guard lock(mutex_);
+  if (member.is_being_promoted) promotions_.insert(member.id);
+  else promotions_.erase(member.id);
   std::swap(members_[member.id], member);
 }
 
@@ -80,6 +82,7 @@ Status TenantStore::load() {
   {
     const std::lock_guard lock(mutex_);
     members_.clear();
+    promotions_.clear();
   }
   for (const TimelineId& id : ancestors_first(std::move(ancestors))) put(open(id, indexes.extract(id).mapped()));
   return {};
@@ -97,6 +100,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
     return member;
   }
   member.loaded = index->version;
+  member.is_being_promoted = index->former_ancestor.is_valid();
   member.hides_point = index->ancestor.has_value();
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
@@ -128,6 +132,7 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
 Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
                                                            const std::function<Status(TimelineStore&)>& fill) {
   HELIUM_TRY(check_attached());
+  HELIUM_TRY(check_no_promotion());
   HELIUM_TRY(prepare_store_for(create));
   const TimelineId id = create.timeline_id;
   {
@@ -188,6 +193,7 @@ Status TenantStore::prepare_store_for(const CreateOptions& create) {
 Status TenantStore::remove(const TimelineId& id) {
   HELIUM_TRY(check_attached());
   const std::optional<Member> member = find(id);
+  if (member && member->store) HELIUM_TRY(check_no_promotion());  // a broken one holds that up
   {
     const std::lock_guard lock(mutex_);
     if (tombstones_.contains(id) && !member) removals_[id];
@@ -212,6 +218,7 @@ Status TenantStore::mark_deleted(const TimelineId& id) {
                                         : disk.make_folder(folder_of(id, kDeletedSuffix)));
   {
     const std::lock_guard lock(mutex_);
+    promotions_.erase(id);
     const auto member = members_.extract(id);
     removals_[id] = member ? member.mapped().ancestor_id : std::nullopt;
   }
@@ -241,6 +248,7 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
 
 Status TenantStore::check_may_forget() const {
   HELIUM_TRY(check_attached());
+  HELIUM_TRY(check_no_promotion());
   const std::lock_guard lock(mutex_);
   if (!removals_.empty())
     return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted: try again");

@@ -33,6 +33,7 @@ class TenantStore {
     std::string broken;
     IndexVersion loaded;       // of the index that the disk had
     bool hides_point = false;  // nobody knows where it hangs
+    bool is_being_promoted = false;
   };
 
   // `owner` names this pageserver in claims, the same in each of its lives.
@@ -59,6 +60,11 @@ class TenantStore {
   // The rest, of all that were removed, by earlier lives too: tombstone, objects, `also`, folder; then the branch point is free.
   Status finish_removals(const std::function<Status(const TimelineId&)>& also = {});
   bool has_removals() const;
+  // A branch takes what it sees of its ancestors along, and needs them no more; siblings that left no later become its branches.
+  // The stores of all those are replaced, also if it fails. May be repeated. Precondition: its ancestors are flushed.
+  Status promote(const TimelineId& id);
+  Status finish_promotions();         // those that failed half-way, in earlier lives too
+  Status check_no_promotion() const;  // until then nothing is made, deleted or forgotten
   // Stops its store and opens it again; with `metadata` as create() made it, without any version. Then its branches need that too.
   Status reopen(const TimelineId& id, std::optional<Bytes> metadata);
   // All branch points are held, so that cutoffs may rise; or why not.
@@ -75,6 +81,7 @@ class TenantStore {
   void put(Member member);
   Status prepare_store_for(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
+  Status finish_promotion(Member root);
   // tenant_store_attach.cc
   Status claim(Take take);
   Status catch_up(const Listing& listing);
@@ -90,7 +97,7 @@ class TenantStore {
 
   mutable std::mutex mutex_;  // guards what follows; never held over a disk
   std::map<TimelineId, Member> members_;
-  std::set<TimelineId> being_created_, tombstones_;
+  std::set<TimelineId> being_created_, tombstones_, promotions_;
   std::map<TimelineId, std::optional<TimelineId>> removals_;  // with the ancestor that holds a point for it
 };
 

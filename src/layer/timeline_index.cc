@@ -15,7 +15,15 @@ constexpr uint16_t kHasAncestor = 1;
 TimelineId get_timeline_id(ByteReader& in) { return TimelineId{in.array<16>()}; }
 
 // Stored in files: give new sections new numbers.
-enum class Section : uint32_t { kGeneration = 1, kLayout = 2, kRetention = 3, kLeases = 4, kSamples = 5 };
+enum class Section : uint32_t {
+  kGeneration = 1,
+  kLayout = 2,
+  kRetention = 3,
+  kLeases = 4,
+  kSamples = 5,
+  kPromotion = 6,
+  kArchive = 7 | kOptionalSection,
+};
 constexpr uint32_t kNoLayer = UINT32_MAX;
 
 std::unexpected<Error> corrupt_index(std::string_view what) {
@@ -109,6 +117,15 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector
   close(Section::kLeases);
   put_times(index.samples);
   close(Section::kSamples);
+  if (index.inherited_lsn.is_valid()) {
+    content.lsn(index.inherited_lsn);
+    content.raw(index.former_ancestor.bytes.data(), 16);
+    close(Section::kPromotion);
+  }
+  if (index.archived_lsn.is_valid()) {
+    content.lsn(index.archived_lsn);
+    close(Section::kArchive);
+  }
 }
 
 Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& layers, TimelineIndex& index) {
@@ -131,6 +148,13 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
       break;
     case Section::kLeases: get_times(index.leases); break;
     case Section::kSamples: get_times(index.samples); break;
+    case Section::kPromotion:
+      index.inherited_lsn = in.lsn();
+      index.former_ancestor = get_timeline_id(in);
+      if (index.ancestor || !index.inherited_lsn.is_valid() || index.inherited_lsn > index.start_lsn)
+        return corrupt_index("an impossible promotion");
+      break;
+    case Section::kArchive: index.archived_lsn = in.lsn(); break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
       return fail(ErrorCode::kTooNew, fmt::format("timeline index: it needs section {}, which this program does not know", tag));

@@ -66,7 +66,13 @@ struct TimelineIndex {
   Retention retention;
   std::vector<LsnAndTime> leases;
   std::vector<LsnAndTime> samples;  // ascending
+  Lsn inherited_lsn;                // of a branch that was promoted: where the history begins that it took along; else 0
+  TimelineId former_ancestor;       // … until that promotion is finished (tenant_store_promote.cc); else zeros
+  Lsn archived_lsn;                 // it is archived as long as this is its end
 
+  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // of its own layers
+  Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
+  bool is_archived() const { return archived_lsn == disk_consistent_lsn; }
   // The columns have everything up to here, level 0 the rest.
   Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }
   // The next index of a branch whose content is to be taken from WAL once more.

@@ -3,6 +3,8 @@
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
+#include "base/source_dir.h"
+#include "io/disk.h"
 #include "layer/test_support.h"
 
 namespace helium::layer {
@@ -27,10 +29,22 @@ TimelineIndex example() {
   return index;
 }
 
+TimelineIndex promoted_example() {
+  TimelineIndex index = example();
+  index.former_ancestor = std::exchange(index.ancestor, std::nullopt)->id;
+  index.inherited_lsn = Lsn(0x800);
+  index.archived_lsn = index.disk_consistent_lsn;
+  return index;
+}
+
+TEST(TimelineIndex, TheGoldenOneOfAPromotedAndArchivedBranchIsRead) {
+  const Result<Bytes> golden = real_disk()->read_all(source_path("tests/compat/index_v2_promoted"));
+  ASSERT_TRUE(is_ok(golden));
+  EXPECT_EQ(decode_timeline_index(*golden), promoted_example());
+}
+
 TEST(TimelineIndex, RoundTripEveryTruncationAndEveryFlippedBit) {
-  for (const bool branch : {true, false}) {
-    TimelineIndex index = example();
-    if (!branch) index.ancestor.reset();
+  for (const TimelineIndex& index : {example(), promoted_example()}) {
     Bytes bytes = encode_timeline_index(index);
     ASSERT_TRUE(is_ok(decode_timeline_index(bytes)));
     EXPECT_EQ(*decode_timeline_index(bytes), index);

@@ -14,7 +14,7 @@ void Uploader::begin(const RemoteObjects& there, UnixSeconds remove_from) {
   const std::shared_ptr<const LayerMap> map = state_.map();
   remove_from_ = remove_from;
   indexes_ = there.indexes;
-  listed_ = there.newest();
+  if (!there.indexes.empty()) found_ = map->index.version;
   for (const auto& [name, size] : there.layers) layers_[name];
   bool has_all = true;
   for (const auto& [identity, file] : map->files) {
@@ -59,7 +59,7 @@ Status Uploader::put_layers(const LayerMap& map) {
 // The local index first: it is never behind one that we have put. On a full disk the layers make room for it.
 Status Uploader::take_own_version() {
   const IndexVersion version = state_.map()->index.version;
-  if (version.generation == options_.remote->generation() && version != listed_) return {};
+  if (version.generation == options_.remote->generation() && version != found_) return {};
   Status published = state_.publish([](TimelineIndex&) {});
   if (!published && published.error().code == ErrorCode::kNoSpace) {
     (void)put_layers(*state_.map());

@@ -45,7 +45,8 @@ class Uploader {
   mutable std::mutex mutex_;  // guards what follows; held over puts, and only uploads need it
   bool has_begun_ = false;
   UnixSeconds remove_from_ = 0;
-  IndexVersion listed_, uploaded_;
+  IndexVersion found_;  // at begin(): it may have been put with other bytes
+  IndexVersion uploaded_;
   std::set<IndexVersion> indexes_;
   std::map<std::string, StoredLayer> layers_;  // that may be in the store, by name
 };

@@ -21,6 +21,7 @@ json describe(const TimelineEntry& entry) {
     info["ancestor_lsn"] = to_string(timeline.ancestor_lsn());
   else
     info["initdb_lsn"] = to_string(timeline.start_lsn());
+  info["is_archived"] = timeline.is_archived();
   info["pg_version"] = timeline.pg_version();
   if (const Result<bool> checksums = timeline.data_checksums()) info["data_checksums"] = *checksums;
   info["system_identifier"] = std::to_string(timeline.system_identifier());

@@ -38,6 +38,17 @@ Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
   return json::object();
 }
 
+// Names all of its branches, so that a repeated call tells the same.
+Result<json> promote(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_TRY(tenant->promote(id.timeline));
+  json branches = json::array();
+  for (const TimelineEntry& entry : tenant->timelines())
+    if (entry.ancestor_id == id.timeline) branches.push_back(to_string(entry.id.timeline));
+  return json{{"branches", branches}};
+}
+
 Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "name the time: ?timestamp=2026-11-22T06:00:00Z");
@@ -70,7 +81,8 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
   const layer::StoreStats stats = timeline->store()->stats();
   return json{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
               {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
-              {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest}};
+              {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest},
+              {"is_archived", timeline->is_archived()}};
 }
 
 // By the system's clock: who asks agrees with it.
@@ -100,13 +112,27 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
   return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
 }
 
-Result<json> evict(Tenants& tenants, const http::Request& request) {
+Status evict(Timeline& timeline) {
+  HELIUM_TRY(timeline.checkpoint());
+  HELIUM_TRY(timeline.store()->upload());
+  timeline.store()->evict();
+  return {};
+}
+
+Status archive(Timeline& timeline) {
+  if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "a compute uses the timeline: stop its endpoint first");
+  HELIUM_TRY(timeline.checkpoint());
+  return timeline.store()->archive();
+}
+
+Status unarchive(Timeline& timeline) { return timeline.store()->unarchive(); }
+
+template <Status (*kMove)(Timeline&)>
+Result<json> move_layers(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   if (!tenants.options().object_store)
     return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy");
-  HELIUM_TRY(timeline->checkpoint());
-  HELIUM_TRY(timeline->store()->upload());
-  timeline->store()->evict();
+  HELIUM_TRY(kMove(*timeline));
   return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
 }
 
@@ -128,7 +154,10 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("GET", "/timeline/:timeline_id/size", timeline_size);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact);
-  route("PUT", "/timeline/:timeline_id/evict", evict);
+  route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);
+  route("PUT", "/timeline/:timeline_id/archive", move_layers<archive>);
+  route("PUT", "/timeline/:timeline_id/unarchive", move_layers<unarchive>);
+  route("PUT", "/timeline/:timeline_id/promote", promote);
 }
 
 }  // namespace helium::pageserver

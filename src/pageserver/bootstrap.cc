@@ -77,7 +77,7 @@ struct Collector {
         KeyRange::all_of(KeyKind::kReplOrigin), lsn, [&](const Key& key, const Version& version) {
           const auto value = decode_repl_origin(version.bytes.view());
           if (!value) status = fail(value.error());
-          else if (value->local_lsn > timeline.ancestor_lsn())
+          else if (value->local_lsn > timeline.birth_lsn())
             origins.push_back({static_cast<uint16_t>(key.number()), value->remote_lsn});
           return status.has_value();
         }));
@@ -116,7 +116,7 @@ struct Collector {
 Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, Lsn redo, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
-  const Lsn valid_from = kind == pg::AuxiliaryKind::kStatistics ? redo : timeline.ancestor_lsn();
+  const Lsn valid_from = kind == pg::AuxiliaryKind::kStatistics ? redo : timeline.birth_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
   return wire::BootstrapPiece{std::move(value.path), 0600, value.offset, file_size, std::move(value.content)};
@@ -175,7 +175,7 @@ Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, 
   reply.prev_record_start = start.record_start;
   reply.checkpoint = start.checkpoint;
   reply.control_file = control.encode();
-  reply.is_branch = timeline.ancestor() != nullptr;
+  reply.is_branch = timeline.birth_lsn().is_valid();
   Collector collector{timeline, lsn, control.catalog_version(), reply};
   HELIUM_TRY(collector.add_databases());
   HELIUM_TRY(collector.add_relation_maps());

@@ -25,7 +25,7 @@ Status Ingest::advance_origin(const Context& context, uint16_t origin_id, Lsn re
     HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::repl_origin(origin_id), Lsn::max()));
     if (stored && stored->kind == layer::ValueKind::kData) {
       HELIUM_ASSIGN(const ReplOriginValue value, decode_repl_origin(stored->bytes.view()));
-      if (value.local_lsn > store_->ancestor_lsn()) progress = value.remote_lsn;
+      if (value.local_lsn > store_->birth_lsn()) progress = value.remote_lsn;
     }
     known = origins_.emplace(origin_id, progress).first;
   }

@@ -18,6 +18,7 @@
 #include "io/durable_file.h"
 #include "layer/fsck.h"
 #include "layer/layer_bytes.h"
+#include "layer/pace.h"
 #include "pageserver/api.h"
 #include "pageserver/page_service_server.h"
 #include "pageserver/scraped_metrics.h"
@@ -42,7 +43,7 @@ struct Arguments {
   uint64_t checkpoint_timeout_s = 600;
   uint64_t page_cache_mb = 64;
   StoreLocation object_store;
-  std::string disk_budget, memory_budget = "1GB";
+  std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
   std::string fsck_tenant;
   ClusterIdentity cluster;
 };
@@ -94,6 +95,8 @@ std::string owner_name(const Arguments& arguments) {
 
 Status set_storage_options(const Arguments& arguments, TenantsOptions& options) {
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
+  HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
+  if (job_bytes > 0) options.store.job_pace = std::make_shared<layer::Pace>(job_bytes);
   if (!arguments.disk_budget.empty()) {
     HELIUM_ASSIGN(const uint64_t bytes, parse_size(arguments.disk_budget));
     options.store.budget = std::make_shared<layer::DiskBudget>(bytes);
@@ -181,6 +184,8 @@ int main(int argc, char** argv) {
   app.add_option("--disk-budget", arguments.disk_budget, "how much of the layers stays in --datadir, like 100GB; without it, all")
       ->needs(store);
   app.add_option("--memory-budget", arguments.memory_budget, "for WAL that is not in layer files yet, of all timelines")
+      ->capture_default_str();
+  app.add_option("--job-budget", arguments.job_budget, "what compaction writes a second, before compression; 0: no limit")
       ->capture_default_str();
   app.add_option("--fsck", arguments.fsck_tenant, "do not serve: check what the object store has of this tenant")->needs(store);
   app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");

@@ -39,7 +39,7 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                                                 const std::atomic<bool>& canceled) {
   HELIUM_ASSIGN(const std::vector<TimelineEntry> checked, subtree(id));
   if (!checked.front().ancestor_id)
-    return fail(ErrorCode::kInvalid, fmt::format("timeline {} is no branch: what it has comes from its initdb", id));
+    return fail(ErrorCode::kInvalid, fmt::format("timeline {} is no branch: it has no ancestor to begin from", id));
   for (const TimelineEntry& entry : checked)
     if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 

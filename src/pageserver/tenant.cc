@@ -125,7 +125,8 @@ Status Tenant::check_active() const {
 
 Status Tenant::catch_up() {
   Status active = check_active();
-  if (active ? config() && !stores_.has_removals() : active.error().code != ErrorCode::kUnavailable) return active;
+  const bool has_nothing_left = config() && !stores_.has_removals() && stores_.check_no_promotion();
+  if (active ? has_nothing_left : active.error().code != ErrorCode::kUnavailable) return active;
   const std::lock_guard alone(tree_mutex_);
   if (is_closed_) return check_active();
   if (!stores_.check_attached()) {
@@ -134,6 +135,14 @@ Status Tenant::catch_up() {
     HELIUM_TRY(active);
   }
   HELIUM_TRY(finish_deletions());
+  const Status configured = load_config();
+  if (stores_.check_no_promotion()) return configured;
+  const Status promoted = stores_.finish_promotions();
+  follow_stores();
+  return configured ? promoted : configured;
+}
+
+Status Tenant::load_config() {
   const Result<Bytes> stored = stores_.read_config();
   if (!stored && stored.error().code != ErrorCode::kCorrupt) return fail(stored.error());
   const std::lock_guard lock(mutex_);
@@ -240,7 +249,19 @@ void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn u
   }
 }
 
-// --- deleting ---
+// --- promoting and deleting ---
+
+Status Tenant::promote(const TimelineId& id) {
+  HELIUM_TRY(check_active());
+  const std::lock_guard alone(tree_mutex_);
+  HELIUM_TRY(check_active());
+  HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  for (Timeline* each = timeline.get(); each != nullptr; each = each->ancestor().get()) HELIUM_TRY(each->checkpoint());
+  const Status promoted = stores_.promote(id);
+  follow_stores();
+  return promoted;
+}
 
 Status Tenant::delete_timeline(const TimelineId& id) {
   HELIUM_TRY(check_active());

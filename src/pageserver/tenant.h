@@ -72,7 +72,7 @@ class Tenant {
   bool was_deleted() const { return stores_.was_deleted(); }
   // Why it cannot do all: kCorrupt: it is broken; kUnavailable: not attached yet; kFenced: somebody else has it.
   Status check_active() const;
-  // Attaches it, reads its settings, ends deletions: as far as these are still to do.
+  // Attaches it, reads its settings, ends deletions and promotions: as far as these are still to do.
   Status catch_up();
   // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
   // else has is only closed.
@@ -92,6 +92,8 @@ class Tenant {
   Result<std::shared_ptr<Timeline>> create_timeline(const NewTimeline& request);
   // With its layers and its WAL in the object store. May be repeated. Errors: kExists: it has branches, or a compute.
   Status delete_timeline(const TimelineId& id);
+  // As TenantStore has it; computes go on meanwhile. Errors: kUnavailable: an ancestor has not come to the branch point.
+  Status promote(const TimelineId& id);
 
   // Forgets what a branch, and all branches that hang on it, have of their own, and takes it again from WAL,
   // each from its branch point on. All the WAL that it was made of is read through first, so it takes as long as that;
@@ -109,6 +111,7 @@ class Tenant {
 
  private:
   Status load();
+  Status load_config();
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void follow_stores();  // with tree_mutex_ for itself

@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "base/log.h"
+#include "layer/timeline_index.h"
 #include "pageserver/format.h"
 #include "pageserver/metrics.h"
 #include "pg/wal_position.h"
@@ -56,6 +57,8 @@ void Timeline::close() {
   stop_waiting();
   store_->stop();
 }
+
+bool Timeline::is_archived() const { return store_->index()->archived_lsn == last_record_lsn(); }
 
 // --- reading ---
 
@@ -121,7 +124,10 @@ Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& posit
 }
 
 // Of the names that PostgreSQL has for a position, the record's end.
-Lsn Timeline::normalized(Lsn lsn) const { return lsn <= start_lsn() ? lsn : std::max(pg::as_record_end(lsn), start_lsn()); }
+Lsn Timeline::normalized(Lsn lsn) const {
+  const Lsn floor = lsn < start_lsn() ? store_->first_lsn() : start_lsn();
+  return lsn <= floor ? lsn : std::max(pg::as_record_end(lsn), floor);
+}
 
 Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
   lsn = normalized(lsn);
@@ -145,9 +151,9 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
 
 Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding) {
   lsn = normalized(lsn);
-  if (lsn < start_lsn())
+  if (lsn < store_->first_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before timeline {} began, at {}{}", lsn, id_.timeline,
-                                                   start_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
+                                                   store_->first_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
   if (!inherits_all()) {
     {
       std::lock_guard lock(progress_mutex_);

@@ -56,6 +56,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   const std::shared_ptr<Timeline>& ancestor() const { return ancestor_; }
   Lsn ancestor_lsn() const { return store_->ancestor_lsn(); }
   Lsn start_lsn() const { return store_->start_lsn(); }
+  // Slots, origins and subscriptions from before it are another timeline's, also after a promotion; 0: it never was a branch.
+  Lsn birth_lsn() const { return store_->birth_lsn(); }
+  bool is_archived() const;  // until it takes WAL again
   const std::shared_ptr<layer::TimelineStore>& store() const { return store_; }
   const PageReader& reader() const { return reader_; }
   // Of the cluster, for ever: pages get a checksum when they leave storage.
@@ -64,7 +67,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
   Lsn wanted_lsn() const { return waiters_.wanted(); }  // a reader waits for WAL up to there
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
-  Lsn oldest_lsn() const { return std::max(start_lsn(), store_->gc_cutoff_lsn()); }  // of the window of history
+  Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }  // of the window of history
   Lsn readable_lsn() const;
   // Every ancestor has what this timeline inherits from it; always true of a root. While it is not, this and readable_lsn()
   // walk over the ancestors: call them without locks that others need.

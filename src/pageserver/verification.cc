@@ -18,13 +18,16 @@ constexpr std::chrono::seconds kConnectPatience{3};
 constexpr std::chrono::seconds kSilence{10};  // keepalives come every second
 constexpr std::chrono::milliseconds kLook{500};
 
+// A promoted branch has history of which it has no WAL.
+Lsn first_verifiable(const Timeline& timeline) { return std::max(timeline.start_lsn(), timeline.oldest_lsn()); }
+
 // Where a record ends, at or before `wanted`.
 Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
   if (wanted < timeline.start_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the timeline's start, {}{}", wanted, timeline.start_lsn(),
                                                    timeline.ancestor() ? "; verify its ancestor" : ""));
   HELIUM_ASSIGN(const auto position, timeline.store()->get_latest(layer::Key::wal_position(), wanted));
-  return position ? std::max(position->lsn, timeline.oldest_lsn()) : timeline.oldest_lsn();
+  return std::max(position ? position->lsn : Lsn(), first_verifiable(timeline));
 }
 
 }  // namespace
@@ -183,7 +186,7 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   const Lsn end = entry.timeline->readable_lsn();
   const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
   if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead: the timeline ends at {}", to, end));
-  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(entry.timeline->oldest_lsn())));
+  HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable(*entry.timeline))));
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the range from {} to {} is empty", from, to));
 
   std::shared_ptr<Verification> last;  // ends outside of the lock

@@ -104,6 +104,64 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     assert cluster.endpoint("main_old_1").value("SELECT to_regclass('t')") is None
 
 
+def test_a_promoted_branch_outlives_its_ancestor_with_its_past_and_its_older_siblings(cluster):
+    main = cluster.endpoint(settings={"wal_level": "logical"})
+    main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}; CREATE INDEX ON t (k)")
+    main.sql("SELECT pg_create_logical_replication_slot('of_the_ancestor', 'pgoutput')")
+    cluster.branch("older")
+    main.sql("UPDATE t SET v = 1")
+    past = moment(main)
+    main.sql("UPDATE t SET v = 2")
+    heir_id, _ = cluster.branch("heir")
+    main.sql("DROP TABLE t")
+    cluster.branch("younger")
+    main.stop()
+    heir, older = cluster.endpoint("heir"), cluster.endpoint("older")
+    heir.sql("CREATE TABLE own AS SELECT 7 AS x")
+    assert "timeline promote" in cluster.refused("timeline", "delete", "main")
+
+    assert cluster.helium("timeline", "promote", "heir").endswith("its own now: older\n")
+    assert "already" in cluster.helium("timeline", "promote", "heir")
+    largest = max((cluster.repo / "object_store").glob(f"tenants/*/layers/{heir_id}/*"), key=lambda path: path.stat().st_size)
+    assert largest.stat().st_nlink == 2, "nothing is copied"
+    assert (heir.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
+    for name in ("younger", "main"):
+        cluster.helium("timeline", "delete", name)
+    cluster.lose_pageserver_disk()
+    cluster.helium("timeline", "branch", "--branch-name", "past", "--ancestor-branch-name", "heir", "--at", past)
+    assert "no differences" in cluster.helium("verify", "heir")
+    cluster.helium("tenant", "config", "--pitr-interval", "0")
+    cluster.helium("tenant", "compact", "--images", "heir")
+    cluster.helium("tenant", "gc")
+    for endpoint in (heir, older):
+        endpoint.restart()
+    assert [each.value("SELECT sum(v) FROM t") for each in (older, cluster.endpoint("past"), heir)] == [0, 5000, 10_000]
+    assert heir.sql("SELECT x, (SELECT count(*) FROM pg_replication_slots) FROM own") == [(7, 0)]
+    heir.amcheck()
+    assert "problems: 0" in cluster.helium("fsck")
+
+
+def test_an_archived_branch_rests_until_it_is_used(cluster):
+    main = cluster.endpoint()
+    main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}")
+    assert "endpoint stop main" in cluster.refused("timeline", "archive", "main")
+    main.stop()
+    cluster.helium("timeline", "archive", "main")
+    assert not list(cluster.repo.glob("pageserver_1/tenants/*/timelines/*/layers/*"))
+    cluster.lose_pageserver_disk()
+    cluster.helium("tenant", "config", "--pitr-interval", "0")
+    cluster.helium("tenant", "gc")
+    assert "main (archived)" in cluster.helium("timeline", "size") and size(cluster)["oldest_lsn"] == cluster.initdb_lsn
+    cluster.helium("tenant", "config", "--pitr-interval", "7d")
+    cluster.helium("timeline", "unarchive", "main")
+    back = size(cluster)
+    assert not back["is_archived"] and back["resident_bytes"] == back["physical_bytes"]
+    cluster.helium("timeline", "archive", "main")
+    main.start()
+    assert main.value("SELECT count(*) FROM t") == 5000
+    wait_until(lambda: not size(cluster)["is_archived"])
+
+
 @pytest.mark.parametrize("store", [[], ["--object-store", "none"]], ids=["folder", "none"])
 def test_what_is_deleted_leaves_nothing(make_cluster, store):
     cluster = make_cluster(init_options=store)

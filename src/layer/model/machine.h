@@ -9,6 +9,7 @@
 #include <random>
 
 #include "io/disk.h"
+#include "layer/timeline_index.h"
 #include "store/memory_store.h"
 
 namespace helium::layer::model {
@@ -27,6 +28,8 @@ enum class Bug {
   kChildBeforeParent,   // jobs run while an ancestor stands before the branch point
   kRefusedBecomesPage,  // an image is made of what redo refuses
   kLastBlockIsDead,     // images take a fork for shorter than it is
+  kInheritedUncut,      // a promoted branch takes its ancestors' layers whole
+  kPromotionForgotten,  // a life does not see that a promotion is unfinished
   kCount,
 };
 
@@ -78,6 +81,10 @@ class Machine final : public Disk, public ObjectStore {
     HELIUM_ASSIGN(const auto node, find(from));
     return change(from, {from.filename(), to.filename(), node});
   }
+  Status link(const Path& from, const Path& to) override {  // damage hits one name only
+    HELIUM_ASSIGN(const auto file, find(from));
+    return change(to, {{}, to.filename(), std::make_shared<Node>(*file)});
+  }
   Status remove_file(const Path& path) override { return remove_tree(path); }
   Status remove_tree(const Path& path) override { return exists(path) ? change(path, {path.filename(), {}, nullptr}) : Status(); }
   Status make_folder(const Path& path) override {
@@ -106,6 +113,7 @@ class Machine final : public Disk, public ObjectStore {
   }
   Result<Bytes> read_all(const Path& path) override {
     HELIUM_ASSIGN(const auto file, find(path));
+    if (fate_.bug == Bug::kInheritedUncut || fate_.bug == Bug::kPromotionForgotten) return misread(file->content);
     return file->content;
   }
   Result<std::vector<Entry>> list_folder(const Path& path) override {
@@ -178,7 +186,7 @@ class Machine final : public Disk, public ObjectStore {
     Status write_at(uint64_t offset, ByteView bytes) override {
       HELIUM_TRY(machine.step(ErrorCode::kNoSpace));
       file->content.resize(std::max(file->content.size(), offset + bytes.size()));
-      std::ranges::copy(bytes, file->content.data() + offset);
+      std::copy(bytes.begin(), bytes.end(), file->content.data() + offset);
       return {};
     }
     Status sync() override {
@@ -195,6 +203,16 @@ class Machine final : public Disk, public ObjectStore {
     void sync() override { file.file->is_synced = true; }
   };
 
+  Result<Bytes> misread(ByteView index_file) const {
+    HELIUM_ASSIGN(TimelineIndex index, decode_timeline_index(index_file));
+    if (fate_.bug == Bug::kPromotionForgotten) index.former_ancestor = {};
+    for (Column& column : index.layout.columns) {
+      if (!index.former_ancestor.is_valid() || column.top_deltas() == 0) continue;
+      LayoutEntry& top = column.stack.back();
+      top.covers.lsns = LsnRange(top.covers.lsns.start(), std::min(top.layer->range.lsns.end(), index.compacted_lsn() + 1));
+    }
+    return encode_timeline_index(index);
+  }
   Status step(ErrorCode trouble) {
     is_off = is_off || fate_.operations++ == fate_.cut_before || fate_.one_in(3 * fate_.trouble_one_in);
     if (is_off) return fail(ErrorCode::kIo, "the power is off");

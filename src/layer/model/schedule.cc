@@ -16,12 +16,13 @@ namespace {
 struct Branch {
   enum class State { kThere, kInDoubt, kDeleted };
   TimelineId id;
-  Branch* ancestor = nullptr;
+  Branch* ancestor = nullptr;  // that it was made from
   std::vector<Record> wal;  // the first one is where it begins
   State state = State::kInDoubt;
   Lsn cutoff_lsn;       // the highest that anybody asked for
   Lsn wal_dropped_lsn;  // the highest remote_consistent_lsn that anybody told
   std::vector<LsnAndTime> leases;
+  bool is_promoted = false;
 };
 
 struct Opened {
@@ -138,8 +139,10 @@ class World {
   }
 
   static bool inherits_all(const Pageserver& server, const Branch& branch) {
-    return !branch.ancestor ||
-           (server.timelines.at(branch.ancestor->id).last_lsn >= branch.wal[0].lsn && inherits_all(server, *branch.ancestor));
+    for (auto store = server.timelines.at(branch.id).store; store->ancestor(); store = store->ancestor()) {
+      if (server.timelines.at(store->ancestor()->timeline_id()).last_lsn < store->start_lsn()) return false;
+    }
+    return true;
   }
 
   bool is_owner(Pageserver& server) {
@@ -170,6 +173,10 @@ class World {
     Branch& branch = branches_[fate_.one_in(3) ? 0 : fate_.below(branches_.size())];
     server.is_busy = true;
     (void)server.tenant->finish_removals();
+    if (!server.tenant->check_no_promotion() && fate_.one_in(3)) {
+      (void)server.tenant->finish_promotions();
+      follow_members(server);
+    }
     if (server.timelines.contains(branch.id)) act(server, branch, server.timelines.at(branch.id));
     server.is_busy = false;
     if (!server.machine->is_off && fate_.one_in(2)) calmly([&] { check(server, branch, false); });
@@ -191,11 +198,15 @@ class World {
       if (!server.tenant->check_may_forget()) return;
       branch.cutoff_lsn = std::max(branch.cutoff_lsn, std::min(recent(branch).lsn, store.disk_consistent_lsn()));
       outcome_.cutoffs += store.forget_before(branch.cutoff_lsn, fate_.bug == Bug::kForgottenLease ? INT64_MAX : now_).has_value();
-    } else if (dice < 82) {
+    } else if (dice < 78) {
       (void)store.upload();
       branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote_consistent_lsn());
-    } else if (dice < 86) {
+    } else if (dice < 80) {
       store.evict();
+    } else if (dice < 82) {
+      (void)(dice % 2 == 0 ? store.archive() : store.unarchive());
+    } else if (dice < 86) {
+      promote(server, branches_[fate_.below(branches_.size())]);
     } else if (dice < 88) {
       damage(server, store);
     } else if (dice < 91) {
@@ -203,7 +214,7 @@ class World {
       if (store.lease(lease)) branch.leases.push_back(lease);
     } else if (dice < 97) {
       if (branch.state == Branch::State::kThere && branches_.size() < 6) create(server, &branch);
-    } else if (branch.ancestor) {
+    } else if (server.timelines.size() > 1) {
       remove(server, branch);
     }
   }
@@ -239,13 +250,30 @@ class World {
     const auto made =
         server.tenant->create({branch.id, lsn, ancestor ? server.timelines.at(ancestor->id).store : nullptr, lsn, {}, options_});
     if (made) branch.state = Branch::State::kThere;
-    else if (made.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn) demand(made);
+    else if (made.error().code == ErrorCode::kLsnTooOld && lsn >= owner->cutoff_lsn && (owner == ancestor || !may_have_promoted_))
+      demand(made);
     follow_members(server);
   }
 
+  // Often followed by what it is for: the ancestor goes.
+  void promote(Pageserver& server, Branch& branch) {
+    if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kThere) return;
+    const std::shared_ptr<TimelineStore> ancestor = server.timelines.at(branch.id).store->ancestor();
+    if (!ancestor) return;
+    if (!ancestor->freeze_would_wait()) (void)ancestor->freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
+    (void)ancestor->flush_and_wait();
+    may_have_promoted_ = true;
+    if (server.tenant->promote(branch.id)) {
+      branch.is_promoted = true;
+      ++outcome_.promotions;
+    }
+    follow_members(server);
+    Branch& former = branches_[ancestor->timeline_id().bytes[0] - 1u];
+    if (server.timelines.contains(former.id) && fate_.one_in(3)) remove(server, former);
+  }
+
   void remove(Pageserver& server, Branch& branch) {
-    const bool has_branches = std::ranges::any_of(
-        branches_, [&](const Branch& each) { return each.ancestor == &branch && each.state == Branch::State::kThere; });
+    const bool has_branches = std::ranges::count(server.tenant->members(), branch.id, &TenantStore::Member::ancestor_id) > 0;
     if (!has_branches && branch.state == Branch::State::kThere) branch.state = Branch::State::kInDoubt;
     if (server.tenant->remove(branch.id) && server.tenant->finish_removals()) {
       if (has_branches) violate("a timeline with branches was deleted");
@@ -286,20 +314,32 @@ class World {
     if (owns && branch.state == Branch::State::kDeleted) violate(name + " is back");
     if (must_read && opened->second.store->disk_consistent_lsn() < branch.wal_dropped_lsn)
       violate(name + " needs WAL that was dropped");
+    if (must_read && branch.is_promoted && opened->second.store->ancestor()) violate(name + " has an ancestor again");
     if (!inherits_all(server, branch)) return;
-    for (const Record& record : branch.wal) {
-      const bool is_leased = std::ranges::any_of(
-          branch.leases, [&](const LsnAndTime& lease) { return lease.lsn == record.lsn && lease.time >= now_; });
-      const bool is_promised = record.lsn >= branch.cutoff_lsn || is_leased;
-      const bool is_edge = record.lsn == branch.cutoff_lsn || record.lsn == opened->second.last_lsn || is_leased;
-      if (record.lsn > opened->second.last_lsn ||
-          !fate_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
-        continue;
+    const auto read_at = [&](const Record& record, bool is_promised) {
       const Result<Database> read = opened->second.reader->read_all(record.lsn);
       outcome_.reads += read.has_value();
       if (read && *read != record.after) violate(name + " is wrong at " + to_string(record.lsn));
       if (!read && must_read && (is_promised || read.error().code != ErrorCode::kLsnTooOld))
         violate(name + ": " + read.error().message);
+    };
+    // What a promoted branch took along, as far as it says itself.
+    const Lsn cutoff_lsn = opened->second.store->gc_cutoff_lsn();
+    Lsn before = branch.wal[0].lsn;
+    for (const Branch* above = branch.ancestor; above && !opened->second.store->ancestor(); above = above->ancestor) {
+      for (const Record& record : above->wal) {
+        if (record.lsn < before && (record.lsn == cutoff_lsn || fate_.one_in(above->wal.size())))
+          read_at(record, record.lsn >= cutoff_lsn);
+      }
+      before = std::min(before, above->wal[0].lsn);
+    }
+    for (const Record& record : branch.wal) {
+      const bool is_leased = std::ranges::any_of(
+          branch.leases, [&](const LsnAndTime& lease) { return lease.lsn == record.lsn && lease.time >= now_; });
+      const bool is_promised = record.lsn >= branch.cutoff_lsn || is_leased;
+      const bool is_edge = record.lsn == branch.cutoff_lsn || record.lsn == opened->second.last_lsn || is_leased;
+      if (record.lsn <= opened->second.last_lsn && fate_.one_in(thoroughly ? (is_edge ? 1 : 8) : (is_edge ? 2 : branch.wal.size())))
+        read_at(record, is_promised);
     }
   }
 
@@ -328,13 +368,18 @@ class World {
     take_over(server);
     now_ += kLeasePeriod;
     for (auto branch = branches_.rbegin(); branch != branches_.rend(); ++branch) {
+      if (branch->state == Branch::State::kInDoubt && !server.timelines.contains(branch->id))
+        (void)server.tenant->remove(branch->id);
+    }
+    demand(server.tenant->finish_promotions());
+    for (auto branch = branches_.rbegin(); branch != branches_.rend(); ++branch) {
       if (branch->state == Branch::State::kInDoubt) (void)server.tenant->remove(branch->id);
     }
     demand(server.tenant->finish_removals());
     follow_members(server);
-    for (const Branch& branch : branches_) {
-      check(server, branch, false);
-      if (server.timelines.contains(branch.id)) settle(server, branch);
+    for (const Branch& branch : branches_) check(server, branch, false);
+    for (const TenantStore::Member& member : server.tenant->members()) {
+      if (member.store) settle(server, branches_[member.id.bytes[0] - 1u]);
     }
     if (has_store_) {
       end_life(server);
@@ -351,7 +396,7 @@ class World {
   const Schedule schedule_;
   Fate fate_;
   StoreOptions options_ = StoreOptions::defaults();
-  bool has_store_ = true;
+  bool has_store_ = true, may_have_promoted_ = false;
   UnixSeconds now_ = 1'000'000;
   int step_ = 0;
   std::deque<Branch> branches_;

@@ -37,7 +37,7 @@ class Storm:
         branch = self.rng.choice(self.branches)
         steps = [(self.write, 34), (self.change_tables, 6), (self.vacuum, 4), (self.checkpoint, 16), (self.remember, 6),
                  (self.branch_off, 10), (self.kill, 14), (self.lose_compute, 4), (self.plot, 8), (self.tidy, 12),
-                 (self.lose_disk, 4)]
+                 (self.lose_disk, 4), (self.promote, 4)]
         chosen = self.rng.choices([step for step, _ in steps], [weight for _, weight in steps])[0]
         told = chosen(branch)
         return f"{branch.name}: {told}", branch
@@ -143,6 +143,11 @@ class Storm:
         self.cluster.helium(*command.split(), branch.name)
         self.cluster.helium("tenant", "config", "--pitr-interval", "7d")
         return command
+
+    def promote(self, branch):
+        told = self.cluster.helium("timeline", "promote", branch.name)
+        self.check_from_storage(self.rng.choice(self.branches))
+        return " ".join(told.split())
 
     def lose_disk(self, _branch):
         self.cluster.lose_pageserver_disk()

@@ -1,0 +1,102 @@
+// StoreImpl::stop_as_root: one index of a branch's own layers and of what it sees of its ancestors'.
+//
+// No layer is read through or written: the ancestors' files get second names, and their entries are cut at the branch point.
+
+#include "layer/store_impl.h"
+
+namespace helium::layer {
+namespace {
+
+// What a branch sees of one of its ancestors.
+struct Heritage {
+  std::shared_ptr<const LayerMap> map;
+  Lsn upto_lsn;
+  std::vector<Lsn> branch_points;
+  Layout layout = map->index.layout.seen_at(upto_lsn);
+};
+
+// By new ids: a late removal of what an earlier attempt left must not hit them. `files` gets them under those.
+Status take_layers(Heritage& from, const LayerHome& home, LayerMap::Files& files, const std::atomic<bool>& canceled) {
+  std::unordered_map<uint64_t, uint64_t> ids;
+  for (const LayerDesc& layer : from.layout.layers()) {
+    if (canceled) return fail(ErrorCode::kCanceled, "promote: stopping");
+    const uint64_t id = ids[layer.identity()] = new_layer_id(home.random());
+    const auto& file = files[id] = from.map->files.at(layer.identity());
+    HELIUM_TRY(file->bytes().share_with(home, layer_name(layer.range, id)));
+  }
+  const auto rename = [&](std::vector<LayoutEntry>& stack) {
+    for (LayoutEntry& entry : stack) {
+      if (entry.layer) entry.layer->id = ids.at(entry.layer->identity());
+    }
+  };
+  rename(from.layout.level0);
+  for (Column& column : from.layout.columns) rename(column.stack);
+  return {};
+}
+
+// The window reaches down to the first gap. Below it stay the branch's leases, and all branch points on its way.
+Retention joint_retention(const std::vector<Heritage>& line) {
+  Retention joint;
+  for (const Heritage& each : line) {
+    if (joint.cutoff_lsn.is_valid() || (each.map->index.ancestor && each.upto_lsn <= each.map->index.start_lsn)) continue;
+    joint.cutoff_lsn = std::min(each.map->index.retention.cutoff_lsn, each.upto_lsn);
+  }
+  for (const LsnAndTime& lease : line.front().map->index.leases) joint.points.push_back({lease.lsn});
+  for (const Heritage& each : line) {
+    for (const Lsn lsn : each.branch_points) {
+      if (lsn <= each.upto_lsn) joint.points.push_back({lsn});
+    }
+  }
+  std::erase_if(joint.points, [&](const RetainedPoint& point) { return point.lsn >= joint.cutoff_lsn; });
+  return joint;
+}
+
+std::vector<LsnAndTime> joint_samples(const std::vector<Heritage>& line, Lsn cutoff_lsn) {
+  std::vector<LsnAndTime> joint;
+  for (auto each = line.rbegin(); each != line.rend(); ++each) {
+    for (const LsnAndTime& sample : each->map->index.samples) {
+      if (cutoff_lsn <= sample.lsn && sample.lsn <= each->upto_lsn) add_sample(joint, sample);
+    }
+  }
+  return joint;
+}
+
+}  // namespace
+
+Result<TimelineIndex> StoreImpl::stop_as_root() {
+  CHECK(ancestor_ != nullptr);
+  std::vector<Heritage> line;  // the branch itself, once it stands still; then its ancestors
+  Lsn upto_lsn = start_lsn_;
+  for (StoreImpl* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
+    if (above->disk_consistent_lsn() < upto_lsn || interpreter_ == nullptr) {
+      return fail(ErrorCode::kUnavailable,
+                  "timeline " + to_string(above->timeline_id_) + " has not come to the branch point yet: try again");
+    }
+    line.push_back({above->state_->map(), upto_lsn, above->history_.branch_points()});
+    upto_lsn = std::min(upto_lsn, above->start_lsn_);
+  }
+  LayerMap::Files files;
+  for (Heritage& each : line) HELIUM_TRY(take_layers(each, *state_->home(), files, stopping_));
+  HELIUM_TRY(options_.disk->sync_folder(state_->home()->folder));
+
+  stop();
+  line.insert(line.begin(), {state_->map(), disk_consistent_lsn(), history_.branch_points()});
+  files.insert(line.front().map->files.begin(), line.front().map->files.end());
+  TimelineIndex root = line.front().map->index;
+  for (const Heritage& each : std::span(line).subspan(1)) {
+    root.layout.lay_over(each.layout, [&](const LayoutEntry& entry, const Key& key) {
+      return share_before(*files.at(entry.layer->identity()), entry.covers.keys, key);
+    });
+  }
+  HELIUM_TRY(root.layout.check(root.disk_consistent_lsn));
+  ++root.version.sequence;
+  root.former_ancestor = std::exchange(root.ancestor, std::nullopt)->id;
+  root.inherited_lsn = line.back().map->index.first_lsn();
+  root.archived_lsn = Lsn();
+  root.retention = joint_retention(line);
+  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *interpreter_));
+  root.samples = joint_samples(line, root.retention.cutoff_lsn);
+  return root;
+}
+
+}  // namespace helium::layer
