@@ -75,8 +75,8 @@ struct JobOrder {
   Lsn image_upto_lsn;    // … or without an image above it
 };
 
-// Writes the images of an import as image layers at start_lsn. Blocks of relations ascend if they are more than a column
-// holds; other keys come in any order. A key added twice keeps the last. Memory: a column of blocks, and the other keys.
+// Writes the images of an import as image layers at start_lsn. Blocks of relations, and of SLRUs, ascend if they are more than a
+// column holds; other keys come in any order. A key added twice keeps the last. Memory: a column of each, and the other keys.
 // Not thread safe. Dropping it unfinished leaves the store as it was; after an error of the disk only that is left.
 class ImageImport {
  public:

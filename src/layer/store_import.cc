@@ -5,10 +5,10 @@
 
 namespace helium::layer {
 
-// Images are sorted in memory. When the blocks of relations among them fill a column, they are written.
+// Images are sorted in memory. When the blocks of relations, or of SLRUs, among them fill a column, they are written.
 class StoreImport final : public ImageImport {
  public:
-  explicit StoreImport(StoreImpl& store) : store_(store), spilled_(output()), rest_(output()) {}
+  explicit StoreImport(StoreImpl& store) : store_(store) {}
 
   static Status check_importable(const StoreImpl& store) {
     if (!store.ancestor_ && store.memory_bytes() == 0 && store.state_->map()->files.empty() &&
@@ -22,14 +22,7 @@ class StoreImport final : public ImageImport {
     if (kind == ValueKind::kRecord || kind == ValueKind::kTombstone) {
       return fail(ErrorCode::kInvalid, "import " + to_string(key) + ": a " + to_string(kind) + " is no image");
     }
-    if (key.kind() == KeyKind::kRelBlock) {
-      if (key < blocks_from()) return fail(ErrorCode::kInvalid, "import " + to_string(key) + ": blocks of relations must ascend");
-      if (++blocks_ * kPageBytes > store_.options_.limits.column_bytes && key > blocks_from()) {
-        HELIUM_TRY(write(spilled_, {blocks_from(), key}));
-        layout_.split(key, nullptr);
-        blocks_ = 1;
-      }
-    }
+    if (key.is_block()) HELIUM_TRY(make_room(key));
     images_[key] = {store_.start_lsn_, kind, true, SharedBytes::copy_of(bytes)};
     return {};
   }
@@ -38,10 +31,10 @@ class StoreImport final : public ImageImport {
     const std::lock_guard lock(store_.write_mutex_);
     HELIUM_TRY(check_importable(store_));
     for (const Column& column : layout_.columns) {
-      if (column.keys.start.kind() != KeyKind::kRelBlock || column.keys.start == blocks_from())
-        HELIUM_TRY(write(rest_, column.keys));
+      const Key& start = column.keys.start;
+      if (!start.is_block() || start == blocks_like(start).from) HELIUM_TRY(write(rest_, column.keys));
     }
-    for (LayerOutput* output : {&spilled_, &rest_}) {
+    for (LayerOutput* output : {&slru_blocks_.spilled, &rel_blocks_.spilled, &rest_}) {
       HELIUM_TRY(output->finish());
       for (const LayoutEntry& entry : output->entries()) layout_.insert(entry);
       output->keep();
@@ -54,13 +47,30 @@ class StoreImport final : public ImageImport {
   }
 
  private:
+  struct Blocks {
+    Key from;  // those before it are spilled
+    LayerOutput spilled;
+    uint64_t in_memory = 0;
+  };
+
   LayerRange image_of(const KeyRange& keys) const {
     return {LayerKind::kImage, keys, LsnRange(store_.start_lsn_, store_.start_lsn_ + 1)};
   }
   LayerOutput output() const {
     return {*store_.state_->home(), image_of(KeyRange::all()), kPackedSmall, store_.options_.limits.column_bytes, store_.stopping_};
   }
-  Key blocks_from() const { return layout_.columns.back().keys.start; }
+  Blocks& blocks_like(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
+
+  Status make_room(const Key& key) {
+    Blocks& blocks = blocks_like(key);
+    if (key < blocks.from) return fail(ErrorCode::kInvalid, "import " + to_string(key) + ": blocks must ascend");
+    if (++blocks.in_memory * kPageBytes <= store_.options_.limits.column_bytes || key == blocks.from) return {};
+    HELIUM_TRY(write(blocks.spilled, {blocks.from, key}));
+    layout_.split(key, nullptr);
+    blocks.from = key;
+    blocks.in_memory = 1;
+    return {};
+  }
 
   Status write(LayerOutput& output, const KeyRange& keys) {
     output.begin(image_of(keys));
@@ -72,10 +82,11 @@ class StoreImport final : public ImageImport {
   }
 
   StoreImpl& store_;
-  LayerOutput spilled_, rest_;
+  Blocks slru_blocks_{KeyRange::all_of(KeyKind::kSlruBlock).start, output()};
+  Blocks rel_blocks_{KeyRange::all_of(KeyKind::kRelBlock).start, output()};
+  LayerOutput rest_ = output();
   Layout layout_;
   std::map<Key, Version> images_;
-  uint64_t blocks_ = 0;  // of relations, in images_
 };
 
 Result<std::unique_ptr<ImageImport>> StoreImpl::begin_import() {
