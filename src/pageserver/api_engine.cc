@@ -65,9 +65,12 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline->branch_point(asked, Timeline::Rounding::kDown));
   // A record's end that only memory knows could be neither renewed nor started from later.
   HELIUM_ASSIGN(const auto stored, timeline->store()->get_latest(layer::Key::wal_position(), point.lsn));
-  const Lsn lsn = stored ? stored->lsn : point.lsn;
+  const Lsn lsn = stored && point.lsn != timeline->start_lsn() ? stored->lsn : point.lsn;
+  // A branch that began inside a transaction has the position before that from an ancestor.
+  std::shared_ptr<layer::TimelineStore> holder = timeline->store();
+  while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
   const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
-  HELIUM_TRY(timeline->store()->lease({lsn, until}));
+  HELIUM_TRY(holder->lease({lsn, until}));
   return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
 }
 
