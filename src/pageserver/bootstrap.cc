@@ -5,6 +5,7 @@
 #include "pageserver/format.h"
 #include "pg/auxiliary_file.h"
 #include "pg/constants.h"
+#include "pg/data_folder.h"
 #include "pg/origin_file.h"
 #include "redo/xact_record.h"
 
@@ -15,19 +16,13 @@ using layer::Key;
 using layer::KeyKind;
 using layer::KeyRange;
 using layer::Version;
+using pg::database_folder;
 
 constexpr size_t kFilesTotalMax = size_t{48} << 20;  // for a client that takes one frame
 
 Bytes text_bytes(const std::string& text) {
   const ByteView bytes = as_bytes(text);
   return Bytes(bytes.begin(), bytes.end());
-}
-
-// "base/5", or "pg_tblspc/16400/PG_15_202209061/5"; for dbnode 0 the tablespace itself.
-std::string database_folder(uint32_t spcnode, uint32_t dbnode, int pg_version, uint32_t catalog_version) {
-  if (spcnode == pg::kDefaultTablespace) return fmt::format("base/{}", dbnode);
-  const std::string tablespace = fmt::format("pg_tblspc/{}/PG_{}_{}", spcnode, pg_version, catalog_version);
-  return dbnode == 0 ? tablespace : fmt::format("{}/{}", tablespace, dbnode);
 }
 
 struct Collector {

@@ -20,6 +20,7 @@
 #include "layer/layer_bytes.h"
 #include "layer/pace.h"
 #include "pageserver/api.h"
+#include "pageserver/imports.h"
 #include "pageserver/page_service_server.h"
 #include "pageserver/scraped_metrics.h"
 #include "pageserver/verification.h"
@@ -135,8 +136,10 @@ Result<int> run(const Arguments& arguments) {
   PageServiceServer page_service(*tenants, metrics);
   HELIUM_TRY(page_service.start(listen_pg));
   Verifications verifications(*tenants, metrics);
+  Imports imports(*tenants);
   http::Server http(metrics->registry());
   add_routes(http, *tenants, verifications, arguments.id);
+  add_import_routes(http, imports);
   HELIUM_TRY(http.start(listen_http));
 
   log::info("pageserver started", {{"id", arguments.id},
@@ -147,6 +150,7 @@ Result<int> run(const Arguments& arguments) {
   log::info("pageserver stops", {{"signal", signal}});
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();
+  imports.stop();
   tenants->cancel_rebuilds();  // or the next line waits for them
   http.stop();
   verifications.stop();

@@ -44,6 +44,8 @@ struct TimelineEntry {
   std::vector<HostPort> wal_sources(const std::vector<HostPort>& named) const;
 };
 
+struct ImageProgress;
+
 struct NewTimeline {
   TimelineId id;
   std::optional<int> pg_version;          // of a root, 15 if not given; a branch has its ancestor's
@@ -52,6 +54,8 @@ struct NewTimeline {
   std::optional<Lsn> ancestor_start_lsn;  // none: the ancestor's end, as far as we have it
   bool exact = false;                     // not rounded down; may lie ahead, where a record ends (record_end.h)
   std::vector<HostPort> safekeepers;      // that have the ancestor's WAL, besides those that the broker told of
+  std::filesystem::path import_from = {};  // a root is made of this cleanly stopped cluster, not by initdb
+  ImageProgress* progress = nullptr;       // of a root, if somebody watches
 };
 
 class Tenant {

@@ -1,9 +1,9 @@
-// Tenant::create_timeline: a root from initdb, or a branch.
+// Tenant::create_timeline: a root from initdb or an import, or a branch.
 
 #include "base/log.h"
 #include "io/pg_distribution.h"
+#include "pageserver/cluster_image.h"
 #include "pageserver/format.h"
-#include "pageserver/initdb_import.h"
 #include "pageserver/initdb_run.h"
 #include "pageserver/record_end.h"
 #include "pageserver/tenant.h"
@@ -22,6 +22,21 @@ Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
   if (*request.data_checksums == data_checksums) return {};
   return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} has data checksums {} like it", *request.ancestor_id,
                                                data_checksums ? "on" : "off"));
+}
+
+Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptions& options) {
+  const int pg_version = request.pg_version.value_or(kDefaultPgVersion);
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir, find_pg_bin_dir(options.pg_distrib_dir, pg_version));
+  const bool data_checksums = request.data_checksums.value_or(has_checksums_by_default(pg_version));
+  HELIUM_ASSIGN(const std::filesystem::path cluster,
+                cached_initdb(options.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
+  HELIUM_ASSIGN(ClusterImage image, ClusterImage::open(cluster));
+  if (image.pg_version() != pg_version)
+    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} is of PostgreSQL {}, not {}", bin_dir.string(),
+                                                 image.pg_version(), pg_version));
+  if (image.data_checksums() != data_checksums)
+    return fail(ErrorCode::kCorrupt, cluster.string() + " is not the cluster that initdb was asked for: remove it");
+  return image;
 }
 
 }  // namespace
@@ -48,22 +63,16 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 }
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
-  const int pg_version = request.pg_version.value_or(kDefaultPgVersion);
-  HELIUM_ASSIGN(const std::filesystem::path bin_dir, find_pg_bin_dir(options_.pg_distrib_dir, pg_version));
-  const bool data_checksums = request.data_checksums.value_or(has_checksums_by_default(pg_version));
-  HELIUM_ASSIGN(const std::filesystem::path cluster,
-                cached_initdb(options_.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
-  HELIUM_ASSIGN(const InitdbImage image, InitdbImage::open(cluster, pg_version));
-  if (image.data_checksums() != data_checksums)
-    return fail(ErrorCode::kCorrupt, cluster.string() + " is not the cluster that initdb was asked for: remove it");
-  const auto fill = [&](layer::TimelineStore& store) -> Status {
-    HELIUM_TRY(image.import_into(store, new_system_identifier()));
-    return {};
+  HELIUM_ASSIGN(const ClusterImage image,
+                request.import_from.empty() ? initdb_image(request, options_) : ClusterImage::open(request.import_from));
+  ImageProgress unwatched;
+  const auto fill = [&](layer::TimelineStore& store) {
+    return image.import_into(store, request.progress ? *request.progress : unwatched);
   };
   HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill));
   log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
-                                 {"pg_version", pg_version},
-                                 {"data_checksums", data_checksums},
+                                 {"pg_version", image.pg_version()},
+                                 {"data_checksums", image.data_checksums()},
                                  {"lsn", store->start_lsn()}});
   return store;
 }

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "pg/constants.h"
+#include "pg/data_folder.h"
 
 namespace helium::pg {
 namespace {
@@ -12,15 +13,6 @@ namespace {
 constexpr std::string_view kForkSuffixes[kForkCount] = {"", "_fsm", "_vm", "_init"};
 constexpr const char* kSlruFolders[kSlruKindCount] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
                                                       "pg_commit_ts"};
-
-// A decimal number as PostgreSQL prints an Oid: no sign, no leading zeros, at most 32 bits.
-std::optional<uint32_t> parse_decimal(std::string_view text) {
-  if (text.empty() || (text.size() > 1 && text[0] == '0')) return std::nullopt;
-  uint32_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return value;
-}
 
 // Cuts off and returns what stands before the first slash; the whole text if there is none.
 std::string_view take_part(std::string_view& path) {
