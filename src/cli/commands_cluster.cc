@@ -4,6 +4,7 @@
 
 #include "cli/broken.h"
 #include "cli/commands.h"
+#include "cli/commands_transfer.h"
 #include "cli/endpoints.h"
 #include "cli/output.h"
 #include "cli/ports.h"
@@ -169,6 +170,7 @@ Status start_cluster(bool with_endpoints) {
   for (const auto& [id, trouble] : troubled_tenants(cluster.config)) {
     if (trouble.state != "detached") tell("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
   }
+  clear_dead_imports(cluster);
   if (!with_endpoints) return first;
   std::vector<std::string> wanted;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {

@@ -11,6 +11,7 @@
 #include <cstdlib>
 
 #include "cli/commands.h"
+#include "cli/commands_transfer.h"
 #include "cli/safekeeper_change.h"
 #include "cli/suggest.h"
 
@@ -190,6 +191,29 @@ void add_timeline_commands(CommandLine& line) {
   command->add_option("name", rebuilt, "the branch")->required();
   add_tenant_id(command, tenant_id);
   command->callback([&line] { line.action = [] { return rebuild_timeline(rebuilt, tenant_id); }; });
+}
+
+void add_transfer_commands(CommandLine& line) {
+  CLI::App& timeline = *line.app.get_subcommand("timeline");
+  static ImportOptions in;
+  CLI::App* command = add_command(timeline, "import", "make a branch of a stock PostgreSQL cluster (docs/import_export.md)");
+  CLI::Option* from = command->add_option("--from", in.from, "a stopped data directory, or a base backup: its folder or its base.tar");
+  not_empty(command->add_option("--from-server", in.from_server, "a running server: 'host=HOST port=PORT user=USER', or a URI"))
+      ->excludes(not_empty(from));
+  command->add_option("--branch-name,--branch", in.branch_name, "name of the new branch")->capture_default_str();
+  add_tenant_id(command, in.tenant_id);
+  command->callback([&line] {
+    if (in.from.empty() && in.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
+    line.action = [] { return import_timeline(in); };
+  });
+
+  static ExportOptions out;
+  command = add_command(timeline, "export", "write a branch as a data directory that stock PostgreSQL starts on");
+  not_empty(command->add_option("--to", out.to, "a new or empty folder"))->required();
+  not_empty(command->add_option("--branch-name,--branch", out.branch_name, "the branch"))->capture_default_str();
+  add_moment(command, "--lsn", out.moment);
+  add_tenant_id(command, out.tenant_id);
+  command->callback([&line] { line.action = [] { return export_timeline(out); }; });
 }
 
 void add_history_commands(CommandLine& line) {
@@ -541,6 +565,7 @@ int run(int argc, char** argv) {
   add_cluster_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);
+  add_transfer_commands(line);
   add_history_commands(line);
   add_lifecycle_commands(line);
   add_endpoint_commands(line);

@@ -12,7 +12,6 @@
 #include "compute/old_wal.h"
 #include "compute/sequences.h"
 #include "io/durable_file.h"
-#include "pg/origin_file.h"
 #include "vfs/disk_room.h"
 
 namespace helium::compute {
@@ -59,13 +58,6 @@ bool prewarm_wanted() {
 uint64_t arena_bytes() {
   const char* value = std::getenv("HELIUM_ARENA_MB");
   return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
-}
-
-Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap) {
-  const auto file = std::ranges::find(bootstrap.files, std::string_view(pg::kOriginFile), &wire::BootstrapFile::path);
-  if (file == bootstrap.files.end()) return 0;
-  HELIUM_ASSIGN(const auto origins, pg::decode_origin_file(file->content));
-  return static_cast<int32_t>(origins.size());
 }
 
 }  // namespace

@@ -16,6 +16,7 @@
 #include "io/durable_file.h"
 #include "pg/blank_control_file.h"
 #include "pg/constants.h"
+#include "pg/origin_file.h"
 #include "vfs/disk_room.h"
 #include "vfs/path_map.h"
 
@@ -194,14 +195,24 @@ pg::SyntheticCheckpoint make_start_checkpoint(const wire::BootstrapReply& bootst
                                        bootstrap.system_identifier, static_cast<int>(bootstrap.pg_version));
 }
 
+Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap) {
+  const auto file = std::ranges::find(bootstrap.files, std::string_view(pg::kOriginFile), &wire::BootstrapFile::path);
+  if (file == bootstrap.files.end()) return 0;
+  HELIUM_ASSIGN(const auto origins, pg::decode_origin_file(file->content));
+  return static_cast<int32_t>(origins.size());
+}
+
+bool is_tablespace_location(std::string_view text) {
+  return text.starts_with('/') && text.size() < kLocationMax && !text.contains('\0');
+}
+
 Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& bootstrap) {
   std::vector<Tablespace> tablespaces;
   for (const wire::BootstrapFile& file : bootstrap.files) {
     if (!S_ISLNK(file.mode)) continue;
     const vfs::MappedPath path = vfs::map_path(file.path.c_str());
     const std::string location(reinterpret_cast<const char*>(file.content.data()), file.content.size());
-    if (path.kind != vfs::PathKind::kTablespaceLink || !location.starts_with('/') || location.size() >= kLocationMax ||
-        location.find('\0') != std::string::npos) {
+    if (path.kind != vfs::PathKind::kTablespaceLink || !is_tablespace_location(location)) {
       return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a link '{}' to '{}'", file.path, location));
     }
     tablespaces.push_back({path.spcnode, location});
@@ -226,9 +237,13 @@ Status write_wal_segments(const fs::path& pg_wal, const std::vector<pg::WalPiece
   return {};
 }
 
-Status write_data_directory(const fs::path& pgdata, const DataDirectoryInput& input) {
+Status make_data_folders(const fs::path& pgdata, int pg_version) {
   for (const char* folder : kDataFolders) HELIUM_TRY(make_folder(pgdata / folder));
-  if (input.bootstrap.pg_version >= 17) HELIUM_TRY(make_folder(pgdata / "pg_wal" / "summaries"));
+  return pg_version >= 17 ? make_folder(pgdata / "pg_wal" / "summaries") : Status();
+}
+
+Status write_data_directory(const fs::path& pgdata, const DataDirectoryInput& input) {
+  HELIUM_TRY(make_data_folders(pgdata, static_cast<int>(input.bootstrap.pg_version)));
   HELIUM_TRY(write_bootstrap_files(pgdata, input.bootstrap));
 
   HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(input.bootstrap.control_file,

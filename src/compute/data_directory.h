@@ -55,6 +55,12 @@ struct Tablespace {
   friend bool operator==(const Tablespace&, const Tablespace&) = default;
 };
 Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& bootstrap);
+bool is_tablespace_location(std::string_view text);
+
+Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap);
+
+// Those that PostgreSQL expects in `pgdata`, as far as they are missing.
+Status make_data_folders(const std::filesystem::path& pgdata, int pg_version);
 
 struct DataDirectoryInput {
   const wire::BootstrapReply& bootstrap;

@@ -150,7 +150,7 @@ Status PageClient::greet(const Fd& socket) {
   set_recv_timeout(socket, kGreetingTimeout);
   Bytes greeting;
   if (own_cluster().is_known()) greeting = wire::encode(wire::ClusterName{own_cluster()});
-  const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, true});
+  const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, options_.primary});
   greeting.insert(greeting.end(), hello.begin(), hello.end());
   HELIUM_TRY(send_all(socket, greeting));
   Bytes payload;

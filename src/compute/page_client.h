@@ -41,6 +41,7 @@ class PageClient {
     uint64_t term = 0;
     int pg_version = 15;
     std::function<void()> on_fenced;  // once, from the reader's thread, before any callback sees kFenced
+    bool primary = true;              // false: a tool, which reads at exactly the LSN that it names, or not at all
   };
   // The message's views are valid during the call.
   using Done = std::function<void(Result<const wire::ServerMessage*>)>;

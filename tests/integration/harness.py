@@ -343,6 +343,8 @@ class Cluster:
 
 
 class Endpoint:
+    user = USER
+
     def __init__(self, cluster, name, branch, settings):
         self.cluster = cluster
         self.name = name
@@ -395,7 +397,7 @@ class Endpoint:
     # --- SQL
 
     def dsn(self, database="postgres"):
-        return f"host=127.0.0.1 port={self.pg_port} user={USER} dbname={database} connect_timeout=10"
+        return f"host=127.0.0.1 port={self.pg_port} user={self.user} dbname={database} connect_timeout=10"
 
     def connect(self, database="postgres", autocommit=True):
         return psycopg.connect(self.dsn(database), autocommit=autocommit)
@@ -424,7 +426,7 @@ class Endpoint:
     # --- PostgreSQL's own tools
 
     def tool(self, name, *arguments, check=True, timeout=300, database="postgres"):
-        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(self.pg_port), "PGUSER": USER, "PGDATABASE": database}
+        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(self.pg_port), "PGUSER": self.user, "PGDATABASE": database}
         result = subprocess.run([PG_BIN / name, *arguments], env=env, stdin=subprocess.DEVNULL, capture_output=True,
                                 text=True, timeout=timeout)
         if check:
@@ -468,7 +470,7 @@ class PgbenchRun:
 
     def __init__(self, endpoint, seconds, clients, options):
         self.endpoint = endpoint
-        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(endpoint.pg_port), "PGUSER": USER,
+        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(endpoint.pg_port), "PGUSER": endpoint.user,
                             "PGDATABASE": "postgres"}
         self.process = subprocess.Popen(
             [PG_BIN / "pgbench", "-n", "-T", str(seconds), "-c", str(clients), "-j", "2", "-P", "1", *options], env=env,

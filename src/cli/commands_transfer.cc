@@ -1,0 +1,213 @@
+// An import may take hours, so it does not hold the cluster's lock, and config.json hears of it last. Until then its record is its
+// folder at the pageserver, imports/TENANT-TIMELINE, which the command keeps locked.
+
+#include "cli/commands_transfer.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+
+#include <atomic>
+#include <csignal>
+#include <thread>
+
+#include "base/quantity.h"
+#include "cli/notice.h"
+#include "cli/output.h"
+#include "cli/pageserver_call.h"
+#include "cli/timelines.h"
+#include "io/durable_file.h"
+
+namespace helium::cli {
+namespace {
+
+namespace fs = std::filesystem;
+using nlohmann::json;
+
+constexpr const char* kTransferProgram = "helium_transfer";
+constexpr auto kImportPoll = std::chrono::milliseconds(50);
+constexpr int kImportPollsPerLine = 40, kPollsForCancel = 200;
+
+std::atomic<bool> import_interrupted{false};
+
+struct ImportFolder {
+  TenantTimelineId id;
+  fs::path path;
+  Fd lock;
+};
+
+fs::path imports_at(const Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).folder / "imports"; }
+std::string import_path(const TenantTimelineId& id) { return timeline_path(id) + "/import"; }
+
+// Call under the cluster's lock. Fails while its command lives.
+Result<ImportFolder> lock_import(const fs::path& path) {
+  const std::string name = path.filename().string();
+  ImportFolder folder{{}, path, {}};
+  HELIUM_ASSIGN(folder.id.tenant, parse_tenant_id(name.substr(0, name.find('-'))));
+  HELIUM_ASSIGN(folder.id.timeline, parse_timeline_id(name.substr(name.find('-') + 1)));
+  HELIUM_ASSIGN(folder.lock, open_file(path, O_RDONLY | O_DIRECTORY));
+  if (::flock(folder.lock.get(), LOCK_EX | LOCK_NB) != 0) return fail_errno(fmt::format("lock '{}'", path.string()), errno);
+  return folder;
+}
+
+Result<ImportFolder> begin_import(Cluster& cluster, const ImportOptions& options) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(tenant->id) + "/config"));  // it is attached
+  const fs::path path = imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
+  HELIUM_TRY(make_folders(path / "pgdata"));
+  return lock_import(path);
+}
+
+Status pause_import() {
+  std::this_thread::sleep_for(kImportPoll);
+  if (import_interrupted) return fail(ErrorCode::kCanceled, "the import was interrupted");
+  return {};
+}
+
+// The copy, ready for the pageserver. What the user should know of it, in lines.
+Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder& folder, const ImportOptions& options) {
+  HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
+  HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
+  const std::string source = options.from + options.from_server, pgdata = (folder.path / "pgdata").string();
+  const pid_t child = ::fork();
+  if (child < 0) return fail_errno("start a process", errno);
+  if (child == 0) {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+    ::dup2(report.get(), STDOUT_FILENO);
+    ::execl(program.c_str(), program.c_str(), "stage", options.from.empty() ? "server" : "path", source.c_str(), pgdata.c_str(),
+            config.pg_distrib_dir.c_str(), static_cast<char*>(nullptr));
+    ::_exit(127);
+  }
+  int status = -1;
+  while (::waitpid(child, &status, WNOHANG) == 0)
+    if (!pause_import()) ::kill(child, SIGKILL);
+  HELIUM_TRY(pause_import());
+  HELIUM_ASSIGN(std::string text, read_text_file(folder.path / "report"));
+  if (status == 0) return text;
+  return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed, or its disk is full: import again", kTransferProgram) : text);
+}
+
+Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_TRY(call_pageserver(config, "POST", import_path(id)));
+  for (int polls = 1;; ++polls) {
+    HELIUM_TRY(pause_import());
+    const Result<json> state = call_pageserver(config, "GET", import_path(id));
+    if (!state) return fail(state.error().code, state.error().message + "; import again");
+    if (state->value("state", "") == "done") return {};
+    if (state->contains("error")) return fail(ErrorCode::kInvalid, state->value("error", ""));
+    if (polls % kImportPollsPerLine != 0) continue;
+    const uint64_t done = number_field(*state, "done_bytes"), all = number_field(*state, "all_bytes");
+    if (done < all || all == 0) tell("Writing layers: {} of {} ...", format_size(done), format_size(all));
+    else tell("Finishing and uploading the layers of {} ...", format_size(all));
+  }
+}
+
+// The step that makes it count. Safekeepers hear of it when its first endpoint starts, as of a branch.
+Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id.tenant)));
+  HELIUM_ASSIGN(const json made, call_pageserver(cluster.config, "GET", timeline_path(id)));
+  TimelineConfig timeline;
+  timeline.id = id.timeline;
+  timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;  // taken meanwhile
+  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(made, "initdb_lsn"));
+  timeline.pg_version = static_cast<int>(number_field(made, "pg_version"));
+  timeline.system_id = made.value("system_identifier", "");
+  tenant->timelines.push_back(timeline);
+  HELIUM_TRY(cluster.store());
+  return timeline;
+}
+
+Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOptions& options) {
+  HELIUM_ASSIGN(const std::string notes, stage_import(cluster.config, folder, options));
+  HELIUM_TRY(store_import(cluster.config, folder.id));
+  HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name));
+  say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
+      to_string(timeline.start_lsn), to_string(folder.id.tenant), timeline.branch_name);
+  say("{1}Settings were not imported: 'helium endpoint create {0} --branch-name {0}{2}' takes them as -c name=value", timeline.branch_name,
+      notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
+  return {};
+}
+
+// The pageserver does not work on it any more, and has its timeline only if that has a name.
+Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_TRY(cluster.load());
+  const TenantConfig* tenant = cluster.config.find_tenant(id.tenant);
+  if (tenant == nullptr) return {};
+  for (int polls = 0;; ++polls) {
+    const Result<json> known = call_pageserver(cluster.config, "DELETE", import_path(id));
+    if (!known && known.error().code == ErrorCode::kNotFound) break;
+    HELIUM_TRY(known);
+    if (polls == kPollsForCancel) return fail(ErrorCode::kTimeout, "the pageserver still uploads it");
+    if (polls > 0) std::this_thread::sleep_for(kImportPoll);
+  }
+  if (tenant->find_timeline(id.timeline) != nullptr) return {};
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(id.tenant) + "/config"));  // so "not found" is of the timeline
+  const Result<json> made = call_pageserver(cluster.config, "GET", timeline_path(id));
+  if (made || made.error().code != ErrorCode::kNotFound) HELIUM_TRY(call_pageserver(cluster.config, "DELETE", timeline_path(id)));
+  return {};
+}
+
+void clear_import(Cluster& cluster, const ImportFolder& folder) {
+  const Notice notice("the copy of the source to be removed");
+  const Status ended = end_import_at_pageserver(cluster, folder.id);
+  std::error_code error;
+  fs::remove_all(ended ? folder.path : folder.path / "pgdata", error);
+  if (ended && !error) return;
+  tell("What is left of import {} ({}) goes at the next import or 'helium start' ...", to_string(folder.id.timeline),
+       ended ? error.message() : ended.error().message);
+}
+
+}  // namespace
+
+void clear_dead_imports(Cluster& cluster) {
+  std::vector<ImportFolder> dead;
+  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
+    std::error_code error;
+    for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end; it.increment(error)) {
+      const Result<Fd> lock = cluster.take_lock();
+      if (!lock) return;
+      if (Result<ImportFolder> folder = lock_import(it->path())) dead.push_back(std::move(*folder));
+    }
+  }
+  for (const ImportFolder& folder : dead) clear_import(cluster, folder);
+}
+
+Status import_timeline(const ImportOptions& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  clear_dead_imports(cluster);
+  HELIUM_ASSIGN(const ImportFolder folder, begin_import(cluster, options));
+  for (const int number : {SIGINT, SIGTERM}) {
+    std::signal(number, [](int caught) {
+      import_interrupted = true;
+      std::signal(caught, SIG_DFL);  // a second one does not wait for the clearing
+    });
+  }
+  Status done = run_import(cluster, folder, options);
+  clear_import(cluster, folder);
+  return done;
+}
+
+Status export_timeline(const ExportOptions& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  const ClusterConfig& config = cluster.config;
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant->id, *branch, options.moment));
+  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant->id, *branch));  // it may lie ahead of the pageserver
+  HELIUM_ASSIGN(const json lease, call_pageserver(config, "POST", timeline_path({tenant->id, branch->id}) + "/lsn_lease",
+                                                  json{{"lsn", to_string(point.lsn)}}));
+  HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));
+  const PageserverConfig pageserver = config.pageserver_of(tenant->id);
+  return become_sibling(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
+                                           to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
+                                           to_string(branch->id), std::to_string(branch->pg_version), to_string(lsn),
+                                           to_string(lsn < branch->start_lsn ? point.lsn : lsn)});
+}
+
+}  // namespace helium::cli

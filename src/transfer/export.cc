@@ -1,0 +1,218 @@
+#include "transfer/export.h"
+
+#include <fcntl.h>
+#include <pwd.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "compute/bootstrap_files.h"
+#include "compute/privileges.h"
+#include "io/durable_file.h"
+#include "pg/constants.h"
+#include "pg/data_folder.h"
+#include "transfer/progress.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kUnfinishedVersion = "PG_VERSION.unfinished";
+
+Status write_at(const fs::path& path, ByteView bytes, uint64_t offset) {
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_WRONLY | O_NOFOLLOW, 0600));
+  Status written = pwrite_all(file, bytes, offset);
+  if (!written) return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
+  return {};
+}
+
+// A fork in storage, and the one whose files it fills.
+struct ForkCopy {
+  wire::RelSize from;
+  pg::RelTag to;
+};
+
+// An unlogged relation is its init fork, twice: what PostgreSQL makes of it after a crash.
+void plan_forks(const std::vector<wire::RelSize>& ascending, std::vector<ForkCopy>& plan) {
+  for (const wire::RelSize& fork : ascending) {
+    const auto as_fork = [&](pg::Fork other) { return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other}; };
+    if (fork.rel.forknum == pg::Fork::kInit) plan.push_back({fork, as_fork(pg::Fork::kMain)});
+    else if (std::ranges::binary_search(ascending, as_fork(pg::Fork::kInit), {}, &wire::RelSize::rel)) continue;
+    if (fork.rel.forknum != pg::Fork::kFsm) plan.push_back({fork, fork.rel});
+  }
+}
+
+struct DirectoryWriter {
+  ExportReader& reader;
+  const fs::path& pgdata;
+  const int pg_version;
+  wire::BootstrapReply bootstrap;
+  pg::ControlFile control;
+
+  // The location of a tablespace may be another cluster's, as after an import.
+  Status make_all_folders() {
+    HELIUM_TRY(compute::make_data_folders(pgdata, pg_version));
+    HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
+    for (const compute::Tablespace& tablespace : tablespaces) {
+      const std::string oid = std::to_string(tablespace.oid);
+      HELIUM_TRY(make_folders(pgdata / "tablespaces" / oid));
+      if (::symlink((pgdata / "tablespaces" / oid).c_str(), (pgdata / "pg_tblspc" / oid).c_str()) != 0)
+        return fail_errno("link tablespace " + oid, errno);
+    }
+    for (const std::string& folder : bootstrap.folders) {
+      if (!compute::is_safe_relative_path(folder)) return fail(ErrorCode::kInvalid, "the pageserver names a folder '" + folder + "'");
+      HELIUM_TRY(make_folders(pgdata / folder));
+    }
+    return {};
+  }
+
+  Result<std::vector<ForkCopy>> list_forks() {
+    std::vector<std::string> folders = bootstrap.folders;
+    folders.push_back("global");
+    std::vector<ForkCopy> plan;
+    for (const std::string& folder : folders) {
+      const auto any_file = pg::parse_rel_path(folder + "/1");
+      if (!any_file) continue;  // a tablespace's own folder
+      HELIUM_ASSIGN(const wire::ListRelsReply listed, reader.list_rels(any_file->rel.spcnode, any_file->rel.dbnode));
+      plan_forks(listed.rels, plan);
+    }
+    return plan;
+  }
+
+  Status write_blocks() {
+    HELIUM_ASSIGN(const std::vector<ForkCopy> plan, list_forks());
+    uint64_t blocks = 0;
+    for (const ForkCopy& fork : plan) blocks += fork.from.nblocks;
+    for (const wire::SlruSize& slru : bootstrap.slru_segments) blocks += slru.npages;
+    HELIUM_TRY(check_room_for(pgdata, blocks * pg::kBlockSize));
+    Progress progress("Writing", blocks * pg::kBlockSize);
+    for (const ForkCopy& fork : plan) {
+      const auto take = [this, &progress, rel = fork.to](uint32_t blkno, ByteView pages) {
+        progress.add(pages.size());
+        const fs::path folder = pgdata / pg::database_folder(rel.spcnode, rel.dbnode, pg_version, control.catalog_version());
+        return write_at(folder / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages, blkno % pg::kRelSegBlocks * pg::kBlockSize);
+      };
+      HELIUM_TRY(fork.from.nblocks == 0 ? take(0, {}) : reader.read_pages(fork.from.rel, fork.from.nblocks, take));
+    }
+    for (const wire::SlruSize& slru : bootstrap.slru_segments) {
+      const auto take = [&progress, path = pgdata / to_string(slru.segment)](uint32_t page, ByteView pages) {
+        progress.add(pages.size());
+        return write_at(path, pages, page * pg::kBlockSize);
+      };
+      HELIUM_TRY(reader.read_pages(slru.segment, slru.npages, take));
+    }
+    return reader.finish_pages();
+  }
+
+  // Not the slots: they would need WAL from before the export.
+  Result<compute::FileNeeds> write_prepared_transactions() {
+    compute::BootstrapFiles files(pgdata);
+    Bytes cursor;
+    do {
+      HELIUM_ASSIGN(wire::BootstrapFilesReply some, reader.files(cursor));
+      for (const wire::BootstrapPiece& piece : some.pieces)
+        if (piece.path.starts_with("pg_twophase/")) HELIUM_TRY(files.add(piece));
+      cursor = std::move(some.next);
+    } while (!cursor.empty());
+    return files.finish();
+  }
+
+  Result<compute::PgSettings> stock_settings(const compute::FileNeeds& needs) const {
+    compute::SettingsInput input;
+    input.pg_version = pg_version;
+    input.user = {{"full_page_writes", "on"},
+                  {"wal_level", control.wal_level() > 1 ? "logical" : "replica"},
+                  {"max_connections", std::to_string(control.max_connections())},
+                  {"max_locks_per_transaction", std::to_string(control.max_locks_per_xact())},
+                  {"max_prepared_transactions", std::to_string(control.max_prepared_xacts())},
+                  {"track_commit_timestamp", control.track_commit_timestamp() ? "on" : "off"}};
+    input.floors.prepared_transactions = needs.prepared_transactions;
+    HELIUM_ASSIGN(input.floors.replication_origins, compute::count_replication_origins(bootstrap));
+    HELIUM_ASSIGN(compute::PgSettings settings, compute::make_settings(input));
+    std::string& text = settings.postgresql_conf;
+    text.replace(0, text.find("\n\n"), "# Written by 'helium timeline export', as of " + to_string(bootstrap.lsn));
+    text += "\n# Subscriptions would go on here, with the branch's slots at the publishers\nmax_logical_replication_workers = 0\n";
+    return settings;
+  }
+
+  // It is another cluster from here on: its WAL must never be taken for the branch's.
+  Status write_control_and_wal() {
+    HELIUM_ASSIGN(const compute::FileNeeds needs, write_prepared_transactions());
+    HELIUM_ASSIGN(const compute::PgSettings settings, stock_settings(needs));
+    pg::give_new_identity(control);
+    bootstrap.control_file = control.encode();
+    bootstrap.system_identifier = control.system_identifier();
+    std::erase_if(bootstrap.files, [](const wire::BootstrapFile& file) { return file.path == "PG_VERSION"; });
+    const int64_t now = std::time(nullptr);
+    const pg::SyntheticCheckpoint checkpoint = compute::make_start_checkpoint(bootstrap, settings, now);
+    HELIUM_TRY(compute::write_data_directory(pgdata, {bootstrap, checkpoint, settings, now}));
+    // PostgreSQL counts on the room of the segment that it goes on in.
+    const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
+    HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
+    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("make room for " + name, error);
+    return {};
+  }
+};
+
+// cloud_admin has no password: who owns the files gets in as that role, over the socket.
+Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
+  std::string rules = compute::make_backup_pg_hba();
+  rules.replace(0, rules.find('\n'), "local all cloud_admin peer map=owner");
+  HELIUM_TRY(write_durable(pgdata / "pg_hba.conf", as_bytes(rules)));
+  return write_durable(pgdata / "pg_ident.conf", as_bytes(fmt::format("owner \"{}\" cloud_admin\n", owner)));
+}
+
+Result<compute::RunAs> owner_for(const fs::path& folder) {
+  struct stat status {};
+  if (::stat(folder.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", folder.string()), errno);
+  HELIUM_ASSIGN(const auto chosen, compute::choose_user());
+  if (chosen && status.st_uid == 0) return *chosen;
+  const passwd* entry = ::getpwuid(status.st_uid);
+  return compute::RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, status.st_gid};
+}
+
+Result<std::string> fill_and_publish(const ExportSource& source, const fs::path& pgdata, const Fd& version_file,
+                                     const std::atomic<bool>& interrupted) {
+  HELIUM_ASSIGN(const compute::RunAs owner, owner_for(pgdata));
+  if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("close '{}' to others", pgdata.string()), errno);
+  ExportReader reader(source, interrupted);
+  HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, source.pg_version));
+  DirectoryWriter writer{reader, pgdata, source.pg_version, std::move(bootstrap), std::move(control)};
+  HELIUM_TRY(writer.make_all_folders());
+  HELIUM_TRY(writer.write_blocks());
+  HELIUM_TRY(writer.write_control_and_wal());
+  HELIUM_TRY(write_access_rules(pgdata, owner.name));
+  HELIUM_TRY(pwrite_all(version_file, as_bytes(fmt::format("{}\n", source.pg_version)), 0));
+  if (::geteuid() == 0) HELIUM_TRY(compute::give_folder(pgdata.string(), owner));
+  fmt::print(stderr, "Syncing ...\n");
+  // By a descriptor that was open before the first write: it is told of every write that failed since.
+  if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
+  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("publish PG_VERSION", errno);
+  HELIUM_TRY(sync_folder(pgdata));
+  return owner.name;
+}
+
+}  // namespace
+
+Result<std::string> export_timeline(const ExportSource& source, const fs::path& folder, const std::atomic<bool>& interrupted) {
+  const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
+  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create folder '{}'", folder.string()), errno);
+  std::error_code error;
+  const fs::path pgdata = fs::canonical(folder, error);
+  if (error || !fs::is_directory(pgdata, error) || !fs::is_empty(pgdata, error)) {
+    return fail(ErrorCode::kExists, fmt::format("'{}' {}", folder.string(), fs::exists(folder / kUnfinishedVersion, error)
+                                                    ? "holds an export that has not ended: remove it, or name another folder"
+                                                    : "is no empty folder: name a new one"));
+  }
+  HELIUM_ASSIGN(const Fd version_file, open_file(pgdata / kUnfinishedVersion, O_CREAT | O_EXCL | O_WRONLY, 0600));
+  Result<std::string> owner = fill_and_publish(source, pgdata, version_file, interrupted);
+  if (owner) return owner;
+  ::unlink((pgdata / "PG_VERSION").c_str());
+  for (fs::directory_iterator it(pgdata, error), end; !error && it != end; it.increment(error)) fs::remove_all(it->path(), error);
+  if (is_new) ::rmdir(pgdata.c_str());
+  return owner;
+}
+
+}  // namespace helium::transfer

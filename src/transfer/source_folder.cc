@@ -1,0 +1,105 @@
+// A folder as a source. It is listed before and after the copy: a server in another container has no process that we could see.
+
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/stat.h>
+
+#include "io/durable_file.h"
+#include "pg/data_folder.h"
+#include "transfer/progress.h"
+#include "transfer/sources.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+struct FolderListing {
+  struct Entry {
+    bool is_folder = false;
+    uint64_t bytes = 0;
+    int64_t modified_seconds = 0, modified_ns = 0;
+    friend bool operator==(const Entry&, const Entry&) = default;
+  };
+
+  fs::path top;
+  int pg_version = 0;
+  std::map<std::string, Entry> entries = {};
+  Locations locations = {};
+
+  Status add_all_in(const std::string& folder) {
+    // A tablespace's location may serve clusters of other versions, too.
+    const std::string prefix = tablespace_of(folder) ? fmt::format("PG_{}_", pg_version) : "";
+    std::error_code error;
+    for (fs::directory_iterator it(top / folder, error), end; !error && it != end; it.increment(error)) {
+      const std::string name = it->path().filename().string(), path = (fs::path(folder) / name).string();
+      if (name.starts_with(prefix) && is_needed(path) && compute::is_safe_relative_path(path)) HELIUM_TRY(add(path));
+    }
+    if (error) return fail_errno(fmt::format("list '{}'", (top / folder).string()), error.value());
+    return {};
+  }
+
+  // Only the links that PostgreSQL makes are followed: by others the source's owner could have root read any file for him.
+  Status add(const std::string& path) {
+    const fs::path whole = top / path;
+    struct stat status {};
+    if (::lstat(whole.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", whole.string()), errno);
+    if (S_ISREG(status.st_mode)) {
+      entries[path] = {false, static_cast<uint64_t>(status.st_size), status.st_mtim.tv_sec, status.st_mtim.tv_nsec};
+      return {};
+    }
+    if (const auto tablespace = tablespace_of(path); tablespace && S_ISLNK(status.st_mode)) {
+      std::error_code error;
+      locations[*tablespace] = fs::canonical(whole, error).string();
+      if (error) return fail(missing_tablespace(*tablespace));
+    } else if (!S_ISDIR(status.st_mode) && path != "pg_wal") {
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' is no plain file or folder: put what it stands for in its place", whole.string()));
+    }
+    if (!tablespace_of(path)) entries[path].is_folder = true;  // an empty location, as of a disk that is not mounted, is missing
+    return add_all_in(path);
+  }
+};
+
+Status check_no_server(const fs::path& folder) {
+  const std::string lock = read_text_file(folder / "postmaster.pid").value_or("");
+  const size_t from = lock.starts_with('-') ? 1 : 0;  // in single-user mode
+  const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
+  if (pid <= 0 || (::kill(pid, 0) != 0 && errno == ESRCH)) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("a server runs in '{}' (process {}, says postmaster.pid): stop it, or use --from-server",
+                                               folder.string(), pid));
+}
+
+Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
+  uint64_t bytes = 0;
+  for (const auto& [path, entry] : listing.entries) bytes += entry.bytes;
+  HELIUM_TRY(check_room_for(copy.path(), bytes));
+  Progress progress("Copying", bytes);
+  for (const auto& [path, entry] : listing.entries) {
+    if (entry.is_folder) {
+      HELIUM_TRY(copy.add_folder(path));
+      continue;
+    }
+    HELIUM_ASSIGN(const NextBytes next, pieces_of_file(listing.top / path, O_NOFOLLOW));
+    HELIUM_TRY(copy.add_file(path, next));
+    progress.add(entry.bytes);
+  }
+  for (const auto& [oid, location] : listing.locations) copy.add_location(oid, location);
+  return {};
+}
+
+}  // namespace
+
+Status copy_folder(const fs::path& folder, const CheckVersion& check_version, ScratchCopy& copy) {
+  HELIUM_ASSIGN(const std::string version, read_text_file(folder / "PG_VERSION"));
+  HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version));
+  HELIUM_TRY(check_version(pg_version));
+  HELIUM_TRY(check_no_server(folder));
+  FolderListing before{folder, pg_version}, after = before;
+  HELIUM_TRY(before.add_all_in(""));
+  HELIUM_TRY(copy_listed(before, copy));
+  HELIUM_TRY(after.add_all_in(""));
+  if (before.entries == after.entries) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' changed while it was copied: stop its server, or use --from-server", folder.string()));
+}
+
+}  // namespace helium::transfer
