@@ -83,7 +83,7 @@ def test_a_server_under_load_its_tars_and_its_directory(cluster, folder, version
         if version <= 15:  # what our pg_basebackup takes
             source.tool("pg_basebackup", "-D", folder / "tars", "-Ft", "-Z1", "-c", "fast", "--no-sync")
         load.stop()
-        assert source.sql("SELECT slot_name FROM pg_replication_slots") == [("kept",)]
+        wait_until(lambda: source.sql("SELECT slot_name FROM pg_replication_slots") == [("kept",)])
         wait_until(lambda: source.value("SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'"))
         after = source.check_pgbench_sums()
         source.stop()
@@ -285,3 +285,17 @@ def test_out_and_in_as_an_ordinary_user(ordinary_user):  # noqa: F811
         assert "this user can read" in refusal(cluster, "closed")
     finally:
         cluster.destroy()
+
+
+@pytest.mark.long
+def test_neither_fills_a_disk(cluster):
+    source, small = export(cluster, "source").data, cluster.repo / "pageserver_1" / "imports"
+    small.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=135m", "tmpfs", small], capture_output=True).returncode != 0:
+        pytest.skip("needs the right to mount")
+    try:
+        subprocess.run(["tar", "-C", source, "-cf", f"{source}.tar", "."], check=True)
+        assert "make room" in cluster.refused("timeline", "export", "--to", str(small))
+        assert "make room" in refusal(cluster, source) and "make room" in refusal(cluster, f"{source}.tar")
+    finally:
+        subprocess.run(["umount", small], check=True)
