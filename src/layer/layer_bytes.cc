@@ -81,7 +81,8 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   if (!fetched) return fail(is_missing ? std::move(fetched).error() : std::move(local).error());
   lock.lock();
   if (copy == copy_ && (is_stored_ || !is_whole_)) {
-    log::warn("the local copy of a layer is damaged: the object store's is taken", {{"path", from}, {"error", local.error()}});
+    if (!is_missing || !is_in_part)  // parts go under a read when its store is opened anew, or its tenant leaves
+      log::warn("the local copy of a layer is damaged: the object store's is taken", {{"path", from}, {"error", local.error()}});
     drop_locked();
   }
   return fetched;
