@@ -134,6 +134,16 @@ Result<json> checkpoint(Tenants& tenants, const http::Request& request) {
   return json{{"disk_consistent_lsn", to_string(timeline->disk_consistent_lsn())}};
 }
 
+Result<json> catch_up(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const std::string text, text_field(body, "upto_lsn"));
+  HELIUM_ASSIGN(const Lsn upto, parse_lsn(text));
+  HELIUM_ASSIGN(const auto safekeepers, parse_safekeepers(body.value("safekeepers", json())));
+  for (const HostPort& safekeeper : safekeepers) tenants.hint_source(id, safekeeper, upto);
+  return show_timeline(tenants, request);
+}
+
 Result<json> rebuild(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
   std::vector<HostPort> safekeepers;
@@ -301,6 +311,8 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
                [&tenants](const http::Request& request) { return answer(oracle(tenants, request)); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/rebuild",
                [&tenants](const http::Request& request) { return answer(rebuild(tenants, request), 202); });
+  server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up",
+               [&tenants](const http::Request& request) { return answer(catch_up(tenants, request), 202); });
   add_engine_routes(server, tenants);
   constexpr const char* kVerify = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
   server.route("POST", kVerify, [&verifications](const http::Request& request) {

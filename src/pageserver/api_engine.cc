@@ -23,6 +23,12 @@ Result<json> act_on_tenant(Tenants& tenants, const http::Request& request) {
   return json::object();
 }
 
+Result<json> upload_tenant(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_TRY(tenant->upload());
+  return json::object();
+}
+
 template <bool kChanges>
 Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
@@ -149,6 +155,8 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("DELETE", "", act_on_tenant<&Tenants::delete_tenant>);
   route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
   route("POST", "/detach", act_on_tenant<&Tenants::detach_tenant>);
+  route("POST", "/forget", act_on_tenant<&Tenants::forget_tenant>);
+  route("PUT", "/upload", upload_tenant);
   route("GET", "/config", tenant_config<false>);
   route("PUT", "/config", tenant_config<true>);
   route("DELETE", "/timeline/:timeline_id", delete_timeline);

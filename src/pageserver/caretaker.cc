@@ -5,6 +5,20 @@
 #include "base/log.h"
 
 namespace helium::pageserver {
+namespace {
+
+// What an earlier life has uploaded, and not told the safekeepers, is told once this life has an index of its own.
+Status confirm_unreported_uploads(const Tenant& tenant) {
+  for (const TimelineEntry& entry : tenant.timelines()) {
+    if (!entry.timeline) continue;
+    layer::TimelineStore& store = *entry.timeline->store();
+    const bool is_inherited = !store.remote_consistent_lsn().is_valid() && store.uploaded_lsn() == store.disk_consistent_lsn();
+    if (is_inherited && entry.receiver->would_report(store.uploaded_lsn())) HELIUM_TRY(store.upload());
+  }
+  return {};
+}
+
+}  // namespace
 
 Caretaker::Caretaker(Tenants& tenants)
     : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
@@ -67,6 +81,7 @@ Status Caretaker::look_at(Tenant& tenant, std::optional<layer::UnixSeconds> hist
   Status done = tenant.catch_up();
   if (done) {
     if (history_now) done = tenant.forget_history(*history_now);
+    if (history_now && done) done = confirm_unreported_uploads(tenant);
     return done || done.error().code == ErrorCode::kUnavailable ? Status() : done;  // an ancestor is behind, say: next time
   }
   if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());

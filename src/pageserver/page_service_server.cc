@@ -7,6 +7,7 @@
 #include "io/accept_backoff.h"
 #include "pageserver/format.h"
 #include "pageserver/page_requests.h"
+#include "pageserver/progress.h"
 #include "pg/page.h"
 #include "wire/term_limits.h"
 
@@ -177,6 +178,7 @@ size_t largest_answer(const ClientMessage& message) {
   constexpr size_t kSmall = 1024, kPerPage = pg::kBlockSize + kSmall;
   if (const auto* pages = std::get_if<wire::GetPagesRequest>(&message))
     return std::min(kSmall + pages->blknos.size() * kPerPage, OutputQueue::kMaxBytes);
+  if (std::holds_alternative<wire::ProgressRequest>(message)) return kSmall;
   return std::holds_alternative<wire::RelInfoRequest>(message) ? kSmall : OutputQueue::kMaxBytes / 2;
 }
 
@@ -254,6 +256,8 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   if (job->request_id == 0) return refuse({ErrorCode::kInvalid, "a request needs an id other than 0"});
   if (connection->is_superseded()) return refuse(connection->fenced());
   if (connection->is_stale()) return refuse(connection->stale());
+  if (const auto* progress = std::get_if<wire::ProgressRequest>(&job->message))
+    return send(connection, encode(answer_progress(tenants_, *connection->timeline, *progress)));
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->message))
     if (const auto source = parse_host_port(bootstrap->wal_source))
       tenants_.hint_source(connection->hello.timeline, *source, bootstrap->lsn);

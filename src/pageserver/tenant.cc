@@ -164,6 +164,17 @@ Status Tenant::check_all_in_store() const {
   return {};
 }
 
+Status Tenant::upload() {
+  HELIUM_TRY(check_active());
+  for (const TimelineEntry& entry : timelines()) {
+    if (!entry.timeline) continue;
+    HELIUM_TRY(entry.timeline->checkpoint());
+    if (entry.timeline->store()->uploaded_lsn() != entry.timeline->disk_consistent_lsn())
+      HELIUM_TRY(entry.timeline->store()->upload());
+  }
+  return {};
+}
+
 Status Tenant::give_up(std::string_view successor) {
   const std::lock_guard alone(tree_mutex_);
   const std::shared_ptr<layer::RemoteTenant>& remote = stores_.remote();
@@ -175,12 +186,7 @@ Status Tenant::give_up(std::string_view successor) {
   if (!ours && (!goes_on || ours.error().code != ErrorCode::kFenced)) return ours;
   if (goes_on && ours) {
     HELIUM_TRY(finish_deletions());
-    for (const TimelineEntry& entry : timelines()) {
-      if (!entry.timeline) continue;
-      HELIUM_TRY(entry.timeline->checkpoint());
-      if (entry.timeline->store()->uploaded_lsn() != entry.timeline->disk_consistent_lsn())
-        HELIUM_TRY(entry.timeline->store()->upload());
-    }
+    HELIUM_TRY(upload());
   }
   if (goes_on) HELIUM_TRY(check_all_in_store());
   close();

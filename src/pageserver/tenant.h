@@ -81,6 +81,9 @@ class Tenant {
   // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
   // else has is only closed.
   Status give_up(std::string_view successor);
+  // Flushes all timelines, and uploads them: who attaches it next has little WAL to read.
+  Status upload();
+  Status check_all_in_store() const;  // kExists: the object store lacks a timeline. Precondition: there is a store
   void stop();  // flushes what the disk takes, and closes
   // For one that somebody else has: so long after the first call. Until then its computes can change over.
   void stop_if_lost_for(layer::UnixSeconds seconds);
@@ -120,7 +123,6 @@ class Tenant {
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void follow_stores();  // with tree_mutex_ for itself
   Status finish_deletions();
-  Status check_all_in_store() const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
   Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;

@@ -120,6 +120,17 @@ Status Tenants::detach_tenant(const TenantId& id) {
   return remove(id);
 }
 
+Status Tenants::forget_tenant(const TenantId& id) {
+  const std::lock_guard alone(lifecycle_mutex_);
+  const auto known = tenant(id);
+  if (!known) return {};
+  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  if (claim.generation == 0 || claim.owner == options_.owner)
+    return fail(ErrorCode::kExists, fmt::format("no other pageserver has tenant {}: attach it there first", id));
+  if (claim.owner != Claim::kDeleted) HELIUM_TRY((*known)->check_all_in_store());
+  return remove(id);
+}
+
 Status Tenants::delete_tenant(const TenantId& id) {
   const std::lock_guard alone(lifecycle_mutex_);
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
@@ -219,16 +230,16 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   {
     const std::lock_guard lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
-    if (news_.size() < kMaxNewsKept || news_.contains(key)) news_[key] = {*address, progress.commit_lsn};
+    if (news_.size() < kMaxNewsKept || news_.contains(key)) news_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
   }
   if (const auto entry = find_entry(progress.id); entry && entry->receiver)
-    entry->receiver->on_progress(*address, progress.commit_lsn);
+    entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
 }
 
 void Tenants::tell_news(const TimelineEntry& entry) const {
   const std::lock_guard lock(mutex_);
   for (auto news = news_.lower_bound({entry.id, 0}); news != news_.end() && news->first.first == entry.id; ++news)
-    entry.receiver->on_progress(news->second.first, news->second.second);
+    entry.receiver->on_progress(news->second.safekeeper, news->second.commit_lsn, news->second.remote_consistent_lsn);
 }
 
 }  // namespace helium::pageserver

@@ -26,6 +26,8 @@ class Tenants {
   Status attach_tenant(const TenantId& id);
   // It stays in the object store, and leaves this disk.
   Status detach_tenant(const TenantId& id);
+  // One that somebody else has now leaves this disk; the object store is only read. May be repeated. Errors: kExists: it is ours.
+  Status forget_tenant(const TenantId& id);
   // Everything of it, its WAL in the object store too. May be repeated.
   Status delete_tenant(const TenantId& id);
   // Adds those that the object store says are ours. Until it has succeeded, a tenant that is not known is kUnavailable.
@@ -67,8 +69,12 @@ class Tenants {
 
   mutable std::mutex mutex_;
   std::map<TenantId, std::shared_ptr<Tenant>> tenants_;
+  struct News {
+    HostPort safekeeper;
+    Lsn commit_lsn, remote_consistent_lsn;
+  };
   // What the broker said last, for timelines that come later.
-  std::map<std::pair<TenantTimelineId, uint64_t>, std::pair<HostPort, Lsn>> news_;
+  std::map<std::pair<TenantTimelineId, uint64_t>, News> news_;
 
   std::unique_ptr<broker::BrokerClient> broker_;
   std::unique_ptr<Caretaker> caretaker_;

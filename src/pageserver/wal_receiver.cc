@@ -14,9 +14,9 @@ WalReceiver::WalReceiver(std::shared_ptr<Timeline> timeline) : timeline_(std::mo
 
 WalReceiver::~WalReceiver() { stop(); }
 
-void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn) {
+void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn) {
   std::lock_guard lock(mutex_);
-  sources_.on_progress(safekeeper, commit_lsn);
+  sources_.on_progress(safekeeper, commit_lsn, heard_lsn);
   wake_locked();
 }
 
@@ -33,7 +33,8 @@ void WalReceiver::look() {
 
 void WalReceiver::wake_locked() {
   if (stopping_) return;
-  if (!running_ && sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn())) {
+  if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
+                    choose_for_report_locked(timeline_->store()->remote_consistent_lsn()))) {
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
     if (!thread) return timeline_->set_ingest_error(thread.error().message);  // look() comes again
@@ -65,6 +66,24 @@ std::string WalReceiver::source() const {
   return current_ ? to_string(*current_) : "";
 }
 
+bool WalReceiver::would_report(Lsn uploaded) const {
+  std::lock_guard lock(mutex_);
+  return choose_for_report_locked(uploaded).has_value();
+}
+
+std::optional<HostPort> WalReceiver::choose_for_report_locked(Lsn uploaded) const {
+  return uploaded > timeline_->start_lsn() ? sources_.choose_for_report(uploaded, Clock::now()) : std::nullopt;
+}
+
+Status WalReceiver::report(const HostPort& safekeeper) {
+  const Lsn have = timeline_->last_record_lsn();
+  HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), have, std::chrono::seconds(1)));
+  HELIUM_TRY(feed->feedback(have, timeline_->store()->remote_consistent_lsn()));
+  // A history and a keepalive come. What is unread at the end would reset the connection.
+  for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
+  return {};
+}
+
 std::optional<HostPort> WalReceiver::next_source() {
   const auto until = Clock::now() + kLinger;
   while (true) {
@@ -77,6 +96,12 @@ std::optional<HostPort> WalReceiver::next_source() {
       continue;
     }
     if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) return source;
+    if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote_consistent_lsn())) {
+      sources_.on_report(now);
+      lock.unlock();
+      (void)report(*safekeeper);  // the broker tells whether it has arrived
+      continue;
+    }
     if (now >= until) {
       running_ = false;
       return std::nullopt;
@@ -128,8 +153,8 @@ Status WalReceiver::stream(const HostPort& source) {
   bool healthy = false;
   auto last_event = Clock::now();
   auto last_wal = last_event;
-  std::optional<Clock::time_point> behind_since;  // others may have more than comes from here
-  auto last_feedback = last_event;
+  auto level_at = last_event;  // since then others may have more than comes from here
+  Clock::time_point last_feedback;  // long ago: the stream may be short
   while (true) {
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
@@ -141,8 +166,7 @@ Status WalReceiver::stream(const HostPort& source) {
       } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
         if (!history_agrees) return fail(ErrorCode::kCorrupt, "WAL came before a term history that agrees with ours");
         HELIUM_TRY(on_wal(decoder, *wal));
-        last_wal = Clock::now();
-        behind_since.reset();
+        level_at = last_wal = Clock::now();
       }
       if (!healthy && history_agrees) {
         healthy = true;
@@ -159,10 +183,8 @@ Status WalReceiver::stream(const HostPort& source) {
     }
     std::lock_guard lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
-      behind_since.reset();
-    } else if (!behind_since) {
-      behind_since = now;
-    } else if (now - *behind_since > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
+      level_at = std::max(level_at, now);
+    } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
       return {};  // it may be cut off from those that go on
     }
     if (now - last_wal > kIdle && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {

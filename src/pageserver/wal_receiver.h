@@ -5,7 +5,8 @@
 // of the last record, checks the stream's term history (rule 6), takes records apart and gives them to the timeline,
 // and tells the safekeeper how far the timeline is, in memory and on disk. A source that fails, falls silent or lags
 // is left for another (wal_sources.h). A stream that brought nothing for a minute ends when nobody has more, so that idle
-// timelines cost safekeepers no connections.
+// timelines cost safekeepers no connections. What is uploaded while there is no stream is reported by a short one, until the broker
+// says that a safekeeper has heard it.
 // Ingest that waits for the disk stops reading: the safekeeper keeps the WAL.
 // Errors are logged here, once per failed stream, and shown as the timeline's ingest error until WAL flows again.
 // Threads: all functions are safe from any thread and do not block, but stop(), which waits for the thread.
@@ -35,7 +36,7 @@ class WalReceiver {
   explicit WalReceiver(std::shared_ptr<Timeline> timeline);
   ~WalReceiver();  // stops
 
-  void on_progress(const HostPort& safekeeper, Lsn commit_lsn);
+  void on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
   void on_hint(const HostPort& safekeeper, Lsn upto);
   // Now and then: nobody tells when a reader begins to wait, or when a source has rested.
   void look();
@@ -45,8 +46,12 @@ class WalReceiver {
   std::vector<HostPort> known_sources() const;
   // "127.0.0.1:5454", or empty when nothing is streamed.
   std::string source() const;
+  // No safekeeper has heard that WAL up to there is uploaded, and one could be told now.
+  bool would_report(Lsn uploaded) const;
 
  private:
+  std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const;
+  Status report(const HostPort& safekeeper);
   void wake_locked();
   void run();
   // Waits until there is something to fetch; nothing when stopping, or when nothing has come for a while: then the thread

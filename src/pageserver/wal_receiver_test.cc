@@ -73,5 +73,24 @@ TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
   EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
 }
 
+TEST(UploadReports, EachSafekeeperThatHasTheWalIsToldInTurnUntilOneHasHeard) {
+  const HostPort a{"a", 1}, b{"b", 1}, behind{"c", 1};
+  WalSources sources;
+  sources.on_progress(a, Lsn(100), Lsn(10));
+  sources.on_progress(b, Lsn(100), Lsn());
+  sources.on_progress(behind, Lsn(50), Lsn());
+  Clock::time_point now;
+  for (const HostPort& next : {a, b, a}) {
+    EXPECT_EQ(sources.choose_for_report(Lsn(100), now), next);
+    sources.on_report(now);
+    EXPECT_FALSE(sources.choose_for_report(Lsn(100), now));
+    now += std::chrono::hours(1);
+  }
+  sources.on_progress(b, Lsn(100), Lsn(100));
+  EXPECT_FALSE(sources.choose_for_report(Lsn(100), now));
+  sources.on_progress(b, Lsn(100), Lsn(10));
+  EXPECT_TRUE(sources.choose_for_report(Lsn(100), now)) << "it has forgotten it in a crash";
+}
+
 }  // namespace
 }  // namespace helium::pageserver

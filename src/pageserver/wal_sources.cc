@@ -5,9 +5,14 @@
 
 namespace helium::pageserver {
 
-void WalSources::on_progress(const HostPort& address, Lsn commit_lsn) {
+void WalSources::on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_lsn) {
   Source& source = sources_[address];
   source.commit_lsn = std::max(source.commit_lsn, commit_lsn);
+  if (heard_lsn > source.heard_lsn) {
+    reports_ = 0;
+    next_report_ = {};
+  }
+  source.heard_lsn = heard_lsn;  // it falls in a crash
 }
 
 void WalSources::on_hint(const HostPort& address, Lsn upto, Clock::time_point now) {
@@ -78,5 +83,17 @@ std::optional<Clock::time_point> WalSources::next_change(Clock::time_point now) 
     if (source.resting_until > now && (!next || source.resting_until < *next)) next = source.resting_until;
   return next;
 }
+
+std::optional<HostPort> WalSources::choose_for_report(Lsn uploaded, Clock::time_point now) const {
+  if (now < next_report_) return std::nullopt;
+  std::vector<const HostPort*> able;
+  for (const auto& [address, source] : sources_) {
+    if (source.heard_lsn >= uploaded) return std::nullopt;
+    if (source.commit_lsn >= uploaded) able.push_back(&address);
+  }
+  return able.empty() ? std::nullopt : std::optional(*able[reports_ % able.size()]);
+}
+
+void WalSources::on_report(Clock::time_point now) { next_report_ = now + kFirstReportPause * (1 << std::min(reports_++, 9u)); }
 
 }  // namespace helium::pageserver

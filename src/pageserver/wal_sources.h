@@ -23,9 +23,10 @@ class WalSources {
   static constexpr std::chrono::milliseconds kFirstRest{100};
   static constexpr std::chrono::milliseconds kLongestRest{5000};
   static constexpr std::chrono::seconds kHintLife{120};
+  static constexpr std::chrono::seconds kFirstReportPause{2};
 
-  // A safekeeper's progress, from the broker.
-  void on_progress(const HostPort& address, Lsn commit_lsn);
+  // A safekeeper's progress, from the broker; `heard_lsn` is its remote_consistent_lsn.
+  void on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
   // Somebody needs WAL up to `upto`, and this safekeeper has it.
   void on_hint(const HostPort& address, Lsn upto, Clock::time_point now);
 
@@ -45,15 +46,23 @@ class WalSources {
   // When choose() may answer something else without news: the first rest that ends.
   std::optional<Clock::time_point> next_change(Clock::time_point now) const;
 
+  // Whom to tell that WAL up to `uploaded` is not needed any more: nobody once one has heard it, for they tell each other.
+  // Until then each that has this WAL in turn, with pauses that double, up to 17 minutes.
+  std::optional<HostPort> choose_for_report(Lsn uploaded, Clock::time_point now) const;
+  void on_report(Clock::time_point now);
+
  private:
   struct Source {
     Lsn commit_lsn;
+    Lsn heard_lsn;
     std::chrono::milliseconds rest{0};
     Clock::time_point resting_until{};
     Lsn hinted_lsn;  // 0: no hint
     Clock::time_point hint_ends{};
   };
   std::map<HostPort, Source> sources_;
+  unsigned reports_ = 0;  // since one was heard
+  Clock::time_point next_report_{};
 };
 
 }  // namespace helium::pageserver

@@ -177,6 +177,22 @@ Result<ClientMessage> decode_list_slru_request(FrameReader& in) {
   return message;
 }
 
+Result<ClientMessage> decode_progress_request(FrameReader& in) {
+  ProgressRequest message;
+  message.request_id = in.u64();
+  message.max_unflushed_bytes = in.u64();
+  message.commit_lsn = in.lsn();
+  message.safekeeper = in.text();
+  if (!in.complete()) return malformed("ProgressRequest");
+  return message;
+}
+
+Result<ServerMessage> decode_progress_reply(FrameReader& in) {
+  const ProgressReply message{in.u64(), in.lsn(), in.lsn(), in.lsn()};
+  if (!in.complete()) return malformed("ProgressReply");
+  return message;
+}
+
 Result<ClientMessage> decode_bootstrap_request(FrameReader& in) {
   BootstrapRequest message;
   message.request_id = in.u64();
@@ -412,6 +428,22 @@ Bytes encode(const ListSlruRequest& message) {
   return out.finish();
 }
 
+Bytes encode(const ProgressRequest& message) {
+  FrameWriter out(PageMessageType::kProgressRequest);
+  out.u64(message.request_id);
+  out.u64(message.max_unflushed_bytes);
+  out.lsn(message.commit_lsn);
+  out.text(message.safekeeper);
+  return out.finish();
+}
+
+Bytes encode(const ProgressReply& message) {
+  FrameWriter out(PageMessageType::kProgressReply);
+  out.u64(message.request_id);
+  for (const Lsn lsn : {message.received_lsn, message.flushed_lsn, message.uploaded_lsn}) out.lsn(lsn);
+  return out.finish();
+}
+
 Bytes encode(const BootstrapRequest& message) {
   FrameWriter out(PageMessageType::kBootstrapRequest);
   out.u64(message.request_id);
@@ -581,6 +613,7 @@ Result<ClientMessage> decode_client_message(uint8_t type, ByteView payload) {
     case PageMessageType::kListSlruRequest: return decode_list_slru_request(in);
     case PageMessageType::kBootstrapRequest: return decode_bootstrap_request(in);
     case PageMessageType::kBootstrapFilesRequest: return decode_bootstrap_files_request(in);
+    case PageMessageType::kProgressRequest: return decode_progress_request(in);
     default: return malformed("client message of type " + std::to_string(type));
   }
 }
@@ -597,6 +630,7 @@ Result<ServerMessage> decode_server_message(uint8_t type, ByteView payload) {
     case PageMessageType::kBootstrapReply: return decode_bootstrap_reply(in);
     case PageMessageType::kBootstrapFilesReply: return decode_bootstrap_files_reply(in);
     case PageMessageType::kReplyPart: return decode_reply_part(in);
+    case PageMessageType::kProgressReply: return decode_progress_reply(in);
     default: return malformed("server message of type " + std::to_string(type));
   }
 }

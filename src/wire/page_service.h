@@ -37,7 +37,7 @@
 namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
-inline constexpr uint16_t kPageServiceVersion = 2;     // ours; a client says its own
+inline constexpr uint16_t kPageServiceVersion = 3;     // ours; a client says its own
 inline constexpr uint16_t kPageServiceVersionMin = 1;  // of clients that a server still answers
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
@@ -66,6 +66,8 @@ enum class PageMessageType : uint8_t {
   kReplyPart = 20,              // from version 2 on, as what follows
   kBootstrapFilesRequest = 21,
   kBootstrapFilesReply = 22,
+  kProgressRequest = 23,        // from version 3 on, as what follows
+  kProgressReply = 24,
 };
 
 // Where to read, and what to wait for: the newest version ≤ min(read_lsn, last_record_lsn), once last_record_lsn has
@@ -161,7 +163,26 @@ struct BootstrapFilesRequest {
   friend bool operator==(const BootstrapFilesRequest&, const BootstrapFilesRequest&) = default;
 };
 
+// How far the pageserver is with the timeline's WAL. It waits for no WAL. Who slows down by the answer says what lets the
+// pageserver catch up.
+struct ProgressRequest {
+  uint64_t request_id = 0;
+  uint64_t max_unflushed_bytes = UINT64_MAX;  // with more WAL than that in memory only, it flushes
+  Lsn commit_lsn;
+  std::string safekeeper;  // "host:port" of one that has WAL up to commit_lsn; mostly empty
+  friend bool operator==(const ProgressRequest&, const ProgressRequest&) = default;
+};
+
 // --- replies
+
+// A position of 0 is not known.
+struct ProgressReply {
+  uint64_t request_id = 0;
+  Lsn received_lsn;
+  Lsn flushed_lsn;
+  Lsn uploaded_lsn;  // 0 also from a pageserver that has lost the tenant, and will upload no more
+  friend bool operator==(const ProgressReply&, const ProgressReply&) = default;
+};
 
 // By pg::Fork number: the fork's size in blocks, or nothing where it does not exist. An unlogged relation has an init
 // fork and no main fork: the compute makes its main fork from it.
@@ -265,6 +286,8 @@ Bytes encode(const GetPagesRequest& message);
 Bytes encode(const ListSlruRequest& message);
 Bytes encode(const BootstrapRequest& message);
 Bytes encode(const BootstrapFilesRequest& message);
+Bytes encode(const ProgressRequest& message);
+Bytes encode(const ProgressReply& message);
 Bytes encode(const RelInfoReply& message);
 Bytes encode(const ListRelsReply& message);
 Bytes encode(const GetPagesReply& message);
@@ -288,10 +311,10 @@ Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderS
 // kTooNew: a Hello of a later protocol version.
 using ClientMessage =
     std::variant<Hello, ClusterName, RelInfoRequest, ListRelsRequest, GetPagesRequest, ListSlruRequest, BootstrapRequest,
-                 BootstrapFilesRequest>;
+                 BootstrapFilesRequest, ProgressRequest>;
 using ServerMessage =
     std::variant<HelloAck, ErrorReply, RelInfoReply, ListRelsReply, GetPagesReply, ListSlruReply, BootstrapReply,
-                                   BootstrapFilesReply, ReplyPart>;
+                                   BootstrapFilesReply, ReplyPart, ProgressReply>;
 Result<ClientMessage> decode_client_message(uint8_t type, ByteView payload);
 Result<ServerMessage> decode_server_message(uint8_t type, ByteView payload);
 

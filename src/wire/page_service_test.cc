@@ -5,6 +5,10 @@
 
 #include <gtest/gtest.h>
 
+#include <fstream>
+
+#include "base/source_dir.h"
+
 namespace helium::wire {
 namespace {
 
@@ -46,6 +50,7 @@ std::vector<ClientMessage> client_messages() {
           GetPagesRequest{3, pg::RelTag{1663, 5, 16384, pg::Fork::kVm}, kAt, {0, 7, 0xFFFFFFFE}},
           GetPagesRequest{4, pg::SlruSegment{pg::SlruKind::kMultixactMembers, 3}, kAt, {31}},
           ListSlruRequest{5, kAt},
+          ProgressRequest{9, 1 << 30, Lsn(0x16B5A50), "127.0.0.1:5454"},
           BootstrapRequest{6, Lsn(0x16B5A50), "127.0.0.1:5454"},
           BootstrapFilesRequest{7, Lsn(0x16B5A50), {}},
           BootstrapFilesRequest{8, Lsn(0x16B5A50), Bytes(18, std::byte{5})}};
@@ -241,9 +246,20 @@ TEST(PageService, ABootstrapPathMayNotLeaveTheDataDirectory) {
   }
 }
 
+TEST(PageService, ProgressTravelsAsInVersion3) {
+  std::ifstream file(source_path("tests/compat/page_service_progress_v3.bin"), std::ios::binary);
+  const std::string golden{std::istreambuf_iterator<char>(file), {}};
+  const ProgressReply progress{9, Lsn(0x3000), Lsn(0x2000), Lsn(0x1000)};
+  const Bytes request = encode(ProgressRequest{9, 1 << 30, Lsn(0x4000), "127.0.0.1:5454"}), reply = encode(progress);
+  EXPECT_EQ(std::string(as_text(request)) += as_text(reply), golden);
+  EXPECT_EQ(server_round_trip<ProgressReply>(reply), progress);
+  for (size_t size = 0; size < payload_of(reply).size(); ++size)
+    EXPECT_FALSE(decode_server_message(header_of(reply).type, payload_of(reply).first(size)));
+}
+
 TEST(PageService, ALaterProtocolVersionIsNamed) {
   Bytes frame = encode(Hello{});
-  frame[kFrameHeaderSize + 4] = std::byte{3};
+  frame[kFrameHeaderSize + 4] = std::byte{kPageServiceVersion + 1};
   auto decoded = decode_client_message(header_of(frame).type, payload_of(frame));
   ASSERT_FALSE(decoded.has_value());
   EXPECT_EQ(decoded.error().code, ErrorCode::kTooNew);
