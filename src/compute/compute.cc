@@ -97,6 +97,13 @@ void Compute::request_stop(StopMode mode) {
   wake();
 }
 
+void Compute::set_pageservers(std::vector<HostPort> pageservers) {
+  log::info("told of pageservers", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
+  const std::lock_guard lock(mutex_);
+  pageservers_ = std::move(pageservers);
+  if (life_) life_->set_pageservers(pageservers_);
+}
+
 bool Compute::wait_ended(milliseconds timeout) {
   std::unique_lock lock(mutex_);
   return ended_changed_.wait_for(lock, timeout, [&] { return ended_; });
@@ -248,6 +255,7 @@ Compute::Outcome Compute::run_life() {
   {
     const std::lock_guard lock(mutex_);
     life_ = life;
+    life->set_pageservers(pageservers_);
     state_.postgres_pid = 0;
   }
   ready_ = false;
@@ -360,6 +368,7 @@ void Compute::drive_stop(pid_t pid) {
   if (wanted > stop_sent_) {
     set_status(ComputeStatus::kStopping);
     stop_sent_ = wanted;
+    life()->throttle()->lift();
     stop_deadline_ = Clock::now() + (wanted == StopMode::kFast ? kFastStopPatience : kImmediateStopPatience);
     log::info("stopping PostgreSQL", {{"mode", wanted == StopMode::kFast ? "fast" : "immediate"}});
     ::kill(pid, wanted == StopMode::kFast ? SIGINT : SIGQUIT);

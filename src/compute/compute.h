@@ -50,6 +50,8 @@ class Compute {
   int run();
 
   void request_stop(StopMode mode);
+  // In place of the spec's, for the present life and later ones.
+  void set_pageservers(std::vector<HostPort> pageservers);
   // Waits until run() is about to return.
   bool wait_ended(std::chrono::milliseconds timeout);
 
@@ -113,6 +115,7 @@ class Compute {
   std::condition_variable ended_changed_;
   // Guarded by mutex_.
   State state_;
+  std::vector<HostPort> pageservers_ = options_.spec.pageservers;
   std::shared_ptr<ComputeLife> life_;
   bool ended_ = false;
 };

@@ -118,6 +118,17 @@ void ComputeLife::cancel() {
   if (client) client->stop();
 }
 
+void ComputeLife::set_pageservers(const std::vector<HostPort>& pageservers) {
+  const std::lock_guard lock(mutex_);
+  pageservers_ = pageservers;
+  if (client_) client_->set_pageservers(pageservers);
+}
+
+HostPort ComputeLife::pageserver() const {
+  const std::lock_guard lock(mutex_);
+  return client_ ? client_->pageserver() : pageservers_.front();
+}
+
 // ---- start
 
 Result<walclient::WalProposer::Elected> ComputeLife::elect() {
@@ -155,19 +166,18 @@ Result<walclient::WalProposer::Elected> ComputeLife::elect() {
 }
 
 Result<wire::BootstrapReply> ComputeLife::bootstrap(const walclient::WalProposer::Elected& elected) {
-  auto client = std::make_shared<PageClient>(PageClient::Options{
-      .pageserver = spec_.pageserver,
-      .timeline = spec_.timeline,
-      .term = elected.term,
-      .pg_version = spec_.pg_version,
-      .on_fenced = [this] { on_fenced(0); },
-  });
   {
     const std::lock_guard lock(mutex_);
     if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    client_ = client;
+    client_ = std::make_shared<PageClient>(PageClient::Options{
+        .pageservers = pageservers_,
+        .timeline = spec_.timeline,
+        .term = elected.term,
+        .pg_version = spec_.pg_version,
+        .on_fenced = [this] { on_fenced(0); },
+    });
   }
-  Result<wire::BootstrapReply> reply = client->call<wire::BootstrapReply>(
+  Result<wire::BootstrapReply> reply = client_->call<wire::BootstrapReply>(
       wire::BootstrapRequest{0, elected.start_lsn, to_string(elected.donor)});
   if (!reply) return fail(std::move(reply).error().context(fmt::format("get the start of the timeline at {}",
                                                                        to_string(elected.start_lsn))));
@@ -284,16 +294,22 @@ Status ComputeLife::start_services(const wire::BootstrapReply& bootstrap) {
   HELIUM_TRY(cache_->start(source_.get()));
 
   proposer_->append(bootstrap.lsn, checkpoint_.wal);
+  throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, *client_, *proposer_);
   auto shipper = std::make_unique<WalShipper>(WalShipper::Options{
       .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
       .start = checkpoint_.end_lsn,
       .pg_version = spec_.pg_version,
       .wait =
           [this](uint64_t after_seq) {
+            throttle_->look();
             const vfs::CacheServer::WalSignal signal = cache_->wait_wal(after_seq, kWalWait);
             return WalShipper::Written{signal.seq, signal.written_upto, signal.insert_upto};
           },
-      .append = [this](Lsn start, ByteView wal) { proposer_->append(start, wal); },
+      .append =
+          [this](Lsn start, ByteView wal) {
+            throttle_->pace(wal.size());
+            proposer_->append(start, wal);
+          },
       .commit_lsn = [this] { return proposer_->commit_lsn(); },
       .publish_flushed = [this](uint64_t seq) { cache_->publish_flushed(seq); },
       .publish_unclear = [this](uint64_t seq) { cache_->publish_unclear(seq); },
@@ -397,7 +413,7 @@ std::string ComputeLife::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
 }
 
 std::vector<StorageWait> ComputeLife::waits() const {
-  const std::string pageserver = fmt::format("the pageserver at {}", to_string(spec_.pageserver));
+  const std::string pageserver = fmt::format("the pageserver at {}", to_string(this->pageserver()));
   switch (phase_.load()) {
     case Phase::kElection: return {{"a majority of the safekeepers", whom_the_quorum_lacks(std::nullopt), 0}};
     case Phase::kBootstrap: return {{"the start of the timeline", pageserver, 0}};
@@ -426,6 +442,7 @@ ComputeLife::Heritage ComputeLife::heritage() const {
 
 void ComputeLife::keep_last_files() {
   if (!prepared_ || fenced() || damaged()) return;
+  throttle_->lift();
   cache_->wake_wal_waiter();
   shipper_->stop();  // whatever PostgreSQL synced has been shipped
   const Lsn end_of_wal = shipper_->shipped_lsn();
@@ -454,6 +471,7 @@ void ComputeLife::end() {
   kill_postgres();
   if (!end_descendants(kEndSeconds)) log::error("some PostgreSQL processes cannot be killed");
   if (proposer_) proposer_->stop();
+  if (throttle_) throttle_->lift();
   if (client_) client_->stop();
   if (cache_) cache_->wake_wal_waiter();
   shipping_.store(nullptr, std::memory_order_release);

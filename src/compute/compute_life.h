@@ -32,6 +32,7 @@
 #include "compute/postgres_process.h"
 #include "compute/storage_watch.h"
 #include "compute/wal_shipper.h"
+#include "compute/wal_throttle.h"
 #include "vfs/cache_server.h"
 #include "walclient/wal_proposer.h"
 
@@ -56,6 +57,10 @@ class ComputeLife {
 
   Status prepare();
   void cancel();  // prepare() returns soon
+
+  // As PageClient has them; at any time, from any thread.
+  void set_pageservers(const std::vector<HostPort>& pageservers);
+  HostPort pageserver() const;
 
   // After prepare(); the descriptors stay open until end().
   PostgresCommand command(const std::string& program, int library_fd, int log_fd);
@@ -105,6 +110,7 @@ class ComputeLife {
   vfs::CacheServer* cache() const { return prepared_ ? cache_.get() : nullptr; }
   PageserverSource* source() const { return prepared_ ? source_.get() : nullptr; }
   PageClient* page_client() const { return prepared_ ? client_.get() : nullptr; }
+  WalThrottle* throttle() const { return prepared_ ? throttle_.get() : nullptr; }
   walclient::WalProposer* proposer() const { return prepared_ ? proposer_.get() : nullptr; }
 
  private:
@@ -151,8 +157,10 @@ class ComputeLife {
   Heritage heritage_;  // before the present proposer
   std::unique_ptr<vfs::CacheServer> cache_;
   std::shared_ptr<walclient::WalProposer> proposer_;
+  std::vector<HostPort> pageservers_ = spec_.pageservers;
   std::shared_ptr<PageClient> client_;
   std::unique_ptr<PageserverSource> source_;
+  std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
   std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_
 };

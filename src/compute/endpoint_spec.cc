@@ -89,7 +89,27 @@ Result<std::map<std::string, std::string>> parse_settings(const json& object) {
   return settings;
 }
 
+Result<std::vector<HostPort>> pageserver_fields(const json& object) {
+  std::vector<HostPort> pageservers;
+  for (const char* field : {"pageserver", "next_pageserver"}) {
+    if (!pageservers.empty() && !object.contains(field)) break;
+    HELIUM_ASSIGN(const std::string address, text_field(object, field));
+    HELIUM_ASSIGN(pageservers.emplace_back(), parse_host_port(address));
+  }
+  return pageservers;
+}
+
+Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
+  const json given = object.value("backpressure", json::object());
+  if (!given.is_object()) return bad("backpressure", "must be an object of lags and their limits");
+  for (const auto& [name, value] : given.items())
+    HELIUM_TRY(set_lag_limit(limits, name, value.is_string() ? value.get<std::string>() : value.dump()));
+  return {};
+}
+
 }  // namespace
+
+Result<std::vector<HostPort>> parse_pageservers(std::string_view text) { return pageserver_fields(json::parse(text, nullptr, false)); }
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   const json object = json::parse(text, nullptr, false);
@@ -110,8 +130,8 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   HELIUM_ASSIGN(const uint16_t http_port, port_field(object, "http_port"));
   spec.pg_address = HostPort{host, pg_port};
   spec.http_address = HostPort{host, http_port};
-  HELIUM_ASSIGN(const std::string pageserver, text_field(object, "pageserver"));
-  HELIUM_ASSIGN(spec.pageserver, parse_host_port(pageserver));
+  HELIUM_ASSIGN(spec.pageservers, pageserver_fields(object));
+  HELIUM_TRY(read_lag_limits(object, spec.lag_limits));
   HELIUM_ASSIGN(spec.safekeepers, parse_safekeepers(object));
   if (object.contains("generation")) {
     HELIUM_ASSIGN(const uint64_t generation, number_field(object, "generation", 0, UINT32_MAX));

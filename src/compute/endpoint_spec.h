@@ -15,6 +15,7 @@
 #include "base/cluster_identity.h"
 #include "base/ids.h"
 #include "base/result.h"
+#include "compute/backpressure.h"
 #include "io/net.h"
 
 namespace helium::compute {
@@ -34,7 +35,8 @@ struct EndpointSpec {
   int pg_version = 0;      // major
   HostPort pg_address;     // where PostgreSQL listens
   HostPort http_address;   // where compute_ctl listens
-  HostPort pageserver;
+  std::vector<HostPort> pageservers;  // the tenant's; then the one that it is moving to, if any
+  ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   std::vector<SafekeeperAddress> safekeepers;
   uint32_t generation = 1;  // of the timeline's membership
   std::string pg_bin_dir;   // holds postgres
@@ -42,5 +44,7 @@ struct EndpointSpec {
 };
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
+// Of an object that has just the fields which name them.
+Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
 
 }  // namespace helium::compute

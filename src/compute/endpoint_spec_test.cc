@@ -37,7 +37,7 @@ TEST(EndpointSpec, EveryFieldIsRead) {
   EXPECT_EQ(spec->pg_version, 15);
   EXPECT_EQ(spec->pg_address, (HostPort{"127.0.0.1", 55432}));
   EXPECT_EQ(spec->http_address, (HostPort{"127.0.0.1", 55433}));
-  EXPECT_EQ(spec->pageserver, (HostPort{"127.0.0.1", 64000}));
+  EXPECT_EQ(spec->pageservers, (std::vector<HostPort>{{"127.0.0.1", 64000}}));
   ASSERT_EQ(spec->safekeepers.size(), 2u);
   EXPECT_EQ(spec->safekeepers[1], (SafekeeperAddress{2, {"127.0.0.1", 5455}, {"127.0.0.1", 7677}}));
   EXPECT_EQ(spec->generation, 3u);

@@ -73,12 +73,36 @@ class ComputeMetrics : public prometheus::Registry {
     gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
     counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
     counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", cache.wal_syncs);
+    const Pressure pressure = life->throttle()->pressure();
+    for (const LagKind kind : kLagKinds) {
+      if (!pressure.positions[kind].is_valid()) continue;
+      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Committed WAL that the pageserver is behind",
+            static_cast<double>(pressure.lag_bytes[kind]));
+    }
+    gauge("helium_compute_backpressure_delay_seconds", "What a megabyte of WAL waits now", pressure.delay_per_mb.count());
+    add("helium_compute_backpressure_seconds_total", "Time that WAL was held back", prometheus::MetricType::Counter,
+        life->throttle()->waited().count());
     return families;
   }
 
  private:
   const Compute& compute_;
 };
+
+json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
+  const Pressure pressure = throttle.pressure();
+  json out{{"slowed_by", pressure.cause ? json(kLagNames[*pressure.cause]) : json()},
+           {"delay_seconds_per_mb", pressure.delay_per_mb.count()},
+           {"waited_seconds", throttle.waited().count()}};
+  for (const LagKind kind : kLagKinds) {
+    const bool is_known = pressure.positions[kind].is_valid(), is_off = limits[kind].is_off();
+    out[kLagNames[kind]] = {{"lsn", is_known ? json(to_string(pressure.positions[kind])) : json()},
+                            {"lag_bytes", is_known ? json(pressure.lag_bytes[kind]) : json()},
+                            {"soft_bytes", is_off ? json() : json(limits[kind].soft_bytes)},
+                            {"hard_bytes", is_off ? json() : json(limits[kind].hard_bytes)}};
+  }
+  return out;
+}
 
 std::string status_json(const Compute& compute) {
   const EndpointSpec& spec = compute.spec();
@@ -107,6 +131,9 @@ std::string status_json(const Compute& compute) {
       members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
     }
     body["safekeepers"] = members;
+    const PageClient* client = life->page_client();
+    body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
+    if (const WalThrottle* throttle = life->throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
     body["waiting_for"] = describe(life->waits());
     if (const auto old_wal = life->old_wal_progress(); old_wal.all != 0) {
       body["waiting_for"] = fmt::format("the WAL that replication slots need: {} of {} MB", old_wal.done >> 20, old_wal.all >> 20);
@@ -148,6 +175,12 @@ std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute) {
 void add_routes(http::Server& server, Compute& compute) {
   server.set_status([&compute] { return status_json(compute); });
   server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
+  server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
+    if (!pageservers) return http::error_response(pageservers.error());
+    compute.set_pageservers(std::move(*pageservers));
+    return http::Response{200, "{}"};
+  });
   const auto progress = std::make_shared<VerifyProgress>();
   server.route("POST", "/v1/verify", [&compute, progress](const http::Request&) { return verify(compute, *progress); });
   server.route("GET", "/v1/verify", [progress](const http::Request&) {

@@ -20,9 +20,15 @@ constexpr milliseconds kGreetingTimeout{2000};
 constexpr milliseconds kRetryDelayMin{20};
 constexpr milliseconds kRetryDelayMax{1000};
 constexpr size_t kReceiveBuffer = 1024 * 1024;
+constexpr uint16_t kVersionWithoutProgress = 2;
+constexpr uint64_t kProgressRequestId = UINT64_MAX;  // one at a time, and none of the reads
 
 bool time_may_cure(ErrorCode code) {
   return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
+}
+
+bool is_definite_refusal(ErrorCode code) {
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew || code == ErrorCode::kCorrupt;
 }
 
 Result<wire::ServerMessage> receive_message(const Fd& socket, Bytes& payload) {
@@ -60,7 +66,33 @@ PageClient::Metrics PageClient::metrics() const {
   return Metrics{next_id_.load() - 1, answers_.load(), connects_.load(), retries_.load(), pending_.size()};
 }
 
+void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
+  const std::lock_guard lock(mutex_);
+  pageservers_ = std::move(pageservers);
+  leave_if_unwanted();
+}
+
+void PageClient::leave_if_unwanted() {
+  if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(*socket_);
+}
+
+HostPort PageClient::pageserver() const {
+  const std::lock_guard lock(mutex_);
+  return socket_ ? connected_to_ : pageservers_.front();
+}
+
+wire::ProgressReply PageClient::progress() const {
+  const std::lock_guard lock(mutex_);
+  return socket_ && Clock::now() - progress_at_ < kProgressLife ? progress_ : wire::ProgressReply();
+}
+
 // ---- sending
+
+void PageClient::ask_progress(wire::ProgressRequest request) {
+  request.request_id = kProgressRequestId;
+  const std::lock_guard lock(mutex_);
+  if (socket_ && std::exchange(may_ask_progress_, false)) send_now_or_later(wire::encode(request));
+}
 
 void PageClient::post(uint64_t id, Bytes frame, Done done, milliseconds delay) {
   std::optional<Error> refused;
@@ -139,18 +171,33 @@ void PageClient::run_sender() {
 
 // ---- receiving
 
-Result<Fd> PageClient::connect() {
-  HELIUM_ASSIGN(Fd socket, tcp_connect(options_.pageserver, kConnectTimeout));
-  notice_dead_peers(socket);
-  HELIUM_TRY(greet(socket));
-  return socket;
+// The error is a definite refusal only if all have given one.
+Result<PageClient::Link> PageClient::connect_any() {
+  std::unique_lock lock(mutex_);
+  const std::vector<HostPort> pageservers = pageservers_;
+  lock.unlock();
+  std::optional<Error> why;
+  for (const HostPort& pageserver : pageservers) {
+    Result<Link> link = connect(pageserver, wire::kPageServiceVersion);
+    if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, kVersionWithoutProgress);
+    if (link || link.error().code == ErrorCode::kFenced) return link;
+    if (!why || is_definite_refusal(why->code)) why = std::move(link).error().context("pageserver at " + to_string(pageserver));
+  }
+  return fail(std::move(*why));
 }
 
-Status PageClient::greet(const Fd& socket) {
+Result<PageClient::Link> PageClient::connect(const HostPort& pageserver, uint16_t version) {
+  HELIUM_ASSIGN(Fd socket, tcp_connect(pageserver, kConnectTimeout));
+  notice_dead_peers(socket);
+  HELIUM_TRY(greet(socket, version));
+  return Link{std::make_shared<Fd>(std::move(socket)), pageserver, version};
+}
+
+Status PageClient::greet(const Fd& socket, uint16_t version) {
   set_recv_timeout(socket, kGreetingTimeout);
   Bytes greeting;
   if (own_cluster().is_known()) greeting = wire::encode(wire::ClusterName{own_cluster()});
-  const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, options_.primary});
+  const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, options_.primary, version});
   greeting.insert(greeting.end(), hello.begin(), hello.end());
   HELIUM_TRY(send_all(socket, greeting));
   Bytes payload;
@@ -166,16 +213,18 @@ Status PageClient::greet(const Fd& socket) {
   return {};
 }
 
-void PageClient::adopt(std::shared_ptr<Fd> socket) {
+void PageClient::adopt(const Link& link) {
   const std::lock_guard lock(mutex_);
-  socket_ = std::move(socket);
-  if (!socket_) return;
+  socket_ = link.socket;
+  connected_to_ = link.pageserver;
+  may_ask_progress_ = link.version > kVersionWithoutProgress;
+  progress_ = {};
   unsent_.clear();
   for (auto& [id, pending] : pending_) {
     pending.waits_for_retry = false;
     unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
   }
-  if (stopping_) shutdown_socket(*socket_);
+  leave_if_unwanted();
   was_connected_ = true;
   changed_.notify_all();
 }
@@ -189,13 +238,13 @@ void PageClient::run_reader() {
   milliseconds backoff = kBackoffMin;
   bool complained = false;
   do {
-    Result<Fd> connection = connect();
+    const Result<Link> connection = connect_any();
     if (connection) {
       complained = false;
       backoff = kBackoffMin;
       connects_.fetch_add(1);
-      auto socket = std::make_shared<Fd>(std::move(*connection));
-      adopt(socket);
+      const std::shared_ptr<Fd>& socket = connection->socket;
+      adopt(*connection);
       connected_ = true;
       const Status ended = read_answers(*socket);
       connected_ = false;
@@ -207,7 +256,7 @@ void PageClient::run_reader() {
         changed_.notify_all();
       }
       if (ended.error().code == ErrorCode::kFenced) return report_fenced(ended.error());
-      log::info("pageserver connection lost", {{"pageserver", to_string(options_.pageserver)}, {"error", ended.error()}});
+      log::info("pageserver connection lost", {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
     } else {
       const Error& error = connection.error();
       if (error.code == ErrorCode::kFenced) return report_fenced(error);
@@ -216,14 +265,9 @@ void PageClient::run_reader() {
         const std::lock_guard lock(mutex_);
         first = !was_connected_;
       }
-      const bool definite = error.code == ErrorCode::kNotFound || error.code == ErrorCode::kInvalid ||
-                            error.code == ErrorCode::kTooNew || error.code == ErrorCode::kCorrupt;
-      if (first && definite) {
-        fail_all(Error(error).context(fmt::format("pageserver at {}", to_string(options_.pageserver))));
-      }
+      if (first && is_definite_refusal(error.code)) fail_all(error);
       if (!complained) {
-        log::info("cannot reach the pageserver, trying again",
-                  {{"pageserver", to_string(options_.pageserver)}, {"error", error}});
+        log::info("cannot reach the pageserver, trying again", {{"error", error}});
         complained = true;
       }
     }
@@ -279,6 +323,13 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
   const auto* error = std::get_if<wire::ErrorReply>(&message);
   {
     const std::lock_guard lock(mutex_);
+    if (wire::request_id_of(message) == kProgressRequestId) {
+      const auto* progress = std::get_if<wire::ProgressReply>(&message);
+      progress_ = progress != nullptr ? *progress : wire::ProgressReply();
+      progress_at_ = Clock::now();
+      may_ask_progress_ = true;
+      return;
+    }
     const auto it = pending_.find(wire::request_id_of(message));
     if (it == pending_.end()) return;  // the answer to the first of two sendings
     if (error != nullptr && time_may_cure(error->error.code)) return retry_later(it);

@@ -3,6 +3,7 @@
 // Requests are answered in any order. When the connection is lost it is made again with a bounded backoff, and every
 // request without an answer is sent again: all of them are reads, so that doubling one does no harm. Errors that time
 // may cure (kUnavailable, kTimeout, kCanceled at the pageserver) are retried here and reach nobody.
+// While its tenant moves there are two pageservers to choose from: a read names its position, so either gives the same.
 //
 // Ownership: callbacks are kept until they are called, exactly once each; stop() answers what is left with kCanceled.
 // Errors that callers see: kFenced: a later term exists; kCanceled: stop(); before the first successful greeting also
@@ -36,7 +37,7 @@ namespace helium::compute {
 class PageClient {
  public:
   struct Options {
-    HostPort pageserver;
+    std::vector<HostPort> pageservers;  // not empty; the first that takes the greeting serves
     TenantTimelineId timeline;
     uint64_t term = 0;
     int pg_version = 15;
@@ -75,6 +76,16 @@ class PageClient {
     return wait_for<Reply>([&](Done done) { send(std::move(request), std::move(done)); });
   }
 
+  // The connection stays if it leads to one of them; else what has no answer yet is asked anew there.
+  void set_pageservers(std::vector<HostPort> pageservers);
+  HostPort pageserver() const;  // of the connection; without one, the first
+
+  // Does nothing while the last one has no answer, without a connection, or if the pageserver is of an earlier release.
+  void ask_progress(wire::ProgressRequest request);
+  // The last answer on the present connection; all 0 if there is none, or it is older than kProgressLife.
+  wire::ProgressReply progress() const;
+  static constexpr std::chrono::seconds kProgressLife{10};
+
   void stop();
   bool connected() const { return connected_.load(); }
   Metrics metrics() const;
@@ -101,10 +112,17 @@ class PageClient {
   void send_now_or_later(ByteView frame);  // mutex_ held
 
   void run_reader();
-  Result<Fd> connect();
-  Status greet(const Fd& socket);
+  struct Link {
+    std::shared_ptr<Fd> socket;
+    HostPort pageserver;
+    uint16_t version = 0;
+  };
+  Result<Link> connect_any();
+  Result<Link> connect(const HostPort& pageserver, uint16_t version);
+  Status greet(const Fd& socket, uint16_t version);
   Status read_answers(const Fd& socket);
-  void adopt(std::shared_ptr<Fd> socket);
+  void adopt(const Link& link);
+  void leave_if_unwanted();  // mutex_ held
   void dispatch(const wire::ServerMessage& message);
   void retry_later(std::map<uint64_t, Pending>::iterator pending);  // mutex_ held
   void report_fenced(const Error& error);
@@ -130,6 +148,11 @@ class PageClient {
   Bytes unsent_;              // of the present connection
   bool sender_busy_ = false;  // the sender is in send(): nobody else may write
   std::shared_ptr<Fd> socket_;
+  std::vector<HostPort> pageservers_ = options_.pageservers;
+  HostPort connected_to_;  // while there is socket_, as the next three
+  bool may_ask_progress_ = false;
+  wire::ProgressReply progress_;
+  Clock::time_point progress_at_;
   bool was_connected_ = false;
 
   std::thread reader_;

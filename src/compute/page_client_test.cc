@@ -22,7 +22,7 @@ class FakePageserver {
  public:
   using Serve = std::function<void(const Fd& socket, int connection)>;
 
-  explicit FakePageserver(Serve serve) : serve_(std::move(serve)) {
+  explicit FakePageserver(Serve serve, uint16_t version = wire::kPageServiceVersion) : serve_(std::move(serve)), version_(version) {
     Result<Fd> listener = tcp_listen({"127.0.0.1", 0});
     listener_ = std::move(*listener);
     thread_ = std::thread([this] { run(); });
@@ -64,13 +64,16 @@ class FakePageserver {
         const std::lock_guard lock(mutex_);
         present_ = socket;
       }
-      if (!receive(*socket)) continue;
-      serve_(*socket, connection);
+      const auto hello = receive(*socket);
+      if (!hello) continue;
+      if (std::get<wire::Hello>(*hello).version > version_) reply(*socket, wire::ErrorReply{0, {ErrorCode::kTooNew, "too new"}});
+      else serve_(*socket, connection);
       shutdown_socket(*socket);
     }
   }
 
   Serve serve_;
+  const uint16_t version_;
   Fd listener_;
   std::atomic<bool> stopping_{false};
   std::mutex mutex_;
@@ -93,7 +96,7 @@ void answer_pages(const Fd& socket, const wire::GetPagesRequest& request) {
 
 PageClient::Options options_for(const FakePageserver& server) {
   PageClient::Options options;
-  options.pageserver = server.address();
+  options.pageservers = {server.address()};
   options.term = 7;
   return options;
 }
@@ -122,6 +125,53 @@ TEST(PageClient, RequestsSurviveLostConnections) {
   for (std::thread& asker : askers) asker.join();
   EXPECT_EQ(right, 8);
   EXPECT_GE(client.metrics().connects, 4u);
+}
+
+// Says `mark` as the size of everything, and as its position.
+FakePageserver::Serve answering_with(uint32_t mark) {
+  return [mark](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      if (const auto* progress = std::get_if<wire::ProgressRequest>(&*message))
+        FakePageserver::reply(socket, wire::ProgressReply{progress->request_id, Lsn(mark)});
+      else
+        FakePageserver::reply(socket, wire::RelInfoReply{std::get<wire::RelInfoRequest>(*message).request_id, {mark}});
+    }
+  };
+}
+
+uint32_t who_answers(PageClient& client) {
+  return client.call<wire::RelInfoReply>(wire::RelInfoRequest()).value_or(wire::RelInfoReply()).nblocks[0].value_or(0);
+}
+
+TEST(PageClient, ItChangesOverWhenToldAndForgetsTheOldProgress) {
+  FakePageserver one(answering_with(1)), two(answering_with(2));
+  PageClient client(options_for(one));
+  ASSERT_EQ(who_answers(client), 1u);
+  client.ask_progress({});
+  client.set_pageservers({two.address(), one.address()});
+  EXPECT_EQ(who_answers(client), 1u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn(1));
+  client.set_pageservers({two.address()});
+  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn());
+}
+
+TEST(PageClient, APageserverThatLacksTheTenantIsPassedOver) {
+  FakePageserver one([](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
+  FakePageserver two(answering_with(2));
+  PageClient client({.pageservers = {one.address(), two.address()}});
+  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(client.pageserver(), two.address());
+}
+
+TEST(PageClient, APageserverOfVersion2ServesAndIsNotAskedForProgress) {
+  FakePageserver old(answering_with(1), 2);
+  PageClient client(options_for(old));
+  ASSERT_EQ(who_answers(client), 1u);
+  client.ask_progress({});
+  EXPECT_EQ(who_answers(client), 1u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn());
 }
 
 TEST(PageClient, ErrorsThatTimeMayCureAreTriedAgain) {

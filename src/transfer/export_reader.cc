@@ -41,7 +41,7 @@ Result<Bytes> join_pages(const wire::GetPagesReply& reply, size_t count) {
 
 compute::PageClient::Options client_options(const ExportSource& source) {
   compute::PageClient::Options options;
-  options.pageserver = source.page_service;
+  options.pageservers = {source.page_service};
   options.timeline = source.timeline;
   options.pg_version = source.pg_version;
   options.primary = false;
