@@ -14,6 +14,7 @@ namespace helium::cli {
 namespace {
 
 constexpr auto kIngestTimeout = std::chrono::seconds(30);
+constexpr auto kIngestStuck = std::chrono::seconds(60);  // nothing came for so long
 
 // The position that a branch at `lsn` needs the pageserver to have seen: it rounds down to what it knows.
 Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
@@ -45,6 +46,30 @@ Result<Lsn> lsn_at(const ClusterConfig& config, const TenantId& tenant, const Ti
 }
 
 }  // namespace
+
+Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto) {
+  Lsn last;
+  auto moved = std::chrono::steady_clock::now();
+  auto told = moved;
+  while (true) {
+    HELIUM_ASSIGN(const PageserverTimeline now, pageserver_timeline(config, id));
+    if (now.readable_lsn >= upto) return {};
+    const auto time = std::chrono::steady_clock::now();
+    if (now.readable_lsn != last) {
+      last = now.readable_lsn;
+      moved = time;
+    }
+    if (time - moved > kIngestStuck)
+      return fail(ErrorCode::kTimeout, fmt::format("branch '{}' stays at {} of {}{}: its WAL is still there, see the pageserver's log",
+                                                   name, to_string(last), to_string(upto),
+                                                   now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"));
+    if (time - told > std::chrono::seconds(1)) {
+      told = time;
+      fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+  }
+}
 
 Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));

@@ -15,6 +15,9 @@ struct Moment {
 Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
                                         const Moment& moment);
 
+// Waits for as long as the pageserver gets on towards `upto`, and shows that. `name` is the branch's.
+Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);
+
 // Returns when the pageserver has everything of the timeline that was acknowledged before.
 Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
 

@@ -10,7 +10,7 @@
 namespace helium::cli {
 
 struct TenantTrouble {
-  std::string state;  // "broken", "unattached", "detached"
+  std::string state;  // "broken", "unattached", "detached", "moving"
   std::string why;
 };
 std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config);

@@ -98,12 +98,14 @@ struct EndpointCreateOptions {
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
   std::vector<std::string> settings;  // "name=value"
+  std::vector<std::string> backpressure;  // "received=64MB:512MB"
 };
 Status create_endpoint(const EndpointCreateOptions& options);
 struct EndpointSetOptions {
   std::string name;
   std::vector<std::string> settings;  // "name=value"
   std::vector<std::string> unset;     // names
+  std::vector<std::string> backpressure;
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
 };
@@ -115,6 +117,7 @@ Status start_endpoint(const std::string& name, bool take_over);
 Status start_all_endpoints();
 Status restart_endpoint(const std::string& name, StopMode mode);
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy);
+Status endpoint_status(const std::string& name, bool as_json);
 Status list_endpoints(const std::string& tenant_id, bool as_json);
 
 struct VerifyOptions {
@@ -137,6 +140,9 @@ Status list_pageservers(bool as_json);
 // Ports that are 0 are found, budgets that are empty are those of the newest pageserver.
 Status add_pageserver(PageserverConfig wanted);
 Status remove_pageserver(uint64_t id);
+// All its tenants move away; without `to`, each to the emptiest one that answers.
+Status drain_pageserver(uint64_t id, std::optional<uint64_t> to);
+Status migrate_tenant_command(const std::string& tenant_id, uint64_t to);
 
 Status start_safekeeper(uint64_t id);
 Status stop_safekeeper(uint64_t id, StopMode mode);

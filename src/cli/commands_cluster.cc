@@ -6,6 +6,7 @@
 #include "cli/commands.h"
 #include "cli/commands_transfer.h"
 #include "cli/endpoints.h"
+#include "cli/migration.h"
 #include "cli/output.h"
 #include "cli/ports.h"
 #include "cli/timelines.h"
@@ -158,6 +159,7 @@ Status start_cluster(bool with_endpoints) {
     HELIUM_TRY(cluster.ensure_id());
     HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(start_daemons(storage_daemons(cluster)));
+    HELIUM_TRY(forget_moved_tenants(cluster));
   }
   // What an interrupted command left keeps no endpoint of another branch down.
   Status first;
@@ -166,6 +168,7 @@ Status start_cluster(bool with_endpoints) {
     if (safekeeper.role == SafekeeperRole::kRetired) continue;
     keep_first(first, create_missed_timelines(cluster, safekeeper.id));
   }
+  keep_first(first, finish_migrations(cluster));
   keep_first(first, finish_all_creations(cluster));
   for (const auto& [id, trouble] : troubled_tenants(cluster.config)) {
     if (trouble.state != "detached") tell("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);

@@ -218,6 +218,17 @@ Status add_settings(Endpoint& endpoint, const std::vector<std::string>& texts) {
   return {};
 }
 
+// Names and values are the agent's to judge: try_endpoint().
+Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts) {
+  for (const std::string& text : texts) {
+    const size_t equals = text.find('=');
+    if (equals == text.npos)
+      return fail(ErrorCode::kInvalid, fmt::format("--backpressure {}: name the lag and its limits, like received=64MB:512MB", text));
+    endpoint.backpressure[text.substr(0, equals)] = text.substr(equals + 1);
+  }
+  return {};
+}
+
 }  // namespace
 
 Status create_endpoint(const EndpointCreateOptions& options) {
@@ -244,6 +255,7 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   endpoint.branch_name = timeline->branch_name;
   endpoint.pg_version = timeline->pg_version;
   HELIUM_TRY(add_settings(endpoint, options.settings));
+  HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
   endpoint.ports_are_chosen = options.pg_port || options.http_port;
   if (options.pg_port && options.http_port) {
     endpoint.pg_port = *options.pg_port;
@@ -256,7 +268,7 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   HELIUM_TRY(check_ports_unused(cluster, endpoint));
   HELIUM_TRY(check_chosen_port(cluster, options.pg_port));
   HELIUM_TRY(check_chosen_port(cluster, options.http_port));
-  if (!endpoint.settings.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
+  if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
   return store_endpoint(cluster, endpoint);
 }
 
@@ -266,8 +278,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const Endpoint before, load_endpoint(cluster, options.name));
   Endpoint endpoint = before;
-  if (options.settings.empty() && options.unset.empty() && !options.pg_port && !options.http_port) {
-    return fail(ErrorCode::kInvalid, "nothing to change: pass -c name=value, --unset name, --pg-port or --http-port");
+  if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && !options.pg_port && !options.http_port) {
+    return fail(ErrorCode::kInvalid, "nothing to change: pass -c name=value, --unset name, --backpressure, --pg-port or --http-port");
   }
   for (const std::string& name : options.unset) {
     if (endpoint.settings.erase(name) == 0) {
@@ -277,6 +289,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
     }
   }
   HELIUM_TRY(add_settings(endpoint, options.settings));
+  HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
   endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
   endpoint.http_port = options.http_port.value_or(endpoint.http_port);
   endpoint.ports_are_chosen |= options.pg_port || options.http_port;
@@ -290,7 +303,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
     }
     HELIUM_TRY(check_chosen_port(cluster, endpoint.http_port));
   }
-  if (!endpoint.settings.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
+  if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
   HELIUM_TRY(store_endpoint(cluster, endpoint));
   return check_running_settings(cluster, before);
 }

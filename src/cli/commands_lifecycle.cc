@@ -31,6 +31,12 @@ Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const Te
   return endpoints;
 }
 
+Status check_not_moving(const TenantConfig& tenant) {
+  if (!tenant.moving_to) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("tenant {0} is moving: finish that first, with 'helium tenant migrate {0} --to {1}'",
+                                               to_string(tenant.id), *tenant.moving_to));
+}
+
 // The pageserver first: it may refuse. What it has deleted already, or never had, is as good.
 Status delete_with_endpoints(const Cluster& cluster, const std::string& path, const std::vector<Endpoint>& endpoints) {
   const Notice notice("the pageserver to remove layers and WAL");
@@ -149,6 +155,7 @@ Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id));
   HELIUM_TRY(delete_with_endpoints(cluster, tenant_path(id), endpoints));
   for (const TimelineConfig& timeline : tenant->timelines) {
@@ -166,6 +173,7 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  HELIUM_TRY(check_not_moving(*tenant));
   if (!attached) HELIUM_TRY(stopped_endpoints(cluster, tenant->id));
   const Notice notice("the pageserver and the object store");
   const auto done = call_pageserver(cluster.config, "POST", tenant_path(tenant->id) + (attached ? "/attach" : "/detach"), nullptr,

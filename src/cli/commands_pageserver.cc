@@ -1,13 +1,15 @@
-// pageserver start, stop, status, list, add, remove.
+// pageserver start, stop, status, list, add, remove, drain; tenant migrate.
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
 #include "cli/endpoints.h"
+#include "cli/migration.h"
 #include "cli/output.h"
 #include "cli/ports.h"
 #include "cli/text.h"
+#include "cli/timelines.h"
 
 namespace helium::cli {
 namespace {
@@ -42,6 +44,14 @@ Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted,
   return fail(ErrorCode::kNotFound, fmt::format("no port above {} is free: pass --port and --http-port", last));
 }
 
+// A move that was interrupted on its way from `drained` goes on to where it was going, if that one answers.
+Status move_away(Cluster& cluster, const TenantConfig& tenant, uint64_t drained, std::optional<uint64_t> to) {
+  const uint64_t heading = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
+  if (!to && heading != drained && check_pageserver(cluster.config, heading)) to = heading;
+  HELIUM_ASSIGN(const uint64_t target, to ? *to : choose_pageserver(cluster.config, drained));
+  return migrate_tenant(cluster, tenant.id, target);
+}
+
 }  // namespace
 
 Status start_pageserver(std::optional<uint64_t> id) {
@@ -49,7 +59,8 @@ Status start_pageserver(std::optional<uint64_t> id) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const std::vector<Daemon> daemons, pageserver_daemons(cluster, id));
-  return start_daemons(daemons);
+  HELIUM_TRY(start_daemons(daemons));
+  return forget_moved_tenants(cluster);
 }
 
 Status stop_pageserver(std::optional<uint64_t> id, StopMode mode) {
@@ -128,6 +139,26 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(cluster.store());
   say("pageserver {} has left the cluster; nothing uses its folder '{}' any more", id, daemon.files.folder.string());
   return {};
+}
+
+Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_TRY(cluster.config.find_pageserver(id));
+  if (to == id) return fail(ErrorCode::kInvalid, fmt::format("--to {} is the pageserver that is drained: name another", id));
+  if (to) HELIUM_TRY(check_pageserver(cluster.config, *to));
+  else HELIUM_TRY(choose_pageserver(cluster.config, id));
+  Status first;
+  for (const TenantConfig& tenant : std::vector(cluster.config.tenants)) {
+    if (tenant.needs_pageserver(id)) keep_first(first, move_away(cluster, tenant, id, to));
+  }
+  if (first) say("pageserver {0} has no tenants: 'helium pageserver remove {0}' takes it out of the cluster", id);
+  return first;
+}
+
+Status migrate_tenant_command(const std::string& tenant_id, uint64_t to) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  return migrate_tenant(cluster, tenant->id, to);
 }
 
 }  // namespace helium::cli

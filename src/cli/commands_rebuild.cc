@@ -1,9 +1,7 @@
 // timeline rebuild: what the pageserver has of a branch is made anew from the branch's WAL.
 
 #include <algorithm>
-#include <chrono>
 #include <nlohmann/json.hpp>
-#include <thread>
 #include <vector>
 
 #include "cli/commands.h"
@@ -16,10 +14,6 @@
 namespace helium::cli {
 namespace {
 
-using RebuildClock = std::chrono::steady_clock;
-constexpr auto kRebuildPoll = std::chrono::milliseconds(100);
-constexpr auto kRebuildStuck = std::chrono::seconds(60);  // nothing came for so long
-
 // The branch and all that hang on it.
 std::vector<const TimelineConfig*> with_branches(const TenantConfig& tenant, const TimelineConfig& root) {
   std::vector<const TimelineConfig*> branches{&root};
@@ -27,31 +21,6 @@ std::vector<const TimelineConfig*> with_branches(const TenantConfig& tenant, con
     for (const TimelineConfig& timeline : tenant.timelines)
       if (timeline.ancestor_id == branches[i]->id) branches.push_back(&timeline);
   return branches;
-}
-
-// Until the pageserver has again what it had, and all that is in WAL.
-Status wait_until_rebuilt(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn had) {
-  Lsn last;
-  auto moved = RebuildClock::now();
-  auto told = moved;
-  while (true) {
-    HELIUM_ASSIGN(const PageserverTimeline now, pageserver_timeline(config, id));
-    if (now.readable_lsn >= had) return {};
-    const auto time = RebuildClock::now();
-    if (now.readable_lsn != last) {
-      last = now.readable_lsn;
-      moved = time;
-    }
-    if (time - moved > kRebuildStuck)
-      return fail(ErrorCode::kTimeout, fmt::format("branch '{}' stays at {} of {}{}: its WAL is still there, see the pageserver's log",
-                                                   name, to_string(last), to_string(had),
-                                                   now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"));
-    if (time - told > std::chrono::seconds(1)) {
-      told = time;
-      fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(had));
-    }
-    std::this_thread::sleep_for(kRebuildPoll);
-  }
 }
 
 }  // namespace
@@ -79,7 +48,7 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
     order["safekeepers"].push_back(to_string(cluster.config.address_for_others(*cluster.config.find_safekeeper(id)).pg()));
   HELIUM_TRY(order_rebuild(cluster.config, {tenant->id, root->id}, order.dump()));
   for (size_t i = 0; i < branches.size(); ++i) {
-    HELIUM_TRY(wait_until_rebuilt(cluster.config, {tenant->id, branches[i]->id}, branches[i]->branch_name, had[i]));
+    HELIUM_TRY(follow_ingest(cluster.config, {tenant->id, branches[i]->id}, branches[i]->branch_name, had[i]));
     say("branch '{}' was made anew from its WAL, {} to {}", branches[i]->branch_name, to_string(branches[i]->start_lsn),
         to_string(had[i]));
   }

@@ -188,6 +188,17 @@ void ClusterConfig::forget_tenant(TenantId id) {
   std::erase_if(tenants, [&](const TenantConfig& each) { return each.id == id; });
 }
 
+void TenantConfig::begin_move(uint64_t to) {
+  if (moving_to && moving_to != pageserver) left_at.insert(*moving_to);
+  left_at.erase(to);
+  moving_to = to;
+}
+
+void TenantConfig::arrive() {
+  if (moving_to != pageserver) left_at.insert(pageserver);
+  pageserver = moving_to.value();
+}
+
 const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) const {
   const auto found = std::ranges::find(timelines, branch_name, &TimelineConfig::branch_name);
   return found == timelines.end() ? nullptr : &*found;

@@ -99,6 +99,8 @@ struct TenantConfig {
   std::set<uint64_t> left_at;         // other pageservers that may still have it on their disks
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
+  void begin_move(uint64_t to);  // in place of one that is unfinished
+  void arrive();                 // `moving_to` has attached it
   bool needs_pageserver(uint64_t which) const {
     return pageserver == which || moving_to == which || (moving_to && left_at.contains(which));
   }

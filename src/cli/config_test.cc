@@ -81,6 +81,20 @@ TEST(Config, ANewPageserverHasANewIdAndIsAmongTheEmptiest) {
   EXPECT_THAT(config.emptiest_pageservers(), testing::ElementsAre(1, 5, 3));
 }
 
+TEST(Config, MovesThatReplaceEachOtherRememberAllButTheOwner) {
+  TenantConfig tenant;
+  tenant.begin_move(2);
+  tenant.begin_move(3);
+  tenant.arrive();
+  EXPECT_THAT(tenant.left_at, testing::ElementsAre(1, 2));
+  for (int repeated = 0; repeated < 2; ++repeated) {
+    tenant.begin_move(1);
+    tenant.arrive();
+    EXPECT_EQ(tenant.pageserver, 1u);
+    EXPECT_THAT(tenant.left_at, testing::ElementsAre(2, 3));
+  }
+}
+
 TEST(Config, APortOfTheClusterHasAName) {
   EXPECT_EQ(port_owner(sample(), 7677), "safekeeper 2's HTTP");
   EXPECT_EQ(port_owner(sample(), 50051), "the storage broker");

@@ -8,8 +8,10 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 #include <set>
+#include <thread>
 #include <tuple>
 
+#include "cli/failpoint.h"
 #include "cli/names.h"
 #include "cli/output.h"
 #include "cli/ports.h"
@@ -61,6 +63,13 @@ Readiness compute_readiness(const std::string& body) {
   return word == "failed" ? Readiness::kFailed : Readiness::kNotYet;
 }
 
+json pageserver_fields(const ClusterConfig& config, const TenantId& id) {
+  json fields{{"pageserver", to_string(config.address_for_others(config.pageserver_of(id)))}};
+  if (const TenantConfig* tenant = config.find_tenant(id); tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
+    fields["next_pageserver"] = to_string(config.address_for_others(*config.find_pageserver(*tenant->moving_to)));
+  return fields;
+}
+
 }  // namespace
 
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
@@ -81,13 +90,14 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"host", config.host},
                  {"pg_port", endpoint.pg_port},
                  {"http_port", endpoint.http_port},
-                 {"pageserver", to_string(config.address_for_others(config.pageserver_of(endpoint.tenant)))},
                  {"safekeepers", std::move(safekeepers)},
                  {"generation", timeline.generation},
                  {"pg_bin_dir", pg_bin_dir.string()},
                  {"settings", endpoint.settings},
                  {"wanted", endpoint.wanted ? "running" : "stopped"},
                  {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
+  out.update(pageserver_fields(config, endpoint.tenant));
+  if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (storage.is_known()) {
     out["cluster_id"] = storage.id;
     out["cluster_folder"] = storage.folder;
@@ -108,6 +118,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.pg_port = in.at("pg_port").get<uint16_t>();
     endpoint.http_port = in.at("http_port").get<uint16_t>();
     endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
+    endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
     endpoint.wanted = in.value("wanted", "stopped") == "running";
     endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";
     return endpoint;
@@ -254,14 +265,37 @@ std::string_view to_string(ComputeState state) {
   return "unknown";
 }
 
+Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint) {
+  return http::expect_ok(
+      http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
+}
+
+Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
+  constexpr std::chrono::seconds kPatience{10};  // an agent opens its HTTP port a moment after it began to exist
+  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  const std::string body = pageserver_fields(cluster.config, endpoint.tenant).dump();
+  while (find_compute(cluster, endpoint)) {
+    const auto response = http::request({cluster.config.host, endpoint.http_port}, "PUT", "/v1/pageserver", body, kPatience);
+    may_die_here();
+    const Result<std::string> told = http::expect_ok(response);
+    if (told) break;
+    if (response || std::chrono::steady_clock::now() >= deadline) {
+      return fail(told.error().code,
+                  fmt::format("endpoint '{0}' cannot be told of its pageserver ({1}): 'helium endpoint restart {0}' mends that",
+                              endpoint.name, told.error().code == ErrorCode::kNotFound ? "it is of an earlier release" : told.error().message));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  }
+  return {};
+}
+
 ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
     return fs::exists(cluster.endpoint_files(endpoint.name).folder / kFencedFile, ignored) ? ComputeState::kFenced
                                                                                            : ComputeState::kStopped;
   }
-  const Result<std::string> body = http::expect_ok(
-      http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
+  const Result<std::string> body = ask_compute(cluster, endpoint);
   // An agent opens its HTTP port a moment after it began to exist.
   if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kSilent : ComputeState::kStarting;
   const std::string word = state_word(*body);
@@ -329,8 +363,7 @@ Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const 
 }
 
 std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint) {
-  const Result<std::string> body = http::expect_ok(
-      http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
+  const Result<std::string> body = ask_compute(cluster, endpoint);
   std::vector<std::string> notices;
   if (!body) return notices;
   const json status = json::parse(*body, nullptr, false);

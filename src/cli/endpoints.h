@@ -28,6 +28,7 @@ struct Endpoint {
   std::map<std::string, std::string> settings;  // postgresql.conf settings that stay with the endpoint
   bool wanted = false;          // it was started and not stopped: 'helium start' starts it
   bool ports_are_chosen = true; // by the user; others may be exchanged when somebody has them
+  std::map<std::string, std::string> backpressure;  // limits by lag, as typed, where they are not the usual ones
 
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
@@ -61,6 +62,11 @@ std::string_view to_string(ComputeState state);
 // From the agent's own word; kStopped when no process of it runs, kFenced when that is since another compute took its
 // branch, kSilent when it runs and does not answer.
 ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint);
+
+// The JSON of its agent's /v1/status.
+Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
+// Tells one that runs where its tenant is, and where it is moving to. Call under the cluster's lock.
+Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
 
 // The state, and by whom it was fenced, as far as is known: "fenced by db".
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);

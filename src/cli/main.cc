@@ -314,6 +314,15 @@ void add_layer_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return dump_layers(files, with_entries); }; });
 }
 
+void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
+  command
+      ->add_option("--backpressure", limits,
+                   "at which lag of the pageserver writers begin to be slowed, and are all but stopped, or LAG=off (may be "
+                   "repeated); usually received=64MB:512MB, flushed=1GB:8GB, uploaded=8GB:64GB")
+      ->type_name("LAG=SOFT:HARD")
+      ->allow_extra_args(false);
+}
+
 void add_endpoint_commands(CommandLine& line) {
   CLI::App* group = add_group(line.app, "endpoint", "create, change, start, stop and list endpoints (an endpoint is a PostgreSQL server)");
   static std::string name;
@@ -329,6 +338,7 @@ void add_endpoint_commands(CommandLine& line) {
       ->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("-c", create.settings, "a PostgreSQL setting that stays with the endpoint, name=value (may be repeated)")
       ->allow_extra_args(false);
+  add_backpressure(command, create.backpressure);
   command->callback([&line] { line.action = [] { return create_endpoint(create); }; });
 
   static EndpointSetOptions set;
@@ -338,6 +348,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("--unset", set.unset, "the name of a setting that it had (may be repeated)")->allow_extra_args(false);
   command->add_option("--pg-port,--port", set.pg_port, "port for clients")->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("--http-port", set.http_port, "port for status and metrics")->check(CLI::Range(1, 65535).description("PORT"));
+  add_backpressure(command, set.backpressure);
   command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
 
   static bool all = false;
@@ -370,6 +381,10 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("--tenant-id", tenant_id, "only those of this tenant");
   command->add_flag("--json", as_json, "as JSON");
   command->callback([&line] { line.action = [] { return list_endpoints(tenant_id, as_json); }; });
+  command = add_command(*group, "status", "its state, how far its storage is, and whether writers are slowed");
+  command->add_option("name", name, "the endpoint")->required();
+  command->add_flag("--json", as_json, "as JSON");
+  command->callback([&line] { line.action = [] { return endpoint_status(name, as_json); }; });
 }
 
 void add_safekeeper_commands(CommandLine& line) {
@@ -418,7 +433,7 @@ void add_safekeeper_commands(CommandLine& line) {
 void add_pageserver_commands(CommandLine& line) {
   static StopMode mode = StopMode::kFast;
   static std::optional<uint64_t> id;
-  CLI::App* group = add_group(line.app, "pageserver", "the pageservers: start and stop one, add and remove one");
+  CLI::App* group = add_group(line.app, "pageserver", "the pageservers: start and stop one, add, drain and remove one");
   const auto add = [&](const char* name, const char* description, const Action& action) {
     return add_command(*group, name, description)->callback([&line, action] { line.action = action; });
   };
@@ -444,6 +459,16 @@ void add_pageserver_commands(CommandLine& line) {
   add_budgets(command, added, "as the newest one", "as the newest one");
   command = add("remove", "stop one that has no tenants, and take it out of the cluster", [] { return remove_pageserver(*id); });
   command->add_option("id", id, "which pageserver")->required();
+
+  static std::optional<uint64_t> to;
+  command = add("drain", "move all its tenants to others; it may be dead", [] { return drain_pageserver(*id, to); });
+  command->add_option("id", id, "which pageserver")->required();
+  command->add_option("--to", to, "where they go; each to the one with the fewest tenants if not given");
+  static std::string tenant_id;
+  command = add_command(*line.app.get_subcommand("tenant"), "migrate", "move a tenant to another pageserver; its endpoints go on");
+  add_tenant_id(command, tenant_id, "--tenant-id,tenant_id");
+  command->add_option("--to", to, "the pageserver")->required();
+  command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
 }
 
 void add_broker_commands(CommandLine& line) {

@@ -197,6 +197,11 @@ std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) 
       if (troubled[*id].why.empty()) troubled.erase(*id);
     }
   }
+  for (const TenantConfig& tenant : config.tenants) {
+    if (!tenant.moving_to) continue;
+    troubled[tenant.id] = {"moving", fmt::format("if that was interrupted, 'helium tenant migrate {} --to {}' goes on",
+                                                 to_string(tenant.id), *tenant.moving_to)};
+  }
   return troubled;
 }
 

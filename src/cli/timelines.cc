@@ -99,9 +99,6 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
                           timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error));
 }
 
-namespace {
-
-// Of the safekeepers that have its WAL.
 std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline) {
   std::vector<HostPort> addresses;
   for (const uint64_t member : timeline.members) {
@@ -111,6 +108,8 @@ std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineC
   }
   return addresses;
 }
+
+namespace {
 
 // Whether the error says that nothing was made, and never will be.
 bool is_refusal(const Error& error) {

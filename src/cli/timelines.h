@@ -23,6 +23,9 @@ Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::st
 // kExists when the tenant has a branch of that name; kInvalid for a bad name.
 Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name);
 
+// Of the safekeepers that have its WAL.
+std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline);
+
 // Makes a timeline known to all safekeepers that have not confirmed it yet and answer now; notes who confirmed: who did is
 // never told again. On the first call the cluster's safekeepers become its members. kUnavailable when a majority has not
 // confirmed. Call under the cluster's lock, with a `timeline` of its configuration, which is stored.

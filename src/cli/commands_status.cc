@@ -1,0 +1,82 @@
+// endpoint status: what an agent says of itself, its storage and its backpressure.
+
+#include <nlohmann/json.hpp>
+
+#include "base/quantity.h"
+#include "cli/commands.h"
+#include "cli/endpoints.h"
+#include "cli/output.h"
+#include "cli/text.h"
+
+namespace helium::cli {
+namespace {
+
+using nlohmann::json;
+
+// The agent's own status, if it gives one, with what only we know.
+json status_of(const Cluster& cluster, const Endpoint& endpoint) {
+  const ClusterConfig& config = cluster.config;
+  const ComputeState state = compute_state(cluster, endpoint);
+  const bool may_answer = state != ComputeState::kStopped && state != ComputeState::kFenced && state != ComputeState::kSilent;
+  json status = json::parse(may_answer ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);
+  if (!status.is_object()) status = json::object();
+  status.update({{"endpoint", endpoint.name},
+                 {"status", describe_state(cluster, endpoint, state)},
+                 {"branch_name", endpoint.branch_name},
+                 {"tenant_id", to_string(endpoint.tenant)},
+                 {"timeline_id", to_string(endpoint.timeline)}});
+  json& used = status["pageserver"];
+  if (!used.is_object()) used = {{"address", to_string(config.address_for_others(config.pageserver_of(endpoint.tenant)))}};
+  for (const PageserverConfig& pageserver : config.pageservers) {
+    if (used["address"] == to_string(config.address_for_others(pageserver))) used["id"] = pageserver.id;
+  }
+  return status;
+}
+
+std::string shown(const json& value) { return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump(); }
+std::string shown_size(const json& bytes) { return bytes.is_number() ? format_size(bytes.get<uint64_t>()) : "-"; }
+double seconds_of(const json& value) { return value.is_number() ? value.get<double>() : 0; }
+
+void print_backpressure(json& pressure) {
+  if (const std::string cause = shown(pressure["slowed_by"]); pressure.contains(cause)) {
+    say("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver has not {} {} of it",
+        1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, shown_size(pressure[cause]["lag_bytes"]));
+  } else {
+    say("writers      not slowed{}", pressure["received"]["lsn"].is_null() ? ": the pageserver does not say how far it is" : "");
+  }
+  say("held back    {:.1f} s since the start", seconds_of(pressure["waited_seconds"]));
+  std::vector<std::vector<std::string>> rows;
+  for (const char* name : {"received", "flushed", "uploaded"}) {
+    json& lag = pressure[name];
+    rows.push_back({name, shown(lag["lsn"]), shown_size(lag["lag_bytes"]), shown_size(lag["soft_bytes"]), shown_size(lag["hard_bytes"])});
+  }
+  fmt::print("\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
+}
+
+void print_endpoint_status(json status) {
+  const auto absence = [](json& peer) { return peer["connected"] == false ? ", not connected" : ""; };
+  json& pageserver = status["pageserver"];
+  say("endpoint     {}, on branch '{}'", shown(status["endpoint"]), shown(status["branch_name"]));
+  say("state        {}", shown(status["status"]));
+  say("pageserver   {} at {}{}", shown(pageserver["id"]), shown(pageserver["address"]), absence(pageserver));
+  if (!status.contains("lsn")) return;
+  say("WAL          sent up to {}, committed up to {}, in term {}", shown(status["shipped_lsn"]), shown(status["lsn"]),
+      shown(status["term"]));
+  for (json& each : status["safekeepers"]) say("safekeeper   {} has {}{}", shown(each["id"]), shown(each["flush_lsn"]), absence(each));
+  if (status["waiting_for"] != "") say("waiting for  {}", shown(status["waiting_for"]));
+  if (status["error"] != "") say("last error   {}", shown(status["error"]));
+  if (status["backpressure"].is_object()) print_backpressure(status["backpressure"]);
+}
+
+}  // namespace
+
+Status endpoint_status(const std::string& name, bool as_json) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
+  const json status = status_of(cluster, endpoint);
+  if (as_json) say("{}", status.dump(2));
+  else print_endpoint_status(status);
+  return {};
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,248 @@
+"""Several pageservers: tenants are placed, move under load, and leave one that died; of two owners the older changes nothing."""
+
+import contextlib
+import itertools
+import json
+import os
+import re
+import signal
+import threading
+import urllib.error
+
+import pytest
+
+from harness import Cluster, http, parse_lsn, wait_until
+
+PAGES = 3000
+
+
+class TwoPageservers(Cluster):
+    """Daemons "ps1" and "ps2"; there are ports for a third."""
+
+    def port_options(self):
+        self.pageserver_port, self.pageserver_http = self.first_port + 14, self.first_port + 17
+        self.expect_log("the tenant is no longer ours")
+        return [*super().port_options(), "--num-pageservers", "2"]
+
+    def pid_file(self, daemon):
+        return self.repo / f"pageserver_{daemon[2:]}" / "pageserver.pid" if daemon.startswith("ps") else super().pid_file(daemon)
+
+    def ask(self, number, method, path, body=None):
+        return http(method, self.pageserver_http + number - 1, path, body)
+
+    def states(self, number):
+        return [tenant["state"] for tenant in self.ask(number, "GET", "/v1/tenant")]
+
+    def migrate(self, to, **options):
+        return self.run("tenant", "migrate", self.tenant_id, "--to", str(to), **options)
+
+    def placement(self):
+        return {each["id"]: len(each["tenants"]) for each in json.loads(self.helium("pageserver", "list", "--json"))}
+
+    def check_only_at(self, number):
+        """Commands, disks and running endpoints agree."""
+        tenant = json.loads(self.helium("tenant", "list", "--json"))[0]
+        assert tenant["pageserver"] == number and not {"moving", "unattached", "detached"} & tenant.keys()
+        assert [path.parts[-3] for path in self.repo.glob(f"pageserver_*/tenants/{self.tenant_id}")] == [f"pageserver_{number}"]
+        wanted = {"address": f"127.0.0.1:{self.pageserver_port + number - 1}", "connected": True}
+        wait_until(lambda: all(each.status()["pageserver"] == wanted for each in self.endpoints.values()), what="the change-over")
+
+    def objects(self):
+        return {path: path.stat().st_mtime_ns for folder in ("claims", "tenants")
+                for path in (self.repo / "object_store" / folder).rglob("*") if path.is_file()}
+
+
+@pytest.fixture
+def two(make_cluster_of):
+    return make_cluster_of(TwoPageservers)
+
+
+def cold_endpoint(cluster):
+    """With a table of one row a page, none of which it has."""
+    main = cluster.endpoint(settings={"autovacuum": "off"})
+    main.sql(f"CREATE TABLE t WITH (fillfactor = 10) AS SELECT n, 0 AS seen, repeat('x', 500) FROM generate_series(0, {PAGES - 1}) n")
+    main.restart()
+    return main
+
+
+@contextlib.contextmanager
+def load(endpoint):
+    """One session reads page after page that only a pageserver has, and commits a change of it. Yields a wait for some more."""
+    done, errors, enough = [], [], threading.Event()
+
+    def work():
+        try:
+            with endpoint.connect() as session:
+                while not enough.wait(0.02):
+                    n = len(done) * 997 % PAGES  # nothing to read ahead
+                    where = f"ctid >= '({n},0)' AND ctid < '({n + 1},0)'"
+                    assert session.execute(f"UPDATE t SET seen = seen + 1 WHERE {where} RETURNING n").fetchall() == [(n,)]
+                    done.append(n)
+        except Exception as error:
+            errors.append(error)
+
+    def goes_on():
+        wanted = len(done) + 3
+        wait_until(lambda: errors or len(done) >= wanted, 60, "reads and commits")
+        assert not errors
+
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    try:
+        goes_on()
+        yield goes_on
+        goes_on()
+    finally:
+        enough.set()
+    thread.join()
+    assert not errors and endpoint.status()["restarts"] == 0
+    metrics = dict(re.findall(r"^helium_compute_(\w+) (\S+)$", http("GET", endpoint.http_port, "/metrics"), re.M))
+    assert float(metrics["page_errors_total"]) == 0 and float(metrics["cache_blocks_wanted_total"]) >= min(len(done), PAGES)
+    # Its next life asks where this one did.
+    os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
+    wait_until(lambda: (status := endpoint.status())["restarts"] == 1 and status["status"] == "running", 60, "the next life")
+    assert endpoint.sql("SELECT count(*), sum(seen) FROM t") == [(PAGES, len(done))]
+
+
+def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
+    main = cold_endpoint(two)
+    two.branch("kid")
+    at = 1
+    with load(main) as goes_on:
+        for step, mend in zip(itertools.count(1, size(2, 1)), itertools.cycle(["again", "back", "start"])):
+            ended = two.migrate(3 - at, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+            assert ended.returncode in (0, -signal.SIGKILL), ended.stderr
+            goes_on()
+            if mend == "start":
+                two.start()
+                at = 2 - two.placement()[1]
+            else:
+                at = at if mend == "back" else 3 - at
+                two.migrate(at)
+            two.check_only_at(at)
+            if ended.returncode == 0:
+                break
+        assert step > 12
+        two.migrate(1)
+        two.helium("storage_broker", "stop")
+        two.migrate(2)
+        two.helium("pageserver", "stop", "1")
+    assert two.endpoint("kid").sql("SELECT count(*), sum(seen) FROM t") == [(PAGES, 0)]
+    assert "problems: 0" in two.helium("fsck")
+
+
+def test_a_compute_finds_the_new_pageserver_by_itself_after_an_interrupted_move(two):
+    with load(cold_endpoint(two)) as goes_on:
+        for step in itertools.count(1):
+            assert two.migrate(2, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
+            if two.states(2):
+                break
+        two.kill("ps1")
+        goes_on()
+        assert "is moving" in two.helium("tenant", "list") and "is moving" in two.refused("tenant", "attach")
+        assert "has tenant" in two.refused("pageserver", "remove", "2")
+
+
+def test_a_dead_pageserver_is_replaced_and_takes_nothing_back(two):
+    main = cold_endpoint(two)
+    (two.repo / "pageserver_2" / "initdb_cache").symlink_to(two.repo / "pageserver_1" / "initdb_cache")
+    assert "created on pageserver 2" in two.helium("tenant", "create")
+    two.helium("tenant", "create", "--pageserver", "1")
+    assert "has 1 and 2" in two.refused("tenant", "create", "--pageserver", "7")
+    assert "has 1 and 2" in two.refused("tenant", "migrate", "--to", "7")
+    with load(main):
+        two.kill("ps1")
+        assert "pageserver drain 1" in two.refused("pageserver", "remove", "1")
+        two.helium("pageserver", "add")
+        two.helium("pageserver", "drain", "1")
+    assert two.placement() == {1: 0, 2: 2, 3: 1}
+    assert "does not answer" in two.refused("tenant", "migrate", "--to", "1")
+    two.branch("kid")
+    two.helium("pageserver", "stop")
+    before = two.objects()
+    two.helium("pageserver", "start", "1")
+    assert two.states(1) == [] and two.objects() == before
+    two.helium("pageserver", "remove", "1")
+    two.helium("pageserver", "restart")
+    two.wait_for_attach()
+    two.check_only_at(3)
+    assert two.placement() == {2: 2, 3: 1}
+
+
+def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
+    two.expect_log("no longer belongs to this pageserver")
+    tenant, timeline = f"/v1/tenant/{two.tenant_id}", two.timeline_path()
+    main = two.endpoint()
+    main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
+    kid, _ = two.branch("kid")
+    two.helium("tenant", "config", "--pitr-interval", "0")
+    with pytest.raises(urllib.error.HTTPError, match="409"):
+        two.ask(1, "POST", tenant + "/forget")
+    two.ask(2, "POST", tenant + "/attach")
+    assert two.states(1) == two.states(2) == ["Active"]
+    uploaded = parse_lsn(two.ask(2, "GET", timeline)["remote_consistent_lsn"])
+    two.kill("ps2")  # so that whatever changes from here on is the older one's doing
+    before = two.objects()
+
+    main.sql("UPDATE t SET x = 2 * x")
+    two.wait_for_ingest(main.lsn())
+    flushed = two.checkpoint()["disk_consistent_lsn"]
+    branch = {"new_timeline_id": "1" * 32, "ancestor_timeline_id": two.main_id}
+    for request in [("PUT", tenant + "/upload"), ("PUT", timeline + "/gc"), ("PUT", timeline + "/evict"),
+                    ("POST", tenant + "/timeline", branch), ("POST", timeline + "/lsn_lease", {"lsn": flushed}),
+                    ("PUT", tenant + "/config", {"pitr_interval_seconds": 5}), ("DELETE", two.timeline_path(kid)), ("DELETE", tenant)]:
+        with pytest.raises(urllib.error.HTTPError, match="503"):
+            two.ask(1, *request)
+    wait_until(lambda: (lags := main.status()["backpressure"])["received"]["lsn"] and not lags["uploaded"]["lsn"],
+               what="that nobody waits for its uploads")
+    two.helium("pageserver", "restart", "1")
+    wait_until(lambda: two.states(1) == ["Stale"], what="that its next life knows, too")
+    assert two.objects() == before
+    assert max(parse_lsn(two.safekeeper(n)["remote_consistent_lsn"]) for n in (1, 2, 3)) <= uploaded < parse_lsn(flushed)
+
+    # A put of the dead life arrives late: its last index, which names layers that the store never got.
+    local = two.repo / "pageserver_1" / "tenants" / two.tenant_id / "timelines" / two.main_id / "index"
+    (two.repo / "object_store" / "tenants" / two.tenant_id / "index" / two.main_id / f"{1:08x}-{999:016x}").write_bytes(local.read_bytes())
+    two.helium("pageserver", "start", "2")
+    two.migrate(2)
+    main.restart()
+    assert main.value("SELECT sum(x) FROM t") == 2 * 500_500
+    assert two.endpoint("kid").value("SELECT sum(x) FROM t") == 500_500
+    two.check_only_at(2)
+    assert "problems: 0" in two.helium("fsck")
+
+
+def test_safekeepers_hear_of_an_upload_that_comes_when_no_wal_is_streamed(cluster):
+    cluster.endpoint().stop()
+    end = cluster.branch("end")[1]
+    cluster.wait_for_ingest(end)
+    for name in ("sk1", "sk2", "sk3"):
+        cluster.restart(name)
+    wait_until(lambda: cluster.timeline()["wal_source"] == "", what="the end of the stream")
+    cluster.checkpoint()
+    wait_until(lambda: all(cluster.safekeeper(n).get("remote_consistent_lsn") == end for n in (1, 2, 3)), 60, "that all have heard")
+
+
+@pytest.mark.long
+def test_a_tenant_moves_to_and_fro_under_pgbench_and_away_from_a_pageserver_that_hangs(make_cluster_of):
+    two = make_cluster_of(TwoPageservers, init_options=["--disk-budget", "8MB", "--memory-budget", "16MB"])
+    main = two.endpoint()
+    main.pgbench_init(10)
+    two.helium("tenant", "config", "--pitr-interval", "0")
+    main.restart()
+    run = main.start_pgbench(30, 4, "-R", "300")
+    for to in (2, 1) * 5:
+        two.migrate(to)
+        two.helium("tenant", "gc")
+    os.kill(two.pid("ps1"), signal.SIGSTOP)
+    two.helium("pageserver", "drain", "1")
+    two.helium("tenant", "compact", "--images")
+    os.kill(two.pid("ps1"), signal.SIGCONT)
+    transactions = run.finish()
+    assert main.status()["restarts"] == 0
+    two.start()
+    two.check_only_at(2)
+    main.restart()
+    assert main.check_pgbench_sums() == transactions
+    main.amcheck()
+    assert "problems: 0" in two.helium("fsck")
