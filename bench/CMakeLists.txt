@@ -14,3 +14,8 @@ target_link_libraries(redo_bench PRIVATE redo source_dir)
 find_package(CLI11 REQUIRED)
 add_executable(wal_replay EXCLUDE_FROM_ALL wal_replay.cc)
 target_link_libraries(wal_replay PRIVATE redo io nlohmann_json::nlohmann_json CLI11::CLI11)
+
+# cmake --build --preset release --target pageserver_bench. Its records are made by the test support.
+add_executable(pageserver_bench EXCLUDE_FROM_ALL pageserver_bench.cc)
+target_link_libraries(pageserver_bench PRIVATE pageserver source_dir GTest::gtest)
+target_compile_options(pageserver_bench PRIVATE -O1)

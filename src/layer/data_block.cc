@@ -90,38 +90,45 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
 }
 
 void DataBlockBuilder::header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size) {
-  offsets_.push_back(static_cast<uint32_t>(sizeof(uint32_t) + entries_.size()));
-  entries_.raw(position.key.view());
-  entries_.lsn(position.lsn);
-  entries_.u8(static_cast<uint8_t>(kind));
-  entries_.u8(flags);
-  entries_.u32(value_size);
+  offsets_.push_back(static_cast<uint32_t>(size_));
+  std::array<std::byte, kEntryHeaderSize> header;
+  store(&header[0], position.key);
+  store(&header[kKeySize], position.lsn.bytes());
+  store(&header[26], kind);
+  store(&header[27], flags);
+  store(&header[28], value_size);
+  append(header);
 }
 
 uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool will_init, ByteView value) {
   CHECK(value.size() <= kValueSizeMax);
   header(position, kind, will_init ? kEntryWillInit : 0, static_cast<uint32_t>(value.size()));
-  const auto value_offset = static_cast<uint32_t>(sizeof(uint32_t) + entries_.size());
-  entries_.raw(value);
+  const auto value_offset = static_cast<uint32_t>(size_);
+  append(value);
   return value_offset;
 }
 
 void DataBlockBuilder::add_reference(const Position& position, ValueKind kind, bool will_init, uint32_t value_size,
                                      const ValueRef& to) {
   header(position, kind, static_cast<uint8_t>((will_init ? kEntryWillInit : 0) | kEntryReference), value_size);
-  entries_.u64(to.block.offset);
-  entries_.u32(to.block.size);
-  entries_.u32(to.value_offset);
+  std::array<std::byte, kReferenceSize> reference;
+  store<uint64_t>(&reference[0], to.block.offset);
+  store<uint32_t>(&reference[8], to.block.size);
+  store<uint32_t>(&reference[12], to.value_offset);
+  append(reference);
+}
+
+void DataBlockBuilder::append(ByteView bytes) {
+  if (size_ + bytes.size() > buffer_.size()) buffer_.resize(size_ + size_ / 2 + bytes.size());
+  if (!bytes.empty()) std::memcpy(&buffer_[size_], bytes.data(), bytes.size());
+  size_ += bytes.size();
 }
 
 Bytes DataBlockBuilder::finish() {
-  ByteWriter raw;
-  raw.u32(static_cast<uint32_t>(offsets_.size()));
-  raw.raw(entries_.view());
-  for (const uint32_t offset : offsets_) raw.u32(offset);
-  entries_ = ByteWriter();
+  append(std::as_bytes(std::span(offsets_)));
+  store(buffer_.data(), static_cast<uint32_t>(offsets_.size()));
   offsets_.clear();
-  return raw.take();
+  return Bytes(buffer_.data(), buffer_.data() + std::exchange(size_, sizeof(uint32_t)));
 }
 
 Status DataBlock::validate(ByteView raw, uint64_t file_offset) {

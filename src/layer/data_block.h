@@ -87,12 +87,14 @@ class DataBlockBuilder {
   void add_reference(const Position& position, ValueKind kind, bool will_init, uint32_t value_size, const ValueRef& to);
 
   bool empty() const { return offsets_.empty(); }
-  size_t raw_size() const { return sizeof(uint32_t) + entries_.size() + offsets_.size() * sizeof(uint32_t); }
+  size_t raw_size() const { return size_ + offsets_.size() * sizeof(uint32_t); }
   Bytes finish();  // the raw block; the builder is empty again
 
  private:
   void header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size);
-  ByteWriter entries_;
+  void append(ByteView bytes);
+  Bytes buffer_;                    // serves block after block
+  size_t size_ = sizeof(uint32_t);  // of it: the count and the entries
   std::vector<uint32_t> offsets_;
 };
 

@@ -5,27 +5,12 @@
 #include "base/check.h"
 
 namespace helium::layer {
-namespace {
 
-void put_be(uint8_t* to, uint32_t value) { store(to, __builtin_bswap32(value)); }
-
-uint64_t mix(uint64_t x) {
-  x ^= x >> 32;
-  x *= 0xD6E8FEB86659FD93u;
-  x ^= x >> 32;
-  x *= 0xD6E8FEB86659FD93u;
-  return x ^ (x >> 32);
-}
-
-}  // namespace
-
+// In the words in which it is hashed and compared: a load that spans several fresh stores has to wait for them.
 Key::Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e) {
-  bytes_[0] = static_cast<uint8_t>(kind);
-  put_be(&bytes_[1], a);
-  put_be(&bytes_[5], b);
-  put_be(&bytes_[9], c);
-  bytes_[13] = d;
-  put_be(&bytes_[14], e);
+  store(&bytes_[0], __builtin_bswap64(static_cast<uint64_t>(kind) << 56 | uint64_t{a} << 24 | b >> 8));
+  store(&bytes_[8], __builtin_bswap64(uint64_t{b} << 56 | uint64_t{c} << 24 | uint64_t{d} << 16 | e >> 16));
+  store(&bytes_[16], __builtin_bswap16(static_cast<uint16_t>(e)));
 }
 
 Key Key::from_bytes(ByteView bytes) {
@@ -85,13 +70,6 @@ Key Key::next() const {
   }
   CHECK(!"the largest key has no next");
   return key;
-}
-
-uint64_t Key::hash() const {
-  const auto first = load<uint64_t>(bytes_.data());
-  const auto second = load<uint64_t>(bytes_.data() + 8);
-  const auto last = load<uint16_t>(bytes_.data() + 16);
-  return mix(mix(first + 0x9E3779B97F4A7C15u) ^ (second + last * 0xC2B2AE3D27D4EB4Fu));
 }
 
 std::string to_string(const Key& key) {

@@ -83,16 +83,28 @@ class Key {
 
   // The smallest key above this one. Precondition: *this is not 18 times 0xFF.
   Key next() const;
-  uint64_t hash() const;  // stored in filters: never changes
+  // Stored in filters: never changes.
+  uint64_t hash() const { return mix(mix(word(0) + 0x9E3779B97F4A7C15u) ^ (word(8) + tail() * 0xC2B2AE3D27D4EB4Fu)); }
 
-  friend bool operator==(const Key& x, const Key& y) { return std::memcmp(x.bytes_.data(), y.bytes_.data(), kKeySize) == 0; }
+  friend bool operator==(const Key& x, const Key& y) { return x.tail() == y.tail() && x.word(8) == y.word(8) && x.word(0) == y.word(0); }
   friend std::strong_ordering operator<=>(const Key& x, const Key& y) {
-    return std::memcmp(x.bytes_.data(), y.bytes_.data(), kKeySize) <=> 0;
+    if (x.word(0) != y.word(0)) return __builtin_bswap64(x.word(0)) <=> __builtin_bswap64(y.word(0));
+    if (x.word(8) != y.word(8)) return __builtin_bswap64(x.word(8)) <=> __builtin_bswap64(y.word(8));
+    return __builtin_bswap16(x.tail()) <=> __builtin_bswap16(y.tail());
   }
 
  private:
   Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e);
   uint32_t field(size_t offset) const { return __builtin_bswap32(load<uint32_t>(bytes_.data() + offset)); }
+  uint64_t word(size_t offset) const { return load<uint64_t>(bytes_.data() + offset); }
+  uint16_t tail() const { return load<uint16_t>(bytes_.data() + 16); }
+  static uint64_t mix(uint64_t x) {
+    x ^= x >> 32;
+    x *= 0xD6E8FEB86659FD93u;
+    x ^= x >> 32;
+    x *= 0xD6E8FEB86659FD93u;
+    return x ^ (x >> 32);
+  }
 
   std::array<uint8_t, kKeySize> bytes_{};
 };

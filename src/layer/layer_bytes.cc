@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "layer/block_cache.h"
+#include "layer/reach.h"
 
 namespace helium::layer {
 
@@ -61,6 +62,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
 
   const Extents extents = extents_of(offset, size);
   std::unique_lock lock(mutex_);
+  if (coming_.contains(extents.first)) HELIUM_TRY(ReachLimit::allows(Reach::kObjectStore));
   fetched_.wait(lock, [&] { return !coming_.contains(extents.first) || home_->budget->store_is_away_; });
   bool is_in_part = !have_.empty();
   for (size_t i = extents.first; i < extents.end && is_in_part; ++i) is_in_part = have_[i];
@@ -89,6 +91,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
 }
 
 Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
+  HELIUM_TRY(ReachLimit::allows(Reach::kObjectStore));
   // A silent store holds one thread at a time, and leaves the others to what is local.
   DiskBudget& shared = *home_->budget;
   std::unique_lock probe(shared.probe_mutex_, std::defer_lock);

@@ -3,9 +3,27 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
+#include "layer/background.h"
 #include "layer/key_filter.h"
+#include "layer/reach.h"
 
 namespace helium::layer {
+namespace {
+
+constexpr uint64_t kJoinedGapBytes = 16 << 10, kJoinedReadBytes = 256 << 10;
+
+bool lies_in_data(const LayerHeader& header, const BlockRef& ref) {
+  return ref.offset >= kLayerHeaderSize && ref.size > kBlockHeaderSize && ref.offset <= header.index_offset &&
+         ref.size <= header.index_offset - ref.offset;
+}
+
+Result<Bytes> open_data_block(ByteView sealed, uint64_t offset) {
+  HELIUM_ASSIGN(Bytes raw, unseal_block(sealed, offset));
+  HELIUM_TRY(DataBlock::validate(raw, offset));
+  return raw;
+}
+
+}  // namespace
 
 LayerFile::LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local)
     : cache_(home->cache),
@@ -23,12 +41,13 @@ std::string LayerFile::at(const char* part, uint64_t offset) const {
 
 template <typename Decode>
 Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
-                                               const Decode& decode) const {
-  if (auto block = cache_->find(file_id_, offset)) return block;
+                                               const Decode& decode, Use use) const {
+  if (auto block = cache_->find(file_id_, offset, use)) return block;
+  HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
   Result<Bytes> bytes = bytes_.read(offset, size, decode);
   if (!bytes) return fail(std::move(bytes).error().context(at(part, offset)));
   auto block = std::make_shared<const Bytes>(std::move(*bytes));
-  if (caching == Caching::kKeep) cache_->insert(file_id_, offset, block);
+  if (caching == Caching::kKeep) cache_->insert(file_id_, offset, block, use);
   return block;
 }
 
@@ -39,13 +58,14 @@ Result<LayerHeader> LayerFile::header() const {
 
 Result<const LayerHeader*> LayerFile::loaded_header() const {
   if (header_loaded_.load(std::memory_order_acquire)) return &header_;
-  const std::lock_guard lock(mutex_);
-  if (header_loaded_.load(std::memory_order_relaxed)) return &header_;
+  LayerHeader header;  // without the lock: nobody waits for a fetch beyond his reach
   HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
-    HELIUM_ASSIGN(header_, decode_layer_header(bytes));
-    if (header_.range == desc_.range && header_.file_size == desc_.file_size) return {};
+    HELIUM_ASSIGN(header, decode_layer_header(bytes));
+    if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
     return fail(ErrorCode::kCorrupt, "the timeline's index describes another file");
   }));
+  const std::lock_guard lock(mutex_);
+  if (!header_loaded_.load(std::memory_order_relaxed)) header_ = header;
   header_loaded_.store(true, std::memory_order_release);
   return &header_;
 }
@@ -61,14 +81,46 @@ Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint
 }
 
 Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
-  if (ref.offset < kLayerHeaderSize || ref.size <= kBlockHeaderSize || ref.offset > header.index_offset ||
-      ref.size > header.index_offset - ref.offset) {
-    return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": lies outside of the data");
+  if (!lies_in_data(header, ref)) return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": lies outside of the data");
+  const auto decode = [&](Bytes& block) -> Status {
+    HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
+    return {};
+  };
+  return load_part("data block", ref.offset, ref.size, caching, decode, works_in_background() ? Use::kInPassing : Use::kNormal);
+}
+
+Status LayerFile::read_ahead(std::span<const Position> positions) const {
+  const auto read = [&]() -> Status {
+    HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
+    std::vector<BlockRef> run;
+    for (const Position& position : positions) {
+      HELIUM_ASSIGN(const Place place, find_place(*header, position));
+      if (!place.page) continue;
+      const BlockRef ref = IndexPage(*place.page).block(place.slot);
+      if (!lies_in_data(*header, ref) || (!run.empty() && run.back().offset == ref.offset) || cache_->find(file_id_, ref.offset)) continue;
+      if (!run.empty()) {
+        const uint64_t end = run.back().offset + run.back().size;
+        if (ref.offset < end || ref.offset - end > kJoinedGapBytes || ref.offset + ref.size - run.front().offset > kJoinedReadBytes)
+          HELIUM_TRY(read_joined(std::exchange(run, {})));
+      }
+      run.push_back(ref);
+    }
+    return read_joined(run);
+  };
+  const Status done = read();
+  return done || may_pass(done.error()) ? done : Status();
+}
+
+Status LayerFile::read_joined(std::span<const BlockRef> blocks) const {
+  if (blocks.size() < 2) return {};
+  HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
+  const uint64_t begin = blocks.front().offset, end = blocks.back().offset + blocks.back().size;
+  HELIUM_ASSIGN(const Bytes bytes, bytes_.read(begin, end - begin, [](Bytes&) { return Status(); }));
+  for (const BlockRef& ref : blocks) {
+    HELIUM_ASSIGN(Bytes raw, open_data_block(ByteView(bytes).subspan(ref.offset - begin, ref.size), ref.offset));
+    cache_->insert(file_id_, ref.offset, std::make_shared<const Bytes>(std::move(raw)));
   }
-  return load_part("data block", ref.offset, ref.size, caching, [&](Bytes& block) -> Status {
-    HELIUM_ASSIGN(block, unseal_block(block, ref.offset));
-    return DataBlock::validate(block, ref.offset);
-  });
+  return {};
 }
 
 Result<uint64_t> LayerFile::offset_of(const Key& key) const {
@@ -79,9 +131,8 @@ Result<uint64_t> LayerFile::offset_of(const Key& key) const {
   return block.offset + block.size;
 }
 
-Result<bool> LayerFile::may_contain(const Key& key) const {
+Result<bool> LayerFile::may_contain_hash(uint64_t hash) const {
   HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
-  const uint64_t hash = key.hash();
   HELIUM_ASSIGN(const BlockCache::Block page, filter_page(*header, filter_page_of(hash, header->filter_pages)));
   return filter_may_contain(*page, hash, header->filter_pages);
 }

@@ -45,7 +45,12 @@ class LayerFile {
   Result<uint64_t> offset_of(const Key& key) const;
 
   // False: no version of the key in here. True: probably there is one.
-  Result<bool> may_contain(const Key& key) const;
+  Result<bool> may_contain(const Key& key) const { return may_contain_hash(key.hash()); }
+  Result<bool> may_contain_hash(uint64_t key_hash) const;
+
+  // Of the data blocks that have these positions, those that lie close together come into the cache by one read. Damage is
+  // left to who needs the block. Errors: only those that may_pass().
+  Status read_ahead(std::span<const Position> positions) const;
 
   // Appends the versions that the query wants, newest first. True: the last one ends the query.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found) const;
@@ -72,7 +77,9 @@ class LayerFile {
   Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kKeep) const;
   // From the cache, or read and put through `decode`, which checks it.
   template <typename Decode>
-  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode) const;
+  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
+                                      Use use = Use::kNormal) const;
+  Status read_joined(std::span<const BlockRef> blocks) const;
 
   // The last data block that begins at or before `position`; an empty page if all begin behind it.
   Result<Place> find_place(const LayerHeader& header, const Position& position) const;
@@ -88,7 +95,7 @@ class LayerFile {
   const LayerDesc desc_;
   mutable LayerBytes bytes_;
   const uint64_t file_id_;
-  mutable std::mutex mutex_;                        // for loading the header
+  mutable std::mutex mutex_;                        // for setting header_
   mutable std::atomic<bool> header_loaded_{false};  // header_ does not change any more
   mutable LayerHeader header_;
 };

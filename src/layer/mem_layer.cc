@@ -1,7 +1,7 @@
 #include "layer/mem_layer.h"
 
 #include <cstring>
-#include <unordered_map>
+#include <map>
 
 #include "base/check.h"
 
@@ -10,6 +10,7 @@ namespace helium::layer {
 struct MemLayer::Node {
   explicit Node(const Key& key) : key(key) {}
   const Key key;
+  Lsn newest_lsn;  // the writer's own
   std::atomic<const Entry*> newest{nullptr};
   std::atomic<Node*> next[1];  // as many as the node is high
 };
@@ -21,34 +22,14 @@ struct MemLayer::Table {
 };
 
 MemLayer::MemLayer() {
-  head_ = reinterpret_cast<Node*>(allocate(sizeof(Node) + (kHeightMax - 1) * sizeof(std::atomic<Node*>)));
+  head_ = reinterpret_cast<Node*>(nodes_.allocate(sizeof(Node) + (kHeightMax - 1) * sizeof(std::atomic<Node*>)));
   new (head_) Node(Key());
   for (int i = 0; i < kHeightMax; ++i) new (&head_->next[i]) std::atomic<Node*>(nullptr);
   tables_.push_back(std::make_unique<Table>(64));
   table_.store(tables_.back().get(), std::memory_order_release);
 }
 
-MemLayer::~MemLayer() = default;  // nodes and entries are plain memory of chunks_
-
-std::byte* MemLayer::allocate(size_t size) {
-  size = (size + 7) & ~size_t{7};
-  if (size > chunk_rest_) {
-    if (size > chunk_size_ / 4) {  // a chunk of its own; the current one goes on
-      chunks_.push_back(std::make_unique_for_overwrite<std::byte[]>(size));
-      memory_.fetch_add(size, std::memory_order_relaxed);
-      return chunks_.back().get();
-    }
-    chunks_.push_back(std::make_unique_for_overwrite<std::byte[]>(chunk_size_));
-    memory_.fetch_add(chunk_size_, std::memory_order_relaxed);
-    chunk_next_ = chunks_.back().get();
-    chunk_rest_ = chunk_size_;
-    chunk_size_ = std::min<size_t>(chunk_size_ * 2, 1 << 20);
-  }
-  std::byte* taken = chunk_next_;
-  chunk_next_ += size;
-  chunk_rest_ -= size;
-  return taken;
-}
+MemLayer::~MemLayer() = default;  // nodes and entries are plain memory of the arenas
 
 int MemLayer::random_height() {
   random_ ^= random_ << 13;
@@ -77,7 +58,7 @@ void MemLayer::add_to_table(Node* node, uint64_t hash) {
       while (larger->slots[i & larger->mask].load(std::memory_order_relaxed) != nullptr) ++i;
       larger->slots[i & larger->mask].store(other, std::memory_order_relaxed);
     }
-    memory_.fetch_add((larger->mask + 1) * sizeof(void*), std::memory_order_relaxed);
+    table_bytes_.fetch_add((larger->mask + 1) * sizeof(void*), std::memory_order_relaxed);
     table_.store(larger.get(), std::memory_order_release);
     tables_.push_back(std::move(larger));
     table = tables_.back().get();
@@ -107,7 +88,7 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
   const int old_height = height_.load(std::memory_order_relaxed);
   for (int level = old_height; level < height; ++level) before[level] = head_;
 
-  auto* node = reinterpret_cast<Node*>(allocate(sizeof(Node) + (height - 1) * sizeof(std::atomic<Node*>)));
+  auto* node = reinterpret_cast<Node*>(nodes_.allocate(sizeof(Node) + (height - 1) * sizeof(std::atomic<Node*>)));
   new (node) Node(key);
   for (int level = 0; level < height; ++level) {
     new (&node->next[level]) std::atomic<Node*>(before[level]->next[level].load(std::memory_order_relaxed));
@@ -118,52 +99,68 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
   return node;
 }
 
-void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
-  // One stored copy for all puts whose bytes are the same memory. Batches are small; large ones get a map.
-  std::vector<const std::byte*> copies(puts.size());
-  std::vector<uint8_t> shared(puts.size());
-  std::unordered_map<const std::byte*, size_t> first_use;
-  for (size_t i = 0; i < puts.size(); ++i) {
-    const ByteView bytes = puts[i].bytes;
-    if (bytes.empty()) continue;
-    size_t first = i;
-    if (puts.size() <= 16) {
-      for (size_t j = 0; j < i; ++j) {
-        if (puts[j].bytes.data() == bytes.data() && puts[j].bytes.size() == bytes.size()) {
-          first = j;
-          break;
-        }
-      }
-    } else {
-      first = first_use.try_emplace(bytes.data(), i).first->second;
-      if (puts[first].bytes.size() != bytes.size()) first = i;
-    }
-    if (first != i) {
-      copies[i] = copies[first];
-      shared[i] = shared[first] = 1;
-      continue;
-    }
-    std::byte* copy = allocate(bytes.size());
-    std::memcpy(copy, bytes.data(), bytes.size());
-    copies[i] = copy;
-  }
-
+// One stored copy for all puts whose bytes are the same memory. Batches are small; large ones get a map.
+MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
+  auto* entries = reinterpret_cast<Entry*>(entries_.allocate(puts.size() * sizeof(Entry)));
+  std::map<std::pair<uintptr_t, size_t>, size_t> first_use;
+  const auto memory_of = [&](size_t i) { return std::pair(reinterpret_cast<uintptr_t>(puts[i].bytes.data()), puts[i].bytes.size()); };
   for (size_t i = 0; i < puts.size(); ++i) {
     const Put& put = puts[i];
+    Entry& entry = *new (entries + i) Entry{lsn, nullptr, nullptr, static_cast<uint32_t>(put.bytes.size()), put.kind, put.will_init, false};
+    if (put.bytes.empty()) continue;
+    size_t first = puts.size() > 16 ? first_use.try_emplace(memory_of(i), i).first->second : 0;
+    while (memory_of(first) != memory_of(i)) ++first;
+    if (first == i) {
+      entry.data = static_cast<std::byte*>(std::memcpy(entries_.allocate(entry.size), put.bytes.data(), entry.size));
+    } else {
+      entry.data = entries[first].data;
+      entry.shared = entries[first].shared = true;
+    }
+  }
+  return entries;
+}
+
+void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
+  Entry* entry = make_entries(lsn, puts);
+  for (const Put& put : puts) {
     const uint64_t hash = put.key.hash();
     Node* node = find(put.key, hash);
     if (node == nullptr) node = insert(put.key, hash);
-    const Entry* older = node->newest.load(std::memory_order_relaxed);
-    if (older != nullptr && older->lsn == lsn) {
-      older = older->older;  // replaced
-    } else {
-      versions_.fetch_add(1, std::memory_order_relaxed);
-    }
-    CHECK(older == nullptr || older->lsn < lsn);
-    auto* entry = new (allocate(sizeof(Entry))) Entry{
-        lsn, older, copies[i], static_cast<uint32_t>(put.bytes.size()), put.kind, put.will_init, shared[i] != 0};
-    node->newest.store(entry, std::memory_order_release);
+    CHECK(node->newest_lsn <= lsn);
+    entry->older = node->newest.load(std::memory_order_relaxed);
+    if (std::exchange(node->newest_lsn, lsn) == lsn) entry->older = entry->older->older;  // replaced
+    node->newest.store(entry++, std::memory_order_release);
   }
+}
+
+// A key's versions lie all over the layer, and each says where the next is. So the chains of several keys are walked side by side:
+// then their waits for memory overlap.
+Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>& visit) const {
+  struct Chain {
+    const Key* key = nullptr;
+    const Entry* next = nullptr;
+    std::vector<const Entry*> newest_first;
+  };
+  std::array<Chain, 16> chains;
+  for (Iterator keys(*this); keys.valid();) {
+    for (size_t i = 0; i < chains.size() && keys.valid(); ++i, keys.next()) {
+      chains[i].key = &keys.key();
+      chains[i].next = keys.newest();
+    }
+    for (bool more = true; std::exchange(more, false);) {
+      for (Chain& chain : chains) {
+        if (chain.next == nullptr) continue;
+        chain.newest_first.push_back(chain.next);
+        for (uint32_t at = 32; at < std::min(chain.next->size, 256u); at += 64) __builtin_prefetch(chain.next->data + at);
+        __builtin_prefetch(chain.next = chain.next->older);
+        more = true;
+      }
+    }
+    for (Chain& chain : chains) {
+      for (; !chain.newest_first.empty(); chain.newest_first.pop_back()) HELIUM_TRY(visit(*chain.key, *chain.newest_first.back()));
+    }
+  }
+  return {};
 }
 
 Version MemLayer::version_of(const Entry& entry) const {

@@ -4,7 +4,7 @@
 // follow them with acquire loads. A hash table finds a key in constant time; a skip list keeps the keys in order, for
 // scans and for writing the layer file. Nothing is freed or moved before the layer itself goes, and values point into
 // it: hold the shared_ptr while you use them (get() returns versions that do).
-// Memory: about 60 bytes a key, 32 bytes a version, and one copy of each value. Unit of all sizes: bytes.
+// Memory: about 80 bytes a key, 32 bytes a version, and one copy of each value. Unit of all sizes: bytes.
 // Threads: put() by one thread at a time; everything else from any.
 
 #pragma once
@@ -13,6 +13,7 @@
 #include <memory>
 #include <vector>
 
+#include "layer/arena.h"
 #include "layer/value.h"
 #include "layer/version_query.h"
 
@@ -45,8 +46,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   void put(Lsn lsn, std::span<const Put> puts);
 
   bool empty() const { return first() == nullptr; }
-  uint64_t memory() const { return memory_.load(std::memory_order_relaxed); }
-  uint64_t versions() const { return versions_.load(std::memory_order_relaxed); }
+  uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }
 
   // Appends what the query wants, newest first. True: the last one ends the query.
   bool collect(const VersionQuery& query, std::vector<Version>& found) const;
@@ -67,6 +67,8 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
     const Node* node_;
   };
   Key last_key() const;  // Precondition: not empty
+  // All versions by ascending key and LSN, until `visit` fails.
+  Status for_each(const std::function<Status(const Key&, const Entry&)>& visit) const;
 
  private:
   static constexpr int kHeightMax = 12;
@@ -78,14 +80,11 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   void add_to_table(Node* node, uint64_t hash);
   // The last node below `key` on each level.
   void find_before(const Key& key, Node** before) const;
-  std::byte* allocate(size_t size);
+  Entry* make_entries(Lsn lsn, std::span<const Put> puts);
   int random_height();
 
   // Written by the writer only.
-  std::vector<std::unique_ptr<std::byte[]>> chunks_;
-  std::byte* chunk_next_ = nullptr;
-  size_t chunk_rest_ = 0;
-  size_t chunk_size_ = 4096;
+  Arena nodes_, entries_;  // apart: a put touches no old memory but the table and its node
   std::vector<std::unique_ptr<Table>> tables_;  // old ones stay for readers that are in them
   size_t keys_ = 0;
   uint64_t random_ = 0x2545F4914F6CDD1D;
@@ -94,8 +93,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   // Shared with readers.
   Node* head_ = nullptr;  // constant after construction
   std::atomic<Table*> table_{nullptr};
-  std::atomic<uint64_t> memory_{0};
-  std::atomic<uint64_t> versions_{0};
+  std::atomic<uint64_t> table_bytes_{0};
 };
 
 }  // namespace helium::layer

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "layer/background.h"
 
 namespace helium::layer {
 namespace {
@@ -23,6 +24,7 @@ Lane::~Lane() {
 }
 
 void Lane::work() {
+  work_in_background();
   std::unique_lock lock(mutex_);
   while (!stopping_) {
     if (due_.empty()) {

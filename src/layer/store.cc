@@ -5,6 +5,7 @@
 
 #include "layer/block_cache.h"
 #include "layer/store_impl.h"
+#include "layer/version_cache.h"
 
 namespace helium::layer {
 namespace fs = std::filesystem;
@@ -15,6 +16,8 @@ StoreOptions StoreOptions::defaults() {
     if (const uint64_t bytes = std::strtoull(text, nullptr, 10); bytes > 0) options.freeze_bytes = bytes;
   }
   options.cache = BlockCache::process_wide();
+  static const auto versions = std::make_shared<VersionCache>(64 << 20);
+  options.versions = versions;
   options.disk = real_disk();
   options.budget = std::make_shared<DiskBudget>();
   options.counters = std::make_shared<StoreCounters>();

@@ -12,7 +12,7 @@
 // put by put, so read at LSNs whose write() has returned.
 // Ownership: shared_ptr; a child holds its ancestor. The destructor stops the store; what was not flushed
 // is gone (it is in the WAL). A read holds references to the layers it uses.
-// Memory: open layer (about freeze_bytes) + at most max_frozen_layers frozen ones + the shared block cache.
+// Memory: open layer (about freeze_bytes) + at most max_frozen_layers frozen ones + the shared caches.
 // Errors: kCorrupt/kTruncated name file and offset and concern only the read that needed those bytes; kTooNew: written
 // by a later version; kNoSpace, kIo: the disk; kInvalid: the call breaks a precondition named below; kCanceled: stop();
 // kLsnTooOld: an LSN that is not retained; kUnavailable: the object store does not answer; kFenced: it is somebody else's.
@@ -69,6 +69,24 @@ struct StoreStats {
   uint64_t filter_skips = 0;     // layer files that the filter spared
 };
 
+struct BlockQuery {
+  Key key;    // is_block()
+  Lsn after;  // versions up to here do not count
+};
+
+// Under what the result of a read may go into the version cache. False: it may not, or is there.
+struct CacheTicket {
+  uint64_t store_id = 0;
+  Lsn checked_lsn;
+  explicit operator bool() const { return store_id != 0; }
+};
+
+struct BlockHistory {
+  Key key;
+  Result<std::vector<Version>> versions;
+  CacheTicket ticket;
+};
+
 // What is to be done although it is not due.
 struct JobOrder {
   Lsn compact_upto_lsn;  // nothing up to here stays in level 0 …
@@ -113,6 +131,10 @@ class TimelineStore {
   // false for a kind other than kRecord.
   virtual Status write(Lsn lsn, std::span<const Put> puts) = 0;
 
+  // All versions up to `lsn` are written, so what is read there may be cached; write() takes only WAL positions there from now on.
+  // A write says that of all earlier LSNs, a freeze of its own. For the writer's thread.
+  virtual void settle(Lsn lsn) = 0;
+
   // The open layer has reached freeze_bytes.
   virtual bool should_freeze() const = 0;
   virtual uint64_t open_bytes() const = 0;  // 0: nothing was written since the last freeze
@@ -148,12 +170,19 @@ class TimelineStore {
 
   // --- reading; `at` is inclusive ---
 
-  // Newest first, down to and including the first version with will_init, or that is known. Empty: the key has no version <= at.
+  // Newest first, down to and including the first version with will_init. Empty: the key has no version <= at.
   // The last one has will_init == false only if history begins there: a record without a base.
   // Tombstones and zero pages are versions (will_init).
-  virtual Result<std::vector<Version>> get_versions(const Key& key, Lsn at, const IsKnown& is_known = {}) const = 0;
+  virtual Result<std::vector<Version>> get_versions(const Key& key, Lsn at) const = 0;
 
-  // Only the newest version <= at; a tombstone is given as such.
+  // The same for many blocks, best in ascending order: with one snapshot of each timeline, one visit to each file, and joined reads
+  // of the disk. A page that was remembered stands as an image in place of the versions that it was made of.
+  // An error that may_pass() is the call's, any other its block's.
+  virtual Result<std::vector<BlockHistory>> get_many(std::span<const BlockQuery> blocks, Lsn at) const = 0;
+  // What those versions come to, for the version cache. `page` owns nothing but itself.
+  virtual void remember(const BlockHistory& history, SharedBytes page) const = 0;
+
+  // Only the newest version <= at; a tombstone is given as such. Small values go through the version cache.
   virtual Result<std::optional<Version>> get_latest(const Key& key, Lsn at) const = 0;
 
   // All versions with after < lsn <= at, newest first, regardless of will_init, ancestors included, down to the

@@ -2,7 +2,7 @@
 // the queue of frozen layers.
 //
 //   store.cc        create, open, background steps, facts    store_write.cc   write, freeze, flush
-//   store_read.cc   reads of one key    store_scan.cc  scans    store_import.cc  the first images
+//   store_read.cc   reads of keys    store_scan.cc  scans    store_import.cc  the first images
 //   store_promote.cc  an index without an ancestor
 //
 // Locks, in the order in which they may be taken: write_mutex_, flush_mutex_ or job_mutex_, those of the parts, mutex_.
@@ -22,7 +22,11 @@
 
 namespace helium::layer {
 
+struct KeyRead;  // layer/vectored_read.h
+
 Status check_put(const Put& put);
+// A freeze adds a WAL position to a record that is settled. So those are never cached.
+inline bool may_come_late(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
 
 class StoreImpl final : public TimelineStore {
  public:
@@ -30,6 +34,7 @@ class StoreImpl final : public TimelineStore {
   ~StoreImpl() override;
 
   Status write(Lsn lsn, std::span<const Put> puts) override;
+  void settle(Lsn lsn) override;
   bool should_freeze() const override;
   uint64_t open_bytes() const override;
   uint64_t memory_bytes() const override;
@@ -43,7 +48,9 @@ class StoreImpl final : public TimelineStore {
   void set_interpreter(const Interpreter* interpreter) override;
   void stop() override;
 
-  Result<std::vector<Version>> get_versions(const Key& key, Lsn at, const IsKnown& is_known) const override;
+  Result<std::vector<Version>> get_versions(const Key& key, Lsn at) const override;
+  Result<std::vector<BlockHistory>> get_many(std::span<const BlockQuery> blocks, Lsn at) const override;
+  void remember(const BlockHistory& history, SharedBytes page) const override;
   Result<std::optional<Version>> get_latest(const Key& key, Lsn at) const override;
   Result<std::vector<Version>> list_versions(const Key& key, Lsn after, Lsn at) const override;
   Status scan_latest(const KeyRange& range, Lsn at,
@@ -97,7 +104,9 @@ class StoreImpl final : public TimelineStore {
   Status flush(FlushItem& item);
   Result<LayoutEntry> write_level0(const FlushItem& item);
   Result<std::unique_lock<std::mutex>> turn_for_job();
-  Result<std::vector<Version>> read(VersionQuery query) const;
+  Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache) const;
+  Result<std::vector<Version>> read_stored(const VersionQuery& query) const;
+  void count_reads(std::span<const KeyRead> keys, size_t ancestors) const;
 
   const StoreOptions options_;
   const std::unique_ptr<StoreState> state_;
@@ -109,8 +118,12 @@ class StoreImpl final : public TimelineStore {
   History history_;
   Uploader uploader_;
 
+  std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};  // in the version cache; a new one forgets all
+  std::atomic<Lsn> settled_lsn_{Lsn()};
+
   std::mutex write_mutex_;
-  Lsn last_write_lsn_;  // guarded by write_mutex_, as the two below
+  Lsn last_write_lsn_;  // guarded by write_mutex_, as the three below
+  MemLayer* open_layer_ = state_->snapshot()->open.get();
   Lsn frozen_lsn_;      // everything up to here has been frozen
   std::optional<Bytes> metadata_queued_;  // what metadata() is once the queue is empty, if that is known
 

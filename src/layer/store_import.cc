@@ -40,10 +40,12 @@ class StoreImport final : public ImageImport {
       output->keep();
     }
     store_.metadata_queued_ = metadata;
-    return store_.state_->publish([&](TimelineIndex& index) {
+    const Status published = store_.state_->publish([&](TimelineIndex& index) {
       index.metadata = metadata;
       index.layout = layout_;
     });
+    store_.cache_id_ = BlockCache::new_file_id();  // what was absent at start_lsn is there now
+    return published;
   }
 
  private:

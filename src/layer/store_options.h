@@ -19,6 +19,7 @@ class BlockCache;    // layer/block_cache.h
 class DiskBudget;    // layer/layer_bytes.h
 class Pace;          // layer/pace.h
 class RemoteTenant;  // layer/remote_tenant.h
+class VersionCache;  // layer/version_cache.h
 struct Scheduler;    // layer/scheduler.h
 
 // A read looks into level0_files - 1 + deltas + 1 files of a timeline at most once jobs have caught up, and into
@@ -48,6 +49,7 @@ struct StoreOptions {
   uint64_t extent_bytes = 256 << 10;  // what is fetched from the object store at once
   JobLimits limits;
   std::shared_ptr<BlockCache> cache;
+  std::shared_ptr<VersionCache> versions;
   std::shared_ptr<Disk> disk;
   std::shared_ptr<DiskBudget> budget;
   std::shared_ptr<Pace> job_pace;  // of the weight that jobs write; empty: no limit
@@ -57,7 +59,7 @@ struct StoreOptions {
   std::shared_ptr<Scheduler> scheduler;  // empty: nothing happens but by flush_and_wait(), run_job() and upload()
   std::shared_ptr<RemoteTenant> remote;  // empty: the local disk is the truth
 
-  // The real disk and clock, the process's cache and scheduler, no limit of disk, no object store; the environment applied.
+  // The real disk and clock, the process's caches and scheduler, no limit of disk, no object store; the environment applied.
   static StoreOptions defaults();
 };
 

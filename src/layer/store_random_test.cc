@@ -1,11 +1,13 @@
 // Goal: a store answers as a std::map does, whatever is open, frozen, on disk, inherited or reopened.
 // Method: random puts, freezes, flushes, branches and restarts; after a restart the lost writes are written again, as
-// ingest does. Then random keys, LSNs and ranges of every timeline are compared.
+// ingest does. Then random keys, LSNs and ranges of every timeline are compared. Vectored reads go through a version
+// cache, in which planted bugs must be found.
 
 #include <gtest/gtest.h>
 
 #include <memory>
 
+#include "layer/planted_version_cache.h"
 #include "layer/test_support.h"
 
 namespace helium::layer {
@@ -29,7 +31,8 @@ struct Timeline {
 
 class World {
  public:
-  explicit World(uint64_t seed) : random_(seed), cache_(std::make_shared<BlockCache>(1 << 20)) {
+  explicit World(uint64_t seed, CacheBug bug = CacheBug::kNone)
+      : random_(seed), cache_(std::make_shared<BlockCache>(1 << 20)), versions_(std::make_shared<PlantedVersionCache>(bug)) {
     for (uint32_t i = 0; i < 12; ++i) {
       keys_.push_back(Key::rel_block(test_rel(1 + i / 4), i % 4));
       keys_.push_back(Key::rel_size(test_rel(1 + i)));
@@ -64,12 +67,38 @@ class World {
     }
   }
 
+  // Some blocks at once, at the tip or anywhere. What is wrong, or nothing.
+  std::string read_pages() {
+    const Timeline& timeline = *timelines_[pick(timelines_.size())];
+    const Lsn at = pick(2) == 0 ? timeline.last_lsn + pick(3) : Lsn(990 + pick(timeline.last_lsn.bytes() - 980));
+    if (pick(4) == 0) timeline.store->settle(timeline.last_lsn);
+    std::vector<BlockQuery> blocks;
+    while (blocks.size() < 5) {
+      if (const Key& key = keys_[pick(keys_.size())]; key.is_block()) blocks.push_back({key, Lsn()});
+    }
+    const std::vector<BlockHistory> histories = timeline.store->get_many(blocks, at).value();
+    for (size_t i = 0; i < blocks.size(); ++i) {
+      const Bytes page = page_of(contents(histories.at(i).versions.value()));
+      if (page != page_of(timeline.model->chain(blocks[i].key, at))) return to_string(blocks[i].key) + " at " + to_string(at);
+      timeline.store->remember(histories[i], SharedBytes::copy_of(page));
+    }
+    return "";
+  }
+
  private:
+  // Redo appends.
+  static Bytes page_of(const std::vector<std::pair<Lsn, Content>>& chain) {
+    ByteWriter page;
+    for (auto version = chain.rbegin(); version != chain.rend(); ++version) page.raw(version->second.bytes);
+    return page.take();
+  }
+
   uint64_t pick(uint64_t below) { return random_() % below; }
 
   StoreOptions options() {
     StoreOptions options = StoreOptions::defaults();
     options.cache = cache_;
+    options.versions = versions_;
     options.max_frozen_layers = 3;
     return options;
   }
@@ -185,6 +214,7 @@ class World {
   std::mt19937_64 random_;
   const TemporaryFolder folder_;
   std::shared_ptr<BlockCache> cache_;
+  const std::shared_ptr<VersionCache> versions_;
   std::vector<Key> keys_;
   std::vector<std::unique_ptr<Timeline>> timelines_;
 };
@@ -195,12 +225,22 @@ TEST(StoreRandom, AnswersAsAMapDoes) {
     World world(seed);
     for (int i = 0; i < 300; ++i) {
       world.step();
+      EXPECT_EQ(world.read_pages(), "");
       if (::testing::Test::HasFailure()) {
         ADD_FAILURE() << "at step " << i;
         return;
       }
     }
     world.check_all();
+  }
+}
+
+TEST(StoreRandom, BugsInTheVersionCacheAreFound) {
+  for (const CacheBug bug : kCacheBugs) {
+    World world(1, bug);
+    int steps = 0;
+    for (; steps < 300 && world.read_pages().empty(); ++steps) world.step();
+    EXPECT_LT(steps, 300) << static_cast<int>(bug);
   }
 }
 

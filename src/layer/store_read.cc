@@ -1,83 +1,123 @@
 #include <algorithm>
 
+#include "layer/interpreter.h"
 #include "layer/store_impl.h"
+#include "layer/vectored_read.h"
 
 namespace helium::layer {
 namespace {
 
-// One key's way down through the layers. Each step says whether the query has its answer.
-struct KeyRead {
-  VersionQuery query;
-  std::vector<Version> found;
-  uint64_t visited = 0, skipped = 0;
-
-  Result<bool> through(const StoreSnapshot& snapshot) {
-    const TimelineIndex& index = snapshot.map->index;
-    if (query.at < index.retention.cutoff_lsn)
-      HELIUM_TRY(check_retained(index, index.retention, {query.key, query.key.next()}, query.at));
-    if (query.at > index.disk_consistent_lsn) {
-      if (!snapshot.open->empty() && snapshot.open->collect(query, found)) return true;
-      for (const auto& layer : snapshot.frozen) {
-        if (layer->collect(query, found)) return true;
-      }
-    }
-    HELIUM_ASSIGN(const bool ended, through(*snapshot.map, index.layout.level0));
-    return ended ? true : through(*snapshot.map, index.layout.columns[index.layout.column_of(query.key)].stack);
+// Completes the versions with the cache's. True: that is all there is, and the cache now knows that it still is.
+bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& read) {
+  if (!read.cached) return false;
+  CachedVersion& cached = *read.cached;
+  if (cached.version && cached.version->lsn <= read.after) return false;
+  const bool is_all = read.found.empty();
+  if (is_all && ticket.checked_lsn > cached.checked_lsn) {
+    cached.checked_lsn = ticket.checked_lsn;
+    cache.insert(ticket.store_id, read.key, cached);
   }
-
-  Result<bool> through(const LayerMap& map, const std::vector<LayoutEntry>& stack) {
-    const std::span<const LayoutEntry> entries = entries_for(stack, query.at);
-    for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
-      if (entry->layer && entry->covers.keys.contains(query.key)) {
-        HELIUM_ASSIGN(const bool ended, through(*map.file_of(*entry), entry->covers));
-        if (ended) return true;
-      }
-      if (entry->covers.is_image()) return true;
-    }
-    return false;
-  }
-
-  Result<bool> through(const LayerFile& file, const LayerRange& covers) {
-    HELIUM_ASSIGN(const bool maybe, file.may_contain(query.key));
-    ++(maybe ? visited : skipped);
-    if (!maybe) return false;
-    VersionQuery covered = query;
-    covered.at = std::min(query.at, covers.last_lsn());
-    covered.after = std::max(query.after, covers.floor_lsn());
-    return file.collect(covered, found);
-  }
-};
+  if (cached.version) read.found.push_back(std::move(*cached.version));
+  return is_all;
+}
 
 }  // namespace
 
-Result<std::vector<Version>> StoreImpl::read(VersionQuery query) const {
-  KeyRead read{query};
+// The cache is that of the first store on the way whose own LSN `at` is: that one says whether it is retained.
+Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache) const {
+  VectoredRead read(keys, until);
+  CacheTicket ticket;
   size_t ancestors = 0;
   for (const StoreImpl* store = this;; store = store->ancestor_.get(), ++ancestors) {
-    HELIUM_ASSIGN(const bool ended, read.through(*store->state_->snapshot()));
-    if (ended || !store->ancestor_) break;
-    read.query.at = std::min(read.query.at, store->start_lsn_);
+    if (store->ancestor_ && at < store->start_lsn_) continue;
+    const uint64_t cache_id = store->cache_id_;
+    const Lsn settled_before = store->settled_lsn_;  // so the snapshot has all of that
+    const std::shared_ptr<const StoreSnapshot> snapshot = store->state_->snapshot();
+    const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
+    if (std::exchange(asks_cache, false)) {
+      ticket = {cache_id, std::min(at, settled_lsn)};
+      for (KeyRead& key : keys) {
+        key.cached = options_.versions->find(cache_id, key.key);
+        if (key.cached && at < key.cached->from_lsn) key.cached.reset();
+      }
+    } else if (settled_lsn < at) {
+      ticket = {};  // an ancestor that stands before the branch point
+    }
+    HELIUM_TRY(read.through(*snapshot, at));
+    at = std::min(at, store->start_lsn_);
+    if (!store->ancestor_ || !read.wants(at)) break;
   }
-  auto& by_files = options_.counters->reads_by_files;
-  by_files[std::min(read.visited + read.skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
-  layers_visited_.fetch_add(read.visited, std::memory_order_relaxed);
-  filter_skips_.fetch_add(read.skipped, std::memory_order_relaxed);
-  if (ancestors >= options_.limits.deep_ancestors && ++deep_reads_ % options_.limits.deep_reads == 0) job_task_.wake();
-  return std::move(read.found);
+  count_reads(keys, ancestors);
+  return ticket;
 }
 
-Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at, const IsKnown& is_known) const {
-  return read({key, at, Lsn(), Until::kWillInit, is_known ? &is_known : nullptr});
+void StoreImpl::count_reads(std::span<const KeyRead> keys, size_t ancestors) const {
+  auto& by_files = options_.counters->reads_by_files;
+  for (const KeyRead& key : keys) {
+    by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
+    if (key.files_visited > 0) layers_visited_.fetch_add(key.files_visited, std::memory_order_relaxed);
+    if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
+    if (ancestors >= options_.limits.deep_ancestors && ++deep_reads_ % options_.limits.deep_reads == 0) job_task_.wake();
+  }
+}
+
+Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
+  std::vector<KeyRead> keys;
+  keys.reserve(blocks.size());
+  for (const BlockQuery& block : blocks) {
+    CHECK(block.key.is_block());
+    keys.emplace_back(block.key, block.after).found.reserve(4);
+  }
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, true));
+  std::vector<BlockHistory> histories;
+  histories.reserve(keys.size());
+  for (KeyRead& key : keys) {
+    const bool is_cached = finish_from_cache(*options_.versions, ticket, key);
+    const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
+    if (key.status) histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
+    else histories.push_back({key.key, fail(std::move(key.status).error()), {}});
+  }
+  return histories;
+}
+
+void StoreImpl::remember(const BlockHistory& history, SharedBytes page) const {
+  if (!history.ticket) return;
+  const Lsn lsn = history.versions->front().lsn;
+  options_.versions->insert(history.ticket.store_id, history.key,
+                            {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
 }
 
 Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) const {
-  HELIUM_ASSIGN(std::vector<Version> found, read({key, at, Lsn(), Until::kFirst}));
-  if (found.empty()) return std::optional<Version>();
-  return std::optional<Version>(std::move(found.front()));
+  KeyRead one(key, Lsn());
+  HELIUM_ASSIGN(const CacheTicket ticket, read({&one, 1}, at, Until::kFirst, !key.is_block() && !may_come_late(key)));
+  HELIUM_TRY(one.status);
+  const bool may_remember = !finish_from_cache(*options_.versions, ticket, one) && ticket;
+  if (one.found.empty()) {
+    // It may have lived earlier: an image keeps no tombstone.
+    if (may_remember) options_.versions->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
+    return std::nullopt;
+  }
+  Version& newest = one.found.front();
+  if (may_remember && newest.lsn <= ticket.checked_lsn && newest.bytes.size() <= kPageBytes) {
+    newest.bytes = SharedBytes::copy_of(newest.bytes);
+    options_.versions->insert(ticket.store_id, key, {newest.lsn, ticket.checked_lsn, newest});
+  }
+  return std::move(newest);
+}
+
+Result<std::vector<Version>> StoreImpl::read_stored(const VersionQuery& query) const {
+  KeyRead one(query.key, query.after);
+  HELIUM_TRY(read({&one, 1}, query.at, query.until, false));
+  HELIUM_TRY(one.status);
+  return std::move(one.found);
+}
+
+Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at) const {
+  return read_stored({key, at, Lsn(), Until::kWillInit});
 }
 
 Result<std::vector<Version>> StoreImpl::list_versions(const Key& key, Lsn after, Lsn at) const {
-  return read({key, at, after, Until::kAll});
+  return read_stored({key, at, after, Until::kAll});
 }
 
 }  // namespace helium::layer

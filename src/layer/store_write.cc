@@ -25,9 +25,16 @@ Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
     return fail(ErrorCode::kInvalid, fmt::format("write at {}: the last write was at {}, frozen is up to {}",
                                                  to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
+  if (lsn <= settled_lsn_.load() && !std::ranges::all_of(puts, may_come_late, &Put::key))
+    return fail(ErrorCode::kInvalid, fmt::format("write at {}: that LSN is settled", to_string(lsn)));
   last_write_lsn_ = lsn;
-  state_->snapshot()->open->put(lsn, puts);
+  settle(Lsn(lsn.bytes() - 1));
+  open_layer_->put(lsn, puts);
   return {};
+}
+
+void StoreImpl::settle(Lsn lsn) {
+  if (lsn > settled_lsn_.load()) settled_lsn_.store(lsn, std::memory_order_release);
 }
 
 uint64_t StoreImpl::open_bytes() const {
@@ -72,10 +79,12 @@ Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
     item.layer = open;
     item.lsns = LsnRange(frozen_lsn_ + 1, last_record_lsn + 1);
     state_->freeze_open_layer();
+    open_layer_ = state_->snapshot()->open.get();
   }
   queue_.push_back(std::move(item));
   metadata_queued_ = std::move(metadata);
   frozen_lsn_ = last_write_lsn_ = last_record_lsn;
+  settle(last_record_lsn);
   flush_task_.wake();
   return {};
 }
@@ -136,20 +145,15 @@ Status StoreImpl::flush(FlushItem& item) {
 }
 
 Result<LayoutEntry> StoreImpl::write_level0(const FlushItem& item) {
-  MemLayer::Iterator keys(*item.layer);
-  const LayerRange range{LayerKind::kDelta, {keys.key(), item.layer->last_key().next()}, item.lsns};
+  const LayerRange range{LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
   LayerOutput output(*state_->home(), range, kPackedFast, UINT64_MAX, stopping_);
   const Retention everything;
   VersionSieve sieve({everything, interpreter_, options_.limits.chain_records, range.last_lsn()}, output);
   output.begin(range);
-  for (std::vector<const MemLayer::Entry*> newest_first; keys.valid(); keys.next()) {
-    for (const MemLayer::Entry* entry = keys.newest(); entry != nullptr; entry = entry->older) newest_first.push_back(entry);
-    for (; !newest_first.empty(); newest_first.pop_back()) {
-      const MemLayer::Entry& entry = *newest_first.back();
-      HELIUM_TRY(sieve.add(keys.key(), {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
-                           entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0));
-    }
-  }
+  HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
+    return sieve.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
+                     entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
+  }));
   HELIUM_TRY(sieve.finish());
   HELIUM_TRY(output.end());
   HELIUM_TRY(output.finish());

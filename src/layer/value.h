@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "base/lsn.h"
+#include "base/result.h"
 #include "layer/key.h"
 
 namespace helium::layer {
@@ -65,7 +66,7 @@ struct Version {
   SharedBytes bytes;
 };
 
-// The reader has what this version comes to, and needs no older ones.
-using IsKnown = std::function<bool(const Version&)>;
+// Of a read: it says nothing about the value. The object store is away, or we are stopping.
+inline bool may_pass(const Error& error) { return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled; }
 
 }  // namespace helium::layer

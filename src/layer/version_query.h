@@ -19,11 +19,10 @@ struct VersionQuery {
   Lsn at;     // inclusive
   Lsn after;  // exclusive
   Until until = Until::kWillInit;
-  const IsKnown* is_known = nullptr;
 
   // This version is the last that is wanted.
   bool ends_at(const Version& version) const {
-    return (is_known && (*is_known)(version)) || until == Until::kFirst || (until == Until::kWillInit && version.will_init);
+    return until == Until::kFirst || (until == Until::kWillInit && version.will_init);
   }
 };
 

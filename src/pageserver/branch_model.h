@@ -11,12 +11,14 @@
 
 #include <map>
 #include <memory>
+#include <numeric>
 #include <optional>
 #include <random>
 #include <set>
 #include <vector>
 
 #include "layer/fault_disk.h"
+#include "layer/planted_version_cache.h"
 #include "layer/store_state.h"
 #include "pageserver/size_check.h"
 #include "pageserver/test_timeline.h"
@@ -31,7 +33,8 @@ class BranchModel {
     kChildBeforeParent,  // after a start, a branch that has a state takes WAL whatever its ancestor has (rule 22)
   };
 
-  explicit BranchModel(uint64_t seed, Plant plant = Plant::kNone) : plant_(plant), random_(seed) {
+  explicit BranchModel(uint64_t seed, Plant plant = Plant::kNone, layer::CacheBug cache_bug = layer::CacheBug::kNone)
+      : plant_(plant), random_(seed), versions_(std::make_shared<layer::PlantedVersionCache>(cache_bug)) {
     char folder[] = "/tmp/helium-branches-XXXXXX";
     CHECK(mkdtemp(folder) != nullptr);
     folder_ = folder;
@@ -152,11 +155,7 @@ class BranchModel {
     options.scheduler = nullptr;
     options.limits = {.deltas = 2, .column_bytes = 200'000, .gain_bytes = 100, .chain_records = 4};
     options.disk = disk_;
-    return options;
-  }
-  TimelineOptions timeline_options() const {
-    TimelineOptions options;
-    options.page_cache = cache_;
+    options.versions = versions_;
     return options;
   }
 
@@ -183,7 +182,7 @@ class BranchModel {
     add(layer::Key::wal_position(), encode(WalPosition{root->start_record, 1000, checkpoint.next_multi, 0, 0}));
     const TimelineMetadata metadata{15, 4711, IngestState{root->start_record, root->start_lsn, checkpoint, {}}};
     CHECK(import->finish(encode(metadata)).has_value());
-    root->live = *Timeline::attach(root->id, std::move(store), nullptr, timeline_options());
+    root->live = *Timeline::attach(root->id, std::move(store), nullptr, {});
     root->states[root->start_lsn] = {};
     branches_.push_back(std::move(root));
   }
@@ -311,7 +310,7 @@ class BranchModel {
     create.store = store_options();
     auto store = layer::TimelineStore::create(child->dir, std::move(create));
     if (!store) return "create a branch: " + store.error().message;
-    child->live = *Timeline::attach(child->id, *store, parent.live, timeline_options());
+    child->live = *Timeline::attach(child->id, *store, parent.live, {});
     branches_.push_back(std::move(child));
     return "";
   }
@@ -331,7 +330,7 @@ class BranchModel {
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
       // Who knows no ancestor waits for none.
       if (plant_ == Plant::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
-      branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), timeline_options());
+      branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), {});
     }
     return "";
   }
@@ -373,8 +372,13 @@ class BranchModel {
       if (nblocks != wanted)
         return where + "relation " + std::to_string(relnode) + " has " + std::to_string(nblocks) + " blocks, not " +
                std::to_string(wanted);
-      for (uint32_t blkno = 0; blkno < static_cast<uint32_t>(std::max<int64_t>(wanted, 0)); ++blkno) {
-        const auto page = reader.get_rel_page(rel_of(relnode), blkno, at);
+      if (!*size) continue;
+      std::vector<uint32_t> blknos((*size)->nblocks);
+      std::iota(blknos.begin(), blknos.end(), 0);
+      const auto pages = reader.get_rel_pages(rel_of(relnode), **size, blknos, at);
+      if (!pages) return where + pages.error().message;
+      for (const uint32_t blkno : blknos) {
+        const auto& page = pages->at(blkno);
         if (!page) return where + page.error().message;
         if (page->view().back() != std::byte{rel->second[blkno]})
           return where + "block " + std::to_string(blkno) + " of relation " + std::to_string(relnode) + " is not what was written";
@@ -403,7 +407,7 @@ class BranchModel {
   std::mt19937_64 random_;
   std::filesystem::path folder_;
   const std::shared_ptr<Disk> disk_ = std::make_shared<layer::FaultDisk>(0);
-  const std::shared_ptr<PageCache> cache_ = std::make_shared<PageCache>(4 << 20);
+  const std::shared_ptr<layer::VersionCache> versions_;
   std::vector<std::unique_ptr<Branch>> branches_;  // ancestors first
   uint64_t waits_ = 0;
 };

@@ -50,6 +50,18 @@ TEST(BranchModel, AChildAheadOfItsParentIsFound) {
   EXPECT_EQ(run_branch_schedule(kSeedOfAChildAheadOfItsParent).wrong, "");
 }
 
+TEST(BranchModel, BugsInTheVersionCacheAreFound) {
+  for (const layer::CacheBug bug : layer::kCacheBugs) {
+    std::string wrong;
+    for (uint64_t seed = 1; seed <= 10 && wrong.empty(); ++seed) {
+      BranchModel model(seed, BranchModel::Plant::kNone, bug);
+      for (int i = 0; i < kSteps && wrong.empty(); ++i) wrong = model.step();
+      if (wrong.empty()) wrong = model.settle();
+    }
+    EXPECT_NE(wrong, "") << static_cast<int>(bug);
+  }
+}
+
 // Says which schedules find it: run by hand.
 TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
   for (uint64_t seed = 1; seed <= number_from_environment("HELIUM_BRANCH_COUNT", 100); ++seed)

@@ -71,7 +71,8 @@ Status Ingest::store_position() {
 }
 
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
-  HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(view.bytes, pg_version_));
+  HELIUM_TRY(pg::decode_record(view.bytes, pg_version_, decoded_));
+  const pg::DecodedRecord& record = decoded_;
   // A branch whose start is not known (see timeline.cc) takes it from its first record: a shutdown checkpoint, with all
   // counters in it, as every compute begins.
   const bool is_start = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
@@ -127,6 +128,7 @@ Status Ingest::apply(const Context& context, bool store_position) {
   put_position(context, store_position);
   HELIUM_TRY(out_.write(*store_, context.view.end_lsn));
   HELIUM_TRY(put_hot_images(context.view.end_lsn));
+  store_->settle(context.view.end_lsn);
 
   state_.last_record_start = context.view.start_lsn;
   state_.last_record_lsn = context.view.end_lsn;

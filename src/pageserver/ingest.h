@@ -134,6 +134,7 @@ class Ingest {
   Counters counters_;
   RelSizes rel_sizes_;
   SlruSizes slru_sizes_;
+  pg::DecodedRecord decoded_;  // its memory serves record after record
   RecordWriter out_;
   HotPages hot_pages_;
   std::map<uint16_t, std::optional<Lsn>> origins_;  // remote LSNs that were looked up; none: no such origin

@@ -10,6 +10,7 @@
 
 #include "layer/block_cache.h"
 #include "layer/fault_disk.h"
+#include "layer/version_cache.h"
 #include "pageserver/bootstrap.h"
 #include "pageserver/test_timeline.h"
 #include "redo/brin_page.h"
@@ -335,6 +336,7 @@ class FailingReads : public TestTimeline {
   void SetUp() override {
     store_options_.disk = disk_;
     store_options_.cache = std::make_shared<layer::BlockCache>(0);
+    store_options_.versions = std::make_shared<layer::VersionCache>(0);
     TestTimeline::SetUp();
   }
   // The record's reads from number `first` on fail; false if it has fewer. Afterwards it is ingested.

@@ -18,6 +18,7 @@ class LruMap {
  public:
   // Null: it is not here. The pointer is valid until the entry goes.
   Value* find(const Key& key) {
+    if (!entries_.empty() && entries_.front().first == key) return &entries_.front().second;
     const auto found = index_.find(key);
     if (found == index_.end()) return nullptr;
     entries_.splice(entries_.begin(), entries_, found->second);

@@ -19,6 +19,7 @@
 #include "layer/fsck.h"
 #include "layer/layer_bytes.h"
 #include "layer/pace.h"
+#include "layer/version_cache.h"
 #include "pageserver/api.h"
 #include "pageserver/imports.h"
 #include "pageserver/page_service_server.h"
@@ -122,11 +123,10 @@ Result<int> run(const Arguments& arguments) {
   HELIUM_ASSIGN(const Fd lock, lock_data_dir(options.data_dir));
 
   const auto metrics = std::make_shared<Metrics>();
-  const auto page_cache = std::make_shared<PageCache>(arguments.page_cache_mb << 20);
+  options.store.versions = std::make_shared<layer::VersionCache>(arguments.page_cache_mb << 20);
   options.timeline.checkpoint_distance_bytes = arguments.checkpoint_distance_mb << 20;
   options.timeline.checkpoint_timeout = std::chrono::seconds(arguments.checkpoint_timeout_s);
   options.timeline.check_redo = arguments.check_redo;
-  options.timeline.page_cache = page_cache;
   options.timeline.metrics = metrics;
   options.store.freeze_bytes = options.timeline.checkpoint_distance_bytes;
   HELIUM_TRY(set_storage_options(arguments, options));
@@ -179,7 +179,7 @@ int main(int argc, char** argv) {
   app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s, "freeze it at this age, in seconds")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
-  app.add_option("--page-cache-mb", arguments.page_cache_mb, "memory for rebuilt pages")
+  app.add_option("--page-cache-mb", arguments.page_cache_mb, "memory for pages and sizes that were read")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
   CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,

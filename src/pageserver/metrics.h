@@ -5,10 +5,12 @@
 #pragma once
 
 #include <array>
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -33,6 +35,9 @@ class Metrics {
   void count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited);
   // Pages that were asked for; of these, refused because a record does not fit its page; not given for other reasons.
   void count_pages(uint64_t pages, uint64_t redo_refused, uint64_t failed);
+  // A page that was read, by the records that were replayed for it; the last count: or more.
+  void count_replayed(size_t records) { ++pages_by_records_[std::min(records, pages_by_records_.size() - 1)]; }
+  std::span<const std::atomic<uint64_t>> pages_by_records() const { return pages_by_records_; }
   // A page that was compared with the image in its record.
   void count_redo_check(bool differs);
   void count_connection(int change);
@@ -48,6 +53,7 @@ class Metrics {
  private:
   struct Impl;
   std::unique_ptr<Impl> impl_;
+  std::array<std::atomic<uint64_t>, 1026> pages_by_records_{};
 };
 
 }  // namespace helium::pageserver

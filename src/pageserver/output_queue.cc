@@ -33,6 +33,16 @@ void OutputQueue::release(size_t bytes) {
 
 bool OutputQueue::push(Bytes frame) {
   const std::lock_guard lock(mutex_);
+  return push_locked(std::move(frame));
+}
+
+bool OutputQueue::push_copy(ByteView frames) {
+  const std::lock_guard lock(mutex_);
+  if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_now(socket_, {frames}).value_or(0));
+  return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
+}
+
+bool OutputQueue::push_locked(Bytes frame) {
   if (closed_ || finishing_) return false;
   const auto now = Clock::now();
   if (frames_.empty()) last_taken_ = now;

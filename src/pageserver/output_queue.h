@@ -38,6 +38,7 @@ class OutputQueue {
 
   // True: something is left, and the sender does not know yet. Dropped when the connection has ended.
   bool push(Bytes frame);
+  bool push_copy(ByteView frames);  // copies only what the socket does not take
   // True: something is left. Cuts the connection off if its peer has taken nothing for too long.
   bool send_more(Clock::time_point now);
 
@@ -50,6 +51,7 @@ class OutputQueue {
   bool closed() const;
 
  private:
+  bool push_locked(Bytes frame);
   void send_locked(Clock::time_point now);
   void close_locked();
 

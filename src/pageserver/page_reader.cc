@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "pageserver/metrics.h"
 #include "redo/brin_page.h"
 #include "redo/redo.h"
 
@@ -33,10 +34,24 @@ Result<SharedBytes> page_of(const Version& version) {
   return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", version.bytes.size(), version.lsn));
 }
 
+// What the oldest of these versions is, or is applied to.
+Result<SharedBytes> base_of(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& below) {
+  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_of(versions.back());
+  if (!versions.empty() && versions.back().will_init) return zero_page();
+  if (below) return below();
+  return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block (it is not zero, it is missing)"
+                                                    : fmt::format("its history begins at {} without a base", versions.back().lsn));
+}
+
+Result<SharedBytes> only_page(Result<PageReader::Pages> pages) {
+  if (!pages) return fail(std::move(pages).error());
+  return std::move(pages->front());
+}
+
 }  // namespace
 
-PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<PageCache> cache)
-    : store_(std::move(store)), pg_version_(pg_version), cache_(std::move(cache)), cache_id_(cache_->new_timeline()) {}
+PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics)
+    : store_(std::move(store)), pg_version_(pg_version), metrics_(std::move(metrics)) {}
 
 Result<std::optional<RelSizeValue>> PageReader::rel_size(const pg::RelTag& rel, Lsn at) const {
   HELIUM_ASSIGN(const auto version, store_->get_latest(Key::rel_size(rel), at));
@@ -53,131 +68,134 @@ Result<std::optional<uint32_t>> PageReader::slru_size(const pg::SlruSegment& seg
 }
 
 Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, uint32_t blkno, Lsn at) const {
-  HELIUM_ASSIGN(const auto size, rel_size(rel, at));
-  if (!size) return fail(ErrorCode::kNotFound, "relation " + to_string(rel) + " does not exist at " + to_string(at));
-  return get_rel_page(rel, *size, blkno, at);
+  return read_rel_page(rel, blkno, {at});
 }
 
-Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
-                                             Lsn at) const {
-  auto page = get_rel_page(rel, size, blkno, at, 0);
-  if (!page)
-    return fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blkno, at)));
-  return page;
+Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at) const {
+  return only_page(read_rel_pages(rel, size, {&blkno, 1}, {at}));
 }
 
-Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at,
-                                             int depth) const {
-  if (blkno >= size.nblocks)
-    return fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
-  HELIUM_ASSIGN(const Floor floor, floor_of(rel, size, blkno, at, depth));
-  return rebuild(Key::rel_block(rel, blkno), at, floor,
-                 [&](const pg::DecodedRecord& record, Lsn lsn, MutableByteView page) {
-                   return redo_rel(record, lsn, rel, blkno, page);
-                 });
-}
-
-Result<PageReader::Floor> PageReader::floor_of(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at,
-                                               int depth) const {
-  Floor floor;
-  if (size.copied_from && blkno < size.copied_from->nblocks) {
-    const RelSizeValue::CopiedFrom from = *size.copied_from;
-    floor.lsn = from.lsn + 1;
-    floor.base = [this, rel, blkno, from, depth]() -> Result<SharedBytes> {
-      if (depth >= kMaxCopyDepth) return fail(ErrorCode::kCorrupt, "database copies are nested too deeply");
-      const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
-      HELIUM_ASSIGN(const auto source_size, rel_size(source, from.lsn));
-      if (!source_size)
-        return fail(ErrorCode::kCorrupt, fmt::format("{} does not exist at {}, but was copied", source, from.lsn));
-      return get_rel_page(source, *source_size, blkno, from.lsn, depth + 1);
-    };
-  }
-  if (size.has_zero_ranges) {
-    Status decoded;
-    HELIUM_TRY(store_->scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
-      if (key.blkno() > blkno) return false;
-      auto range = decode_zero_range(version.bytes);
-      if (!range) {
-        decoded = fail(std::move(range).error());
-        return false;
-      }
-      if (blkno < range->end && version.lsn >= floor.lsn) {
-        floor.lsn = version.lsn;
-        floor.base = [] { return Result<SharedBytes>(zero_page()); };
-      }
-      return true;
-    }));
-    HELIUM_TRY(decoded);
-  }
-  return floor;
+Result<PageReader::Pages> PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size,
+                                                    std::span<const uint32_t> blknos, Lsn at) const {
+  return read_rel_pages(rel, size, blknos, {at});
 }
 
 Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const {
-  HELIUM_ASSIGN(const auto npages, slru_size(segment, at));
+  return read_slru_page(segment, page, {at});
+}
+
+Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
+  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
+  const Reading reading{.at = at, .remembers = false};
+  HELIUM_ASSIGN(const SharedBytes page, key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
+                                                                                 : read_rel_page(key.rel(), key.blkno(), reading));
+  return page.to_bytes();
+}
+
+Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
+  HELIUM_ASSIGN(const auto size, rel_size(rel, reading.at));
+  if (size) return only_page(read_rel_pages(rel, *size, {&blkno, 1}, reading));
+  if (reading.copy_depth > 0) return fail(ErrorCode::kCorrupt, fmt::format("{} does not exist at {}, but was copied", rel, reading.at));
+  return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, reading.at));
+}
+
+Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size,
+                                                     std::span<const uint32_t> blknos, const Reading& reading) const {
+  std::vector<Floor> floors(blknos.size());
+  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], reading);
+  if (size.has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(rel, blknos, reading.at, floors));
+  std::vector<layer::BlockQuery> queries;
+  queries.reserve(blknos.size());
+  for (size_t i = 0; i < blknos.size(); ++i)
+    if (blknos[i] < size.nblocks) queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn});
+  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
+
+  Pages pages;
+  pages.reserve(blknos.size());
+  for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
+    if (blknos[i] < size.nblocks) pages.push_back(rebuild(histories[next++], floors[i], reading));
+    else pages.push_back(fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks)));
+    if (pages.back()) continue;
+    Error& error = pages.back().error();
+    if (reading.copy_depth == 0) error = std::move(error).context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at));
+    if (may_pass(error)) return fail(std::move(error));
+  }
+  return pages;
+}
+
+PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
+                                            Reading reading) const {
+  if (blkno >= from.nblocks) return {};
+  const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
+  reading.at = from.lsn;
+  ++reading.copy_depth;
+  return {from.lsn, [this, source, blkno, reading]() -> Result<SharedBytes> {
+            if (reading.copy_depth > kMaxCopyDepth) return fail(ErrorCode::kCorrupt, "database copies are nested too deeply");
+            return read_rel_page(source, blkno, reading);
+          }};
+}
+
+Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
+                                        std::span<Floor> floors) const {
+  Status decoded;
+  HELIUM_TRY(store_->scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
+    auto range = decode_zero_range(version.bytes);
+    if (!range) {
+      decoded = fail(std::move(range).error());
+      return false;
+    }
+    for (size_t i = 0; i < blknos.size(); ++i) {
+      if (key.blkno() <= blknos[i] && blknos[i] < range->end && version.lsn > floors[i].after_lsn)
+        floors[i] = {Lsn(version.lsn.bytes() - 1), zero_page};
+    }
+    return true;
+  }));
+  return decoded;
+}
+
+Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const {
+  HELIUM_ASSIGN(const auto npages, slru_size(segment, reading.at));
   const auto context = [&](Error error) {
-    return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, at)));
+    return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, reading.at)));
   };
   if (!npages) return context({ErrorCode::kNotFound, "the segment does not exist"});
   if (page >= *npages) return context({ErrorCode::kNotFound, fmt::format("the segment has only {} pages", *npages)});
-  auto rebuilt = rebuild(Key::slru_block(segment, page), at, Floor{},
-                         [&](const pg::DecodedRecord& record, Lsn lsn, MutableByteView bytes) {
-                           return redo_slru(record, lsn, segment, page, bytes);
-                         });
+  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn()};
+  HELIUM_ASSIGN(const auto histories, store_->get_many({&query, 1}, reading.at));
+  auto rebuilt = rebuild(histories.front(), Floor{}, reading);
   if (!rebuilt) return context(std::move(rebuilt).error());
   return rebuilt;
 }
 
-Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
-  if (key.kind() == layer::KeyKind::kSlruBlock) {
-    HELIUM_ASSIGN(const SharedBytes page, get_slru_page(key.slru_segment(), key.blkno(), at));
-    return page.to_bytes();
-  }
-  if (key.kind() != layer::KeyKind::kRelBlock) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
-  HELIUM_ASSIGN(const SharedBytes page, get_rel_page(key.rel(), key.blkno(), at));
-  return page.to_bytes();
+Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const {
+  if (!history.versions) return fail(history.versions.error());
+  std::span<const Version> records = *history.versions;
+  HELIUM_ASSIGN(SharedBytes base, base_of(records, floor.base));
+  if (!records.empty() && records.back().kind != ValueKind::kRecord) records = records.first(records.size() - 1);
+  if (metrics_ && reading.remembers) metrics_->count_replayed(records.size());
+  const bool remembers = reading.remembers && history.ticket;
+  if (records.empty() && !remembers) return base;
+
+  const auto page = std::make_shared<Bytes>(base.to_bytes());
+  HELIUM_TRY(replay(history.key, records, *page));
+  SharedBytes rebuilt(page, *page);
+  if (remembers) store_->remember(history, rebuilt);
+  return rebuilt;
 }
 
-// Newest first, the versions end with a base; from there, or from the newest cached page, redo runs forward.
-Result<SharedBytes> PageReader::rebuild(const Key& key, Lsn at, const Floor& floor, const Redo& redo) const {
-  SharedBytes base;
-  const auto is_known = [&](const Version& version) {
-    if (version.lsn < floor.lsn) return true;
-    if (version.kind == ValueKind::kRecord) base = cache_->find({cache_id_, key, version.lsn});
-    return !base.empty();
-  };
-  HELIUM_ASSIGN(std::vector<Version> versions, store_->get_versions(key, at, std::cref(is_known)));
-  if (!versions.empty() && versions.back().lsn < floor.lsn) versions.pop_back();
-  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) {
-    HELIUM_ASSIGN(base, page_of(versions.back()));
-  }
-  const size_t applied = versions.size() - !base.empty();  // versions [0, applied) are still to be applied to `base`
-  cache_->pages_by_records[std::min(applied, cache_->pages_by_records.size() - 1)].fetch_add(1, std::memory_order_relaxed);
-  if (base.empty()) {
-    if (!versions.empty() && versions.back().will_init) {
-      base = zero_page();
-    } else if (floor.base) {
-      HELIUM_ASSIGN(base, floor.base());
-    } else {
-      return fail(ErrorCode::kCorrupt, versions.empty()
-                                           ? "storage has no version of this block (it is not zero, it is missing)"
-                                           : fmt::format("its history begins at {} without a base", versions.back().lsn));
-    }
-  }
-  if (applied == 0) return base;
-
-  Bytes page = base.to_bytes();
+// `records`: newest first.
+Status PageReader::replay(const Key& key, std::span<const Version> records, MutableByteView page) const {
   pg::DecodedRecord record;
-  for (size_t i = applied; i-- > 0;) {
-    const Version& version = versions[i];
-    if (auto decoded = pg::decode_record(version.bytes, pg_version_, record); !decoded)
-      return fail(std::move(decoded).error().context(fmt::format("record that ends at {}", version.lsn)));
-    if (auto done = redo(record, version.lsn, page); !done)
-      return fail(std::move(done).error().context(fmt::format(
-          "redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version.lsn)));
+  for (auto version = records.rbegin(); version != records.rend(); ++version) {
+    if (auto decoded = pg::decode_record(version->bytes, pg_version_, record); !decoded)
+      return fail(std::move(decoded).error().context(fmt::format("record that ends at {}", version->lsn)));
+    Status done = key.kind() == layer::KeyKind::kRelBlock ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
+                                                          : redo_slru(record, version->lsn, key.slru_segment(), key.blkno(), page);
+    if (!done)
+      return fail(std::move(done).error().context(
+          fmt::format("redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version->lsn)));
   }
-  SharedBytes rebuilt = SharedBytes::copy_of(page);
-  cache_->insert({cache_id_, key, versions[0].lsn}, rebuilt);
-  return rebuilt;
+  return {};
 }
 
 Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,

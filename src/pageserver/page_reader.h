@@ -5,7 +5,7 @@
 // A page that redo refuses is an error (kRedo) that names record, page and LSN; it stays one, also for later records,
 // until a record rebuilds the page from nothing. Other pages are not concerned.
 // Errors: kNotFound: no such fork, segment or block; kRedo; kCorrupt: a damaged layer, or history without a base.
-// Threads: safe from any. Memory: one page's history during a call, and the shared PageCache.
+// Threads: safe from any. Memory: the histories of a call's pages; rebuilt pages go to the store's version cache.
 
 #pragma once
 
@@ -18,7 +18,6 @@
 #include <vector>
 
 #include "layer/store.h"
-#include "pageserver/page_cache.h"
 #include "pageserver/values.h"
 #include "pg/control_file.h"
 #include "pg/rel.h"
@@ -26,12 +25,12 @@
 
 namespace helium::pageserver {
 
-// Of a read: it says nothing about the page. The object store is away, or we are stopping.
-inline bool may_pass(const Error& error) { return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled; }
+class Metrics;
+using layer::may_pass;
 
 class PageReader {
  public:
-  PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<PageCache> cache);
+  PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics = nullptr);
 
   // Nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> rel_size(const pg::RelTag& rel, Lsn at) const;
@@ -44,7 +43,11 @@ class PageReader {
                                           Lsn at) const;
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
-  // What rel_block and slru_block keys look like as of `at`; for images.
+  // Many at once, by one vectored read. An error that may_pass() or concerns the whole fork is the call's, any other its page's.
+  using Pages = std::vector<Result<layer::SharedBytes>>;
+  Result<Pages> get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at) const;
+
+  // What rel_block and slru_block keys look like as of `at`; for images. It pushes no page out of the cache.
   Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
 
   struct RelFork {
@@ -68,17 +71,25 @@ class PageReader {
   int pg_version() const { return pg_version_; }
 
  private:
+  struct Reading {
+    Lsn at;
+    bool remembers = true;
+    int copy_depth = 0;
+  };
   // The page below all versions that count: what to do when they run out.
   struct Floor {
-    Lsn lsn;                                              // versions before it do not count
-    std::function<Result<layer::SharedBytes>()> base;     // empty: there is none
+    Lsn after_lsn;                                     // versions up to it do not count
+    std::function<Result<layer::SharedBytes>()> base;  // empty: there is none
   };
-  using Redo = std::function<Status(const pg::DecodedRecord&, Lsn, MutableByteView page)>;
 
-  Result<Floor> floor_of(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at, int depth) const;
-  Result<layer::SharedBytes> get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at,
-                                          int depth) const;
-  Result<layer::SharedBytes> rebuild(const layer::Key& key, Lsn at, const Floor& floor, const Redo& redo) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const;
+  Result<Pages> read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
+                               const Reading& reading) const;
+  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const;
+  Floor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, Reading reading) const;
+  Status raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<Floor> floors) const;
+  Result<layer::SharedBytes> rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const;
+  Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;
   Status redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
                   MutableByteView page) const;
   Status redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg::SlruSegment& segment, uint32_t page_in_segment,
@@ -88,8 +99,7 @@ class PageReader {
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const int pg_version_;
-  const std::shared_ptr<PageCache> cache_;
-  const uint64_t cache_id_;
+  const std::shared_ptr<Metrics> metrics_;  // may be empty
 
   mutable std::mutex hints_mutex_;
   mutable Lsn hints_version_;     // of the control file that hints_value_ comes from

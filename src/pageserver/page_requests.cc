@@ -51,11 +51,12 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
     HELIUM_ASSIGN(const auto size, reader.rel_size(*rel, lsn));
     if (!size) return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", *rel, lsn));
     HELIUM_ASSIGN(const bool with_checksums, timeline.data_checksums());
-    for (const uint32_t blkno : request.blknos) {
-      HELIUM_TRY(add(reader.get_rel_page(*rel, *size, blkno, lsn)));
+    HELIUM_ASSIGN(PageReader::Pages read, reader.get_rel_pages(*rel, *size, request.blknos, lsn));
+    for (size_t i = 0; i < read.size(); ++i) {
+      HELIUM_TRY(add(std::move(read[i])));
       if (!with_checksums || reply.pages.back().error) continue;
       summed.push_back(pages.back().to_bytes());
-      pg::set_page_checksum(summed.back(), blkno);
+      pg::set_page_checksum(summed.back(), request.blknos[i]);
       reply.pages.back().page = summed.back();
     }
   } else {

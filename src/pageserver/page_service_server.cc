@@ -8,6 +8,7 @@
 #include "pageserver/format.h"
 #include "pageserver/page_requests.h"
 #include "pageserver/progress.h"
+#include "pageserver/request_reader.h"
 #include "pg/page.h"
 #include "wire/term_limits.h"
 
@@ -18,6 +19,8 @@ using wire::ClientMessage;
 struct PageServiceServer::Connection {
   Connection(Fd socket, Clock::duration patience) : output(std::move(socket), patience) {}
   OutputQueue output;
+  RequestReader input{output.socket()};
+  Bytes gathered;  // answers of its own thread, which sends them before it waits for anything
   wire::Hello hello;
   std::shared_ptr<Timeline> timeline;  // set by greet()
   std::thread thread;
@@ -61,6 +64,10 @@ struct PageServiceServer::Connection {
   }
   // Its timeline was closed under it, to be rebuilt: the client comes back, to the new one.
   bool is_stale() const { return timeline->is_closed(); }
+  Status check_wanted() const {
+    if (is_superseded()) return fail(fenced());
+    return is_stale() ? fail(stale()) : Status();
+  }
   Error stale() const {
     return {ErrorCode::kUnavailable, fmt::format("timeline {} begins again: connect once more", hello.timeline.timeline)};
   }
@@ -70,13 +77,18 @@ struct PageServiceServer::Connection {
   }
 };
 
-// A request on its way; the last reference to it lets the connection's reader take another one.
+struct PageServiceServer::Request {
+  ClientMessage message;
+  Clock::time_point arrived = Clock::now();
+  Clock::duration waited{};  // for WAL …
+  Status wait{};             // … and how that ended
+};
+
+// A request that was handed over; the last reference to it lets the connection's reader take another one.
 struct PageServiceServer::Job {
   std::shared_ptr<Connection> connection;
-  ClientMessage message;
-  uint64_t request_id = 0;
+  Request request;
   size_t answer_bytes = 0;  // reserved
-  Clock::time_point arrived = Clock::now();
 
   ~Job() { connection->land(answer_bytes); }
 };
@@ -107,7 +119,7 @@ void PageServiceServer::stop() {
   if (acceptor_.joinable()) acceptor_.join();
   if (sweeper_.joinable()) sweeper_.join();
   for (const auto& connection : connections_) connection->close();
-  workers_.stop();
+  for (FairLane* lane : {&reads_, &lists_, &fetches_}) lane->stop();
   for (const auto& connection : connections_)
     if (connection->thread.joinable()) connection->thread.join();
   connections_.clear();
@@ -153,15 +165,23 @@ void PageServiceServer::send(const std::shared_ptr<Connection>& connection, Byte
 
 namespace {
 
-Result<ClientMessage> receive(const Fd& socket) {
-  std::array<std::byte, wire::kFrameHeaderSize> header_bytes;
-  HELIUM_TRY(recv_exact(socket, header_bytes));
-  HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(header_bytes));
-  // Requests are small: nobody makes us allocate 64 MiB.
-  if (header.payload_size > 64 * 1024) return fail(ErrorCode::kCorrupt, "a request of more than 64 kB");
-  Bytes payload(header.payload_size);
-  HELIUM_TRY(recv_exact(socket, payload));
-  return wire::decode_client_message(header.type, payload);
+constexpr size_t kQuickPages = 16;  // a larger request would hold up those behind it
+constexpr size_t kGatheredBytes = 192 << 10;
+
+Metrics::Request kind_of(const ClientMessage& message) {
+  if (std::holds_alternative<wire::GetPagesRequest>(message)) return Metrics::Request::kGetPages;
+  if (std::holds_alternative<wire::RelInfoRequest>(message)) return Metrics::Request::kRelInfo;
+  if (std::holds_alternative<wire::ListRelsRequest>(message)) return Metrics::Request::kListRels;
+  return std::holds_alternative<wire::ListSlruRequest>(message) ? Metrics::Request::kListSlru : Metrics::Request::kBootstrap;
+}
+
+bool is_list(const ClientMessage& message) {
+  return kind_of(message) != Metrics::Request::kGetPages && kind_of(message) != Metrics::Request::kRelInfo;
+}
+
+bool is_quick(const ClientMessage& message) {
+  const auto* pages = std::get_if<wire::GetPagesRequest>(&message);
+  return pages ? pages->blknos.size() <= kQuickPages : !is_list(message);
 }
 
 uint64_t id_of(const ClientMessage& message) {
@@ -203,8 +223,10 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
     return;
   }
   while (true) {
-    auto message = receive(connection->output.socket());
+    if (!connection->input.has_next() || connection->gathered.size() >= kGatheredBytes) send_gathered(connection);
+    auto message = connection->input.next();
     if (!message) {
+      send_gathered(connection);
       if (message.error().code == ErrorCode::kCorrupt)
         send(connection, encode(wire::ErrorReply{0, std::move(message).error()}));
       return;
@@ -215,10 +237,10 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
 
 Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   set_recv_timeout(connection->output.socket(), std::chrono::seconds(10));
-  HELIUM_ASSIGN(ClientMessage message, receive(connection->output.socket()));
+  HELIUM_ASSIGN(ClientMessage message, connection->input.next());
   if (const auto* name = std::get_if<wire::ClusterName>(&message)) {
     const Status same = check_same_cluster(own_cluster(), name->cluster, "this pageserver");
-    HELIUM_ASSIGN(message, receive(connection->output.socket()));  // what is unread at the end would reset the connection
+    HELIUM_ASSIGN(message, connection->input.next());  // what is unread at the end would reset the connection
     HELIUM_TRY(same);
   }
   const auto* hello = std::get_if<wire::Hello>(&message);
@@ -244,79 +266,98 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   return {};
 }
 
+void PageServiceServer::send_gathered(const std::shared_ptr<Connection>& connection) {
+  OutputQueue& output = connection->output;
+  if (const size_t bytes = connection->gathered.size(); bytes > 0 && output.reserve(bytes)) {
+    if (output.push_copy(connection->gathered)) sender_.watch(std::shared_ptr<OutputQueue>(connection, &output));
+    output.release(bytes);
+  }
+  connection->gathered.clear();
+}
+
 void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection, ClientMessage message) {
-  const size_t answer_bytes = largest_answer(message);
+  const uint64_t id = id_of(message);
+  Request request{std::move(message)};
+  std::optional<Bytes> frames;
+  if (id == 0) frames = encode(wire::ErrorReply{0, {ErrorCode::kInvalid, "a request needs an id other than 0"}});
+  else if (Status wanted = connection->check_wanted(); !wanted) frames = encode(wire::ErrorReply{id, std::move(wanted).error()});
+  else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
+    frames = encode(answer_progress(tenants_, *connection->timeline, *progress));
+  else if (is_quick(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
+    frames = answer(*connection, request, layer::Reach::kMemory);
+  if (frames) connection->gathered.insert(connection->gathered.end(), frames->begin(), frames->end());
+  else hand_over(connection, std::move(request));
+}
+
+void PageServiceServer::hand_over(const std::shared_ptr<Connection>& connection, Request request) {
+  send_gathered(connection);
+  const size_t answer_bytes = largest_answer(request.message);
   if (!connection->take_off(answer_bytes)) return;
   auto job = std::make_shared<Job>();
   job->connection = connection;
   job->answer_bytes = answer_bytes;
-  job->request_id = id_of(message);
-  job->message = std::move(message);
-  const auto refuse = [&](Error error) { send(connection, encode(wire::ErrorReply{job->request_id, std::move(error)})); };
-  if (job->request_id == 0) return refuse({ErrorCode::kInvalid, "a request needs an id other than 0"});
-  if (connection->is_superseded()) return refuse(connection->fenced());
-  if (connection->is_stale()) return refuse(connection->stale());
-  if (const auto* progress = std::get_if<wire::ProgressRequest>(&job->message))
-    return send(connection, encode(answer_progress(tenants_, *connection->timeline, *progress)));
-  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->message))
+  job->request = std::move(request);
+  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->request.message))
     if (const auto source = parse_host_port(bootstrap->wal_source))
       tenants_.hint_source(connection->hello.timeline, *source, bootstrap->lsn);
-  connection->timeline->when_readable(needed_lsn(job->message), job->arrived + kLongestWait, [this, job](Status waited) {
-    workers_.submit([this, job, waited] { answer(job, waited); });
+  const auto since = Clock::now();
+  connection->timeline->when_readable(needed_lsn(job->request.message), since + kLongestWait, [this, job, since](Status wait) {
+    job->request.waited = Clock::now() - since;
+    job->request.wait = std::move(wait);
+    submit(is_list(job->request.message) ? lists_ : reads_, job, layer::Reach::kDisk);
   });
 }
 
-Result<Bytes> PageServiceServer::read(const Job& job, Lsn oldest_lsn, Metrics::Request& kind) {
-  const Timeline& timeline = *job.connection->timeline;
+void PageServiceServer::submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach) {
+  lane.submit(job->connection->hello.timeline.tenant, [this, job, reach] {
+    if (job->connection->output.closed()) return;
+    if (auto frames = answer(*job->connection, job->request, reach)) send(job->connection, std::move(*frames));
+    else submit(fetches_, job, layer::Reach::kObjectStore);
+  });
+}
+
+Result<Bytes> PageServiceServer::read(const Connection& connection, const ClientMessage& message, Lsn oldest_lsn,
+                                      const layer::ReachLimit& limit) {
+  const Timeline& timeline = *connection.timeline;
   // The cutoff may overtake a primary's request. It might have asked a moment later, at a later position of its own.
   const auto lsn_of = [&](const auto& request) {
-    return std::min(std::max(request.at.read_lsn, job.connection->hello.primary ? oldest_lsn : Lsn()), timeline.readable_lsn());
+    return std::min(std::max(request.at.read_lsn, connection.hello.primary ? oldest_lsn : Lsn()), timeline.readable_lsn());
   };
-  if (const auto* pages = std::get_if<wire::GetPagesRequest>(&job.message)) {
+  if (const auto* pages = std::get_if<wire::GetPagesRequest>(&message)) {
     auto answered = answer_get_pages(timeline, *pages, lsn_of(*pages));
-    metrics_->count_pages(pages->blknos.size(), answered ? answered->redo_refused : 0,
-                          answered ? answered->failed : pages->blknos.size());
+    if (!limit.was_exceeded())
+      metrics_->count_pages(pages->blknos.size(), answered ? answered->redo_refused : 0, answered ? answered->failed : pages->blknos.size());
     if (!answered) return fail(std::move(answered).error());
     return std::move(answered->frame);
   }
-  if (const auto* info = std::get_if<wire::RelInfoRequest>(&job.message)) {
-    kind = Metrics::Request::kRelInfo;
-    return answer_rel_info(timeline, *info, lsn_of(*info));
-  }
-  if (const auto* rels = std::get_if<wire::ListRelsRequest>(&job.message)) {
-    kind = Metrics::Request::kListRels;
-    return answer_list_rels(timeline, *rels, lsn_of(*rels));
-  }
-  if (const auto* slru = std::get_if<wire::ListSlruRequest>(&job.message)) {
-    kind = Metrics::Request::kListSlru;
-    return answer_list_slru(timeline, *slru, lsn_of(*slru));
-  }
-  kind = Metrics::Request::kBootstrap;
-  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job.message))
-    return answer_bootstrap(timeline, *bootstrap, job.connection->hello.version < 2);
-  if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&job.message)) return answer_bootstrap_files(timeline, *files);
+  if (const auto* info = std::get_if<wire::RelInfoRequest>(&message)) return answer_rel_info(timeline, *info, lsn_of(*info));
+  if (const auto* rels = std::get_if<wire::ListRelsRequest>(&message)) return answer_list_rels(timeline, *rels, lsn_of(*rels));
+  if (const auto* slru = std::get_if<wire::ListSlruRequest>(&message)) return answer_list_slru(timeline, *slru, lsn_of(*slru));
+  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message))
+    return answer_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
+  if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message)) return answer_bootstrap_files(timeline, *files);
   return fail(ErrorCode::kInvalid, "a greeting may be said only once");
 }
 
-void PageServiceServer::answer(const std::shared_ptr<Job>& job, Status waited) {
-  Connection& connection = *job->connection;
+std::optional<Bytes> PageServiceServer::answer(const Connection& connection, const Request& request, layer::Reach reach) {
   const layer::TimelineStore& store = *connection.timeline->store();
-  const auto begun = Clock::now();
-  auto kind = Metrics::Request::kGetPages;
-  Result<Bytes> frame = Bytes();
-  if (!waited) {
-    frame = fail(std::move(waited).error());
-  } else if (!connection.is_superseded()) {
-    Lsn cutoff_lsn;
-    do frame = read(*job, cutoff_lsn = store.gc_cutoff_lsn(), kind);
-    while (cutoff_lsn != store.gc_cutoff_lsn());
-  }
+  layer::ReachLimit limit(reach);
+  const auto reply = [&]() -> Result<Bytes> {
+    HELIUM_TRY(request.wait);
+    HELIUM_TRY(connection.check_wanted());
+    while (true) {
+      const Lsn cutoff_lsn = store.gc_cutoff_lsn();
+      if (Result<Bytes> frame = read(connection, request.message, cutoff_lsn, limit); cutoff_lsn == store.gc_cutoff_lsn()) return frame;
+    }
+  };
+  Result<Bytes> frame = reply();
+  if (limit.was_exceeded()) return std::nullopt;
   // Whatever was found: it may be of the successor's, and layers may have gone meanwhile.
-  if (connection.is_superseded()) frame = fail(connection.fenced());
-  if (connection.is_stale()) frame = fail(connection.stale());
-  if (frame) frame = wire::frames_of_reply(std::move(*frame), job->request_id, connection.hello.version);
-  send(job->connection, frame ? std::move(*frame) : encode(wire::ErrorReply{job->request_id, std::move(frame).error()}));
-  metrics_->count_request(kind, Clock::now() - job->arrived, begun - job->arrived);
+  if (Status wanted = connection.check_wanted(); !wanted) frame = fail(std::move(wanted).error());
+  const uint64_t id = id_of(request.message);
+  if (frame) frame = wire::frames_of_reply(std::move(*frame), id, connection.hello.version);
+  metrics_->count_request(kind_of(request.message), Clock::now() - request.arrived, request.waited);
+  return frame ? std::move(*frame) : encode(wire::ErrorReply{id, std::move(frame).error()});
 }
 
 void PageServiceServer::sweep_loop() {

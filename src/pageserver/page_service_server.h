@@ -1,7 +1,9 @@
 // PageServiceServer: the page service protocol (wire/page_service.h) over TCP.
 //
-// A thread per connection reads requests; requests that must wait for WAL are parked without a thread; a pool of a few
-// workers answers, so answers may come out of order. No worker waits for a socket: answers go through the connection's
+// A thread per connection reads requests. Small ones that need nothing but memory it answers itself, all that came together
+// by one system call. The others go to a lane (fair_lane.h): one for pages and sizes, one for lists and bootstraps, and from
+// there to a third if they turn out to need the object store. Requests that must wait for WAL are parked without a thread.
+// So answers may come out of order. No worker waits for a socket: answers go through the connection's
 // queue (output_queue.h), and a request is taken only when its largest answer fits there. A connection has at most
 // kMaxInFlight requests under way. Then its reader waits. Memory: bounded by that and kMaxConnections.
 // Who takes no answers for 10 s is cut off.
@@ -20,17 +22,17 @@
 #include <thread>
 
 #include "io/net.h"
+#include "layer/reach.h"
+#include "pageserver/fair_lane.h"
 #include "pageserver/metrics.h"
 #include "pageserver/output_queue.h"
 #include "pageserver/tenants.h"
-#include "pageserver/worker_pool.h"
 #include "wire/page_service.h"
 
 namespace helium::pageserver {
 
 class PageServiceServer {
  public:
-  static constexpr int kWorkers = 4;
   static constexpr int kMaxInFlight = 256;
   static constexpr size_t kMaxConnections = 1000;
   static constexpr std::chrono::seconds kLongestWait{60};
@@ -46,6 +48,7 @@ class PageServiceServer {
 
  private:
   struct Connection;
+  struct Request;
   struct Job;
 
   void accept_loop();
@@ -53,8 +56,12 @@ class PageServiceServer {
   Status greet(const std::shared_ptr<Connection>& connection);
   void send(const std::shared_ptr<Connection>& connection, Bytes frame);
   void on_request(const std::shared_ptr<Connection>& connection, wire::ClientMessage message);
-  Result<Bytes> read(const Job& job, Lsn oldest_lsn, Metrics::Request& kind);
-  void answer(const std::shared_ptr<Job>& job, Status waited);
+  void send_gathered(const std::shared_ptr<Connection>& connection);
+  void hand_over(const std::shared_ptr<Connection>& connection, Request request);
+  void submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach);
+  // The frames of its reply or error. Nothing: it needs what lies beyond `reach`.
+  std::optional<Bytes> answer(const Connection& connection, const Request& request, layer::Reach reach);
+  Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit);
   // Ends connections of terms that were superseded and of timelines that were closed, and joins threads of connections that ended.
   void sweep_loop();
   void end_unwanted();
@@ -62,7 +69,8 @@ class PageServiceServer {
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
   const Clock::duration patience_;
-  WorkerPool workers_{kWorkers};
+  const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());  // they wait for the disk, too
+  FairLane reads_{2 * reads_per_tenant_, reads_per_tenant_}, lists_{4, 2}, fetches_{64, 8};
   OutputSender sender_;
   Fd listener_;
   std::thread acceptor_;

@@ -16,9 +16,11 @@
 #include "io/durable_file.h"
 #include "layer/block_cache.h"
 #include "layer/fault_disk.h"
+#include "pageserver/feeding_safekeeper.h"
 #include "pageserver/metrics.h"
 #include "pageserver/page_service_server.h"
 #include "pageserver/test_timeline.h"
+#include "store/memory_store.h"
 
 namespace helium::pageserver {
 namespace {
@@ -84,6 +86,7 @@ class PageService : public TestTimeline {
     options.data_dir = folder_ / "ps";
     options.timeline = TestTimeline::options();
     options.store = store_options_;
+    options.object_store = objects_;
     auto tenants = Tenants::open(options);
     ASSERT_TRUE(tenants.has_value()) << tenants.error().message;
     tenants_ = std::move(*tenants);
@@ -109,6 +112,7 @@ class PageService : public TestTimeline {
 
   const TenantTimelineId id_ = root_id_;
   Lsn at_;
+  std::shared_ptr<MemoryStore> objects_;
   std::shared_ptr<Metrics> metrics_ = std::make_shared<Metrics>();
   std::unique_ptr<Tenants> tenants_;
   std::unique_ptr<PageServiceServer> server_;
@@ -337,6 +341,116 @@ TEST_F(ColdPageService, WhoIsSupersededDuringAReadDoesNotGetThePage) {
   compute.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(compute.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
   EXPECT_TRUE(*announced);
+}
+
+TEST_F(PageService, RequestsMayComeTogetherAndInPieces) {
+  Client client(server_->port(), id_, 0);
+  client.expect<wire::HelloAck>();
+  ByteWriter all;
+  for (uint32_t id = 1; id <= 200; ++id) all.raw(encode(pages(id, Lsn::max(), Lsn(), {id % 2})));
+  std::set<uint64_t> answered;
+  const auto take_upto = [&](size_t count) {
+    while (answered.size() < count) {
+      const auto reply = client.expect<wire::GetPagesReply>();
+      ASSERT_TRUE(answered.insert(reply.request_id).second);
+      ASSERT_EQ(reply.pages.at(0).page.back(), std::byte(1 + reply.request_id % 2));
+    }
+  };
+  const Bytes bytes = all.take();
+  size_t sent = 0;
+  for (const size_t upto : {bytes.size() / 4 + 2, bytes.size() - 3, bytes.size()}) {
+    client.send(Bytes(bytes.data() + std::exchange(sent, upto), bytes.data() + upto));
+    take_upto(upto * 200 / bytes.size());
+  }
+}
+
+// Reads of the disk or the object store hang, as long as a test says so. A second tenant stands beside.
+class SlowPageService : public ColdPageService {
+ protected:
+  void SetUp() override {
+    objects_ = std::make_shared<MemoryStore>();
+    objects_->before = [this](MemoryStore::Operation operation, std::string_view key) {
+      return hang_if(store_hangs_ && operation == MemoryStore::Operation::kGet && key.contains(to_string(id_.timeline)));
+    };
+    disk_->before_read([this] { return hang_if(disk_hangs_); });
+    ColdPageService::SetUp();
+    const TenantsOptions options = tenants_->options();
+    close();
+    ASSERT_TRUE(Tenant::make_folder(options, other_.tenant).has_value());
+    create_test_root(Tenant::folder(options, other_.tenant) / "timelines" / to_string(other_.timeline), other_.timeline, store_options_);
+    open();
+  }
+  void TearDown() override {
+    is_released_ = true;
+    ColdPageService::TearDown();
+  }
+  Status hang_if(bool hangs) {
+    hanging_ += hangs;
+    while (hangs && !is_released_) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    return {};
+  }
+  Client connect(const TenantTimelineId& id) {
+    Client client(server_->port(), id, 0);
+    client.expect<wire::HelloAck>();
+    return client;
+  }
+  void expect_the_other_is_served() {
+    Client client = connect(other_);
+    client.send(encode(wire::ListRelsRequest{1, 1663, 5, {Lsn::max(), Lsn()}}));
+    client.expect<wire::ListRelsReply>();
+    client.send(encode(wire::RelInfoRequest{2, 1663, 5, 16384, {Lsn::max(), Lsn()}}));
+    client.expect<wire::RelInfoReply>();
+  }
+
+  const TenantTimelineId other_{random_id<TenantId>(), random_id<TimelineId>()};
+  std::atomic<bool> disk_hangs_{false}, store_hangs_{false}, is_released_{false};
+  std::atomic<int> hanging_{0};
+};
+
+TEST_F(SlowPageService, ACachedPageNeedsNoWorker) {
+  Client client = connect(id_);
+  client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
+  client.expect<wire::GetPagesReply>();
+  disk_hangs_ = true;
+  for (uint64_t id = 2; id < 200; ++id) client.send(encode(pages(id, Lsn::max(), Lsn(), {1})));
+  client.send(encode(pages(200, Lsn::max(), Lsn(), {0})));
+  EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 200u);
+}
+
+TEST_F(SlowPageService, ListsHoldUpNeitherPagesNorTheListsOfOthers) {
+  disk_hangs_ = true;
+  std::vector<Client> listers;
+  for (int i = 0; i < 10; ++i)
+    listers.emplace_back(connect(id_)).send(encode(wire::ListRelsRequest{1, 1663, 5, {Lsn::max(), Lsn()}}));
+  ASSERT_TRUE(comes_true([&] { return hanging_ >= 2; }));
+  Client client = connect(id_);
+  disk_hangs_ = false;  // for those that come now
+  client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
+  client.expect<wire::GetPagesReply>();
+  expect_the_other_is_served();
+}
+
+TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
+  const auto evict = [&](const TenantTimelineId& id) {
+    const auto store = (*tenants_->find(id))->store();
+    ASSERT_TRUE(comes_true([&] { return store->upload().has_value(); }));
+    store->evict();
+    ASSERT_EQ(store->stats().resident_bytes, 0u);
+  };
+  ASSERT_TRUE(timeline_->data_checksums().has_value());
+  ingest(full_page(kRel, 2, 3));
+  evict(id_);
+  evict(other_);
+  ASSERT_TRUE(timeline_->checkpoint().has_value());  // that page is on the local disk
+  store_hangs_ = true;
+  Client client = connect(id_);
+  for (uint64_t id = 1; id <= 200; ++id) client.send(encode(pages(id, Lsn::max(), Lsn(), {1})));
+  ASSERT_TRUE(comes_true([&] { return hanging_ > 0; }));
+  client.send(encode(pages(201, Lsn::max(), Lsn(), {2})));
+  EXPECT_EQ(client.expect<wire::GetPagesReply>().request_id, 201u);
+  expect_the_other_is_served();
+  is_released_ = true;
+  for (int i = 0; i < 200; ++i) ASSERT_EQ(client.expect<wire::GetPagesReply>().pages.at(0).page.back(), std::byte{2});
 }
 
 TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {

@@ -5,7 +5,6 @@
 
 #pragma once
 
-#include <deque>
 #include <span>
 #include <vector>
 
@@ -45,7 +44,7 @@ class RecordWriter {
 
   ByteView record_;
   std::vector<layer::Put> puts_;
-  std::deque<Bytes> owned_;
+  std::vector<Bytes> owned_;  // their bytes stay in place when it grows
 };
 
 }  // namespace helium::pageserver

@@ -6,6 +6,8 @@
 #include <limits>
 
 #include "layer/layer_bytes.h"
+#include "layer/version_cache.h"
+#include "pageserver/metrics.h"
 
 namespace helium::pageserver {
 namespace {
@@ -56,13 +58,14 @@ struct Scrape {
   }
 
   void process(const TenantsOptions& options) {
-    const PageCache& cache = *options.timeline.page_cache;
+    const layer::CacheStats cache = options.store.versions->stats();
     const layer::StoreCounters& counters = *options.store.counters;
     const layer::DiskBudget& budget = *options.store.budget;
-    value("pageserver_page_cache_hits", "Lookups of rebuilt pages that found one", cache.hits());
-    value("pageserver_page_cache_misses", "Lookups of rebuilt pages that found none", cache.misses());
+    value("pageserver_page_cache_hits", "Lookups in the version cache that found their key", cache.hits);
+    value("pageserver_page_cache_misses", "Lookups in the version cache that did not", cache.misses);
     histogram("pageserver_read_files", "Layer files that a read of one key looked into", counters.reads_by_files);
-    histogram("pageserver_read_records", "Records that were replayed for one page", cache.pages_by_records);
+    if (const auto& metrics = options.timeline.metrics)
+      histogram("pageserver_read_records", "Records that were replayed for one page", metrics->pages_by_records());
     value("pageserver_flushed_bytes_total", "Layer files written by flushes", counters.flushed_bytes);
     value("pageserver_compacted_bytes_total", "Layer files written by jobs", counters.compacted_bytes);
     value("pageserver_jobs_total", "Jobs done", counters.jobs);

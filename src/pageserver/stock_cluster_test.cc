@@ -88,7 +88,6 @@ class Imported {
   explicit Imported(fs::path data_dir, bool check_redo) : data_dir_(std::move(data_dir)) {
     options_.data_dir = data_dir_;
     options_.timeline.check_redo = check_redo;
-    options_.timeline.page_cache = std::make_shared<PageCache>(16 << 20);
     options_.timeline.metrics = std::make_shared<Metrics>();
     options_.timeline.checkpoint_distance_bytes = 4 << 20;
     reopen();

@@ -161,9 +161,38 @@ inline Bytes words(std::initializer_list<uint32_t> values) {
   return out.take();
 }
 
+inline constexpr Lsn kTestStart{0x1000028};
+
+// The store of a cluster without relations.
+inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesystem::path& dir, const TimelineId& id,
+                                                              const layer::StoreOptions& options) {
+  const pg::ControlFile control = test_control_file();
+  pg::Checkpoint checkpoint = control.checkpoint();
+  checkpoint.next_full_xid = 1000;
+  layer::CreateOptions create;
+  create.timeline_id = id;
+  create.start_lsn = kTestStart;
+  create.store = options;
+  auto store = layer::TimelineStore::create(dir, std::move(create));
+  EXPECT_TRUE(store.has_value());
+  auto import = *(*store)->begin_import();
+  const auto add = [&](const layer::Key& key, const Bytes& bytes) {
+    EXPECT_TRUE(import->add(key, layer::ValueKind::kData, bytes).has_value());
+  };
+  const Lsn record_start(kTestStart.bytes() - 0x78);
+  add(layer::Key::control_file(), control.encode());
+  add(layer::Key::checkpoint(), pg::encode_checkpoint(checkpoint, 15));
+  add(layer::Key::wal_position(), encode(WalPosition{record_start, 1000, checkpoint.next_multi, 0, 0}));
+  add(layer::Key::db_dir(1663, 5), {});
+  add(layer::Key::relmap(1663, 5), Bytes(512, std::byte{7}));
+  TimelineMetadata metadata{15, 4711, IngestState{record_start, kTestStart, checkpoint, {}}};
+  EXPECT_TRUE(import->finish(encode(metadata)).has_value());
+  return *store;
+}
+
 class TestTimeline : public testing::Test {
  protected:
-  static constexpr Lsn kStart{0x1000028};
+  static constexpr Lsn kStart = kTestStart;
 
   void SetUp() override {
     char folder[] = "/tmp/helium-timeline-XXXXXX";
@@ -179,36 +208,11 @@ class TestTimeline : public testing::Test {
     std::filesystem::remove_all(folder_, ignored);
   }
 
-  TimelineOptions options() const {
-    TimelineOptions options;
-    options.page_cache = cache_;
-    return options;
-  }
+  TimelineOptions options() const { return {}; }
 
   std::shared_ptr<Timeline> create_root() {
-    const pg::ControlFile control = test_control_file();
-    pg::Checkpoint checkpoint = control.checkpoint();
-    checkpoint.next_full_xid = 1000;
-    layer::CreateOptions create;
-    create.timeline_id = root_id_.timeline;
-    create.start_lsn = kStart;
-    create.store = store_options_;
-    auto store = layer::TimelineStore::create(folder_ / "root", std::move(create));
-    EXPECT_TRUE(store.has_value());
-    auto import = *(*store)->begin_import();
-    const auto add = [&](const layer::Key& key, const Bytes& bytes) {
-      EXPECT_TRUE(import->add(key, layer::ValueKind::kData, bytes).has_value());
-    };
-    const Lsn record_start(kStart.bytes() - 0x78);
-    add(layer::Key::control_file(), control.encode());
-    add(layer::Key::checkpoint(), pg::encode_checkpoint(checkpoint, 15));
-    add(layer::Key::wal_position(), encode(WalPosition{record_start, 1000, checkpoint.next_multi, 0, 0}));
-    add(layer::Key::db_dir(1663, 5), {});
-    add(layer::Key::relmap(1663, 5), Bytes(512, std::byte{7}));
-    TimelineMetadata metadata{15, 4711, IngestState{record_start, kStart, checkpoint, {}}};
-    EXPECT_TRUE(import->finish(encode(metadata)).has_value());
-    last_start_ = record_start;
-    return *Timeline::attach(root_id_, *store, nullptr, options());
+    last_start_ = Lsn(kStart.bytes() - 0x78);
+    return *Timeline::attach(root_id_, create_test_root(folder_ / "root", root_id_.timeline, store_options_), nullptr, options());
   }
 
   // Everything is on disk afterwards, and nothing in memory. Only of a root.
@@ -295,7 +299,6 @@ class TestTimeline : public testing::Test {
   const TenantTimelineId root_id_{random_id<TenantId>(), random_id<TimelineId>()};
   std::filesystem::path folder_;
   layer::StoreOptions store_options_ = layer::StoreOptions::defaults();  // of the root
-  std::shared_ptr<PageCache> cache_ = std::make_shared<PageCache>(4 << 20);
   std::shared_ptr<Timeline> timeline_;
   Lsn last_start_;
   Lsn next_start_;

@@ -16,6 +16,7 @@ using layer::Version;
 
 namespace {
 constexpr std::chrono::milliseconds kRoomPoll{10};  // for a disk that does not keep up, or is full
+constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
 }
 
 Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
@@ -36,7 +37,7 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
       options_(std::move(options)),
       store_(std::move(store)),
       ancestor_(std::move(ancestor)),
-      reader_(store_, metadata_.pg_version, options_.page_cache),
+      reader_(store_, metadata_.pg_version, options_.metrics),
       waiters_(metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()),
       oracle_(options_.metrics),
       last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
@@ -181,7 +182,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
 
 void Timeline::want_position(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->want_position(lsn);
-  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // the record that is being ingested has asked already
+  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // the batch that is being ingested has asked already
   if (lsn > last_record_lsn()) wanted_.insert(lsn);
 }
 
@@ -235,28 +236,61 @@ Result<Lsn> Timeline::start_ingest() {
 }
 
 Status Timeline::ingest(const pg::WalRecordView& record) {
+  std::optional left = record;
+  HELIUM_TRY(ingest_batch([&] { return std::exchange(left, std::nullopt); }));
+  return {};
+}
+
+Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
+  for (bool more = true; more;) {
+    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }));
+    HELIUM_TRY(freeze_if_due(Clock::now()));
+  }
+  return {};
+}
+
+Result<bool> Timeline::ingest_batch(const NextRecord& next) {
   std::lock_guard lock(ingest_mutex_);
   if (!ingest_) return fail(ErrorCode::kInternal, "ingest was not started");
-  bool wanted = false;
-  {
-    std::lock_guard progress_lock(progress_mutex_);
-    while (!wanted_.empty() && *wanted_.begin() <= record.end_lsn) {
-      wanted |= *wanted_.begin() == record.end_lsn;
-      wanted_.erase(wanted_.begin());
+  std::unique_lock progress_lock(progress_mutex_);
+  const Lsn first_wanted_lsn = wanted_.empty() ? Lsn::max() : *wanted_.begin();
+  progress_lock.unlock();
+  std::vector<std::pair<Lsn, WalPosition>> taken;
+  taken.reserve(kBatchRecords);
+  const auto take = [&]() -> Result<bool> {
+    for (size_t bytes = 0; taken.size() < kBatchRecords && bytes < kBatchBytes;) {
+      HELIUM_ASSIGN(const auto record, next());
+      if (!record) return false;
+      HELIUM_TRY(ingest_locked(*record, first_wanted_lsn));
+      taken.emplace_back(record->end_lsn, ingest_->position());
+      bytes += record->bytes.size();
     }
-  }
-  if (auto done = ingest_->ingest(record, wanted); !done) {
-    std::lock_guard progress_lock(progress_mutex_);
-    if (wanted) wanted_.insert(record.end_lsn);
-    return done;
-  }
+    return true;
+  };
+  Result<bool> more = take();
+  if (!taken.empty()) publish_locked(taken);
+  return more;
+}
+
+void Timeline::publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) {
+  const IngestState& state = ingest_->state();
   {
     std::lock_guard progress_lock(progress_mutex_);
-    const IngestState& state = ingest_->state();
+    wanted_.erase(wanted_.begin(), wanted_.upper_bound(state.last_record_lsn));
     newest_ = StartPoint{state.last_record_lsn, state.last_record_start, state.checkpoint};
-    recent_.add(record.end_lsn, ingest_->position());
-    last_record_lsn_.store(record.end_lsn.bytes(), std::memory_order_release);
+    for (const auto& [end_lsn, position] : records) recent_.add(end_lsn, position);
+    last_record_lsn_.store(state.last_record_lsn.bytes(), std::memory_order_release);
   }
+  waiters_.advance(state.last_record_lsn);
+}
+
+Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) {
+  bool wanted = false;
+  if (record.end_lsn >= first_wanted_lsn) {
+    std::lock_guard progress_lock(progress_mutex_);
+    wanted = wanted_.contains(record.end_lsn);
+  }
+  HELIUM_TRY(ingest_->ingest(record, wanted));
   const std::optional<pg::AuxiliaryVerdict> refused = ingest_->take_refused_message();
   if (options_.metrics) {
     if (refused) options_.metrics->count_refused_message(pg::to_string(*refused));
@@ -267,7 +301,6 @@ Status Timeline::ingest(const pg::WalRecordView& record) {
   if (options_.check_redo)
     if (const auto decoded = pg::decode_record(record.bytes, metadata_.pg_version))
       oracle_.check(reader_, *decoded, record.end_lsn);
-  waiters_.advance(record.end_lsn);
   return {};
 }
 

@@ -39,7 +39,6 @@ struct TimelineOptions {
   uint64_t checkpoint_distance_bytes = 64 << 20;               // freeze when the open layer is this big …
   std::chrono::milliseconds checkpoint_timeout{10 * 60'000};   // … or this old
   bool check_redo = false;
-  std::shared_ptr<PageCache> page_cache;
   std::shared_ptr<Metrics> metrics;
 };
 
@@ -97,7 +96,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
     std::optional<StartPoint> start;
   };
   Result<BranchPoint> branch_point(Lsn lsn, Rounding rounding);
-  // Somebody will want to start at exactly this record end, which lies ahead. Waits for the record that is being ingested.
+  // Somebody will want to start at exactly this record end, which lies ahead. Waits for the batch that is being ingested.
   void want_position(Lsn lsn);
   // Takes one want_position() back.
   void forget_position(Lsn lsn);
@@ -107,6 +106,9 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Where the WAL that is needed next starts. Errors: kUnavailable: not inherits_all() yet.
   Result<Lsn> start_ingest();
   Status ingest(const pg::WalRecordView& record);
+  // All records that the decoder has, in batches: readers see a batch at once, and freeze_if_due() follows each. After an error
+  // the records before it count.
+  Status ingest_all(pg::WalStreamDecoder& decoder);
   // Rule 6: a stream that disagrees with what we have is refused. False: its safekeeper lags behind what we have, and its
   // WAL must not be taken before a history comes that agrees. Errors: kCorrupt.
   Result<bool> announce_history(const TermHistory& history);
@@ -147,6 +149,10 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   Lsn normalized(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
+  using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
+  Result<bool> ingest_batch(const NextRecord& next);  // false: `next` has no more
+  Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn);
+  void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records);
   bool freeze_is_due_locked(Clock::time_point now);
   // Precondition: the store's freeze would not wait. Only who holds ingest_mutex_ freezes, so that it stays so.
   Status freeze_locked();

@@ -378,18 +378,38 @@ TEST(WalSources, WhatWasSaidOfOneThatStoodStillDoesNotCountAnyMore) {
   EXPECT_EQ(sources.choose(Lsn(100), now + WalSources::kFirstRest), b) << "not because it rests only";
 }
 
-TEST(PageCache, HoldsNoMoreThanItMayAndForgetsTheLeastUsed) {
-  PageCache cache(16 * 8192 * 4);
-  const uint64_t timeline = cache.new_timeline();
-  const auto page = layer::SharedBytes::copy_of(Bytes(8192));
-  for (uint32_t blkno = 0; blkno < 1000; ++blkno)
-    cache.insert({timeline, layer::Key::rel_block(kRel, blkno), Lsn(1)}, page);
-  uint32_t found = 0;
-  for (uint32_t blkno = 0; blkno < 1000; ++blkno)
-    found += !cache.find({timeline, layer::Key::rel_block(kRel, blkno), Lsn(1)}).empty();
-  EXPECT_LE(found, 64u);
-  EXPECT_GE(found, 32u);
-  EXPECT_TRUE(cache.find({timeline, layer::Key::rel_block(kRel, 999), Lsn(2)}).empty());
+TEST(HotPages, ABusyPageIsDueInTimeAmongMoreThanAreCounted) {
+  HotPages pages;
+  const auto is_due = [&](uint32_t blkno) {
+    const layer::Put put{layer::Key::rel_block(kRel, blkno), layer::ValueKind::kRecord, false, {}};
+    return !pages.count({&put, 1}).empty();
+  };
+  for (uint32_t record = 1, other = 1; record <= 2 * HotPages::kChain; ++record) {
+    ASSERT_EQ(is_due(0), record % HotPages::kChain == 0) << record;
+    for (int i = 0; i < 600; ++i) ASSERT_FALSE(is_due(other++));
+  }
+}
+
+using Batches = TestTimeline;
+
+TEST_F(Batches, AWantedPositionInsideIsKeptAndWhatCameBeforeAnErrorCounts) {
+  HandMadeWal wal{kStart, last_start_};
+  std::vector<Lsn> ends;
+  for (uint32_t i = 0; i < 100; ++i) ends.push_back(wal.add(smgr_create({1663, 5, 20'000 + i, pg::Fork::kMain})));
+  wal.last_record_start = kStart;
+  wal.add(commit(1001));  // does not follow
+  timeline_->want_position(ends[70]);
+  bool was_woken = false;
+  timeline_->when_readable(ends.back(), Clock::time_point::max(), [&](Status waited) { was_woken = waited.has_value(); });
+  pg::WalStreamDecoder decoder(kStart, 15);
+  decoder.feed(wal.bytes);
+  EXPECT_EQ(timeline_->ingest_all(decoder).error().code, ErrorCode::kCorrupt);
+  EXPECT_EQ(timeline_->last_record_lsn(), ends.back());
+  EXPECT_TRUE(was_woken);
+  EXPECT_TRUE(timeline_->start_point(ends[71]).has_value());
+  restart();
+  EXPECT_TRUE(timeline_->start_point(ends[70]).has_value());
+  EXPECT_FALSE(timeline_->start_point(ends[71]).has_value());
 }
 
 }  // namespace

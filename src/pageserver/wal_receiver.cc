@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/thread.h"
+#include "layer/background.h"
 #include "pageserver/format.h"
 
 namespace helium::pageserver {
@@ -112,6 +113,7 @@ std::optional<HostPort> WalReceiver::next_source() {
 }
 
 void WalReceiver::run() {
+  layer::work_in_background();
   std::string last_error;
   while (auto source = next_source()) {
     auto done = stream(*source);
@@ -200,13 +202,7 @@ Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wa
   if (wal.start != decoder.fed_lsn())
     return fail(ErrorCode::kCorrupt, fmt::format("WAL from {} came, {} is next", wal.start, decoder.fed_lsn()));
   decoder.feed(wal.bytes);
-  while (true) {
-    HELIUM_ASSIGN(const auto record, decoder.next());
-    if (!record) break;
-    HELIUM_TRY(timeline_->ingest(*record));
-    HELIUM_TRY(timeline_->freeze_if_due(Clock::now()));
-  }
-  return {};
+  return timeline_->ingest_all(decoder);
 }
 
 }  // namespace helium::pageserver

@@ -152,9 +152,11 @@ class ToyReader final : public Interpreter {
     HELIUM_ASSIGN(const auto stored, store_.get_latest(Key::rel_size(rel), at));
     const Size size = stored && stored->kind == ValueKind::kData ? load<Size>(stored->bytes.data()) : Size();
     if (block >= size.blocks) return fail(ErrorCode::kNotFound, "no such block");
-    HELIUM_ASSIGN(std::vector<Version> versions, store_.get_versions(Key::rel_block(rel, block), at));
     const bool is_copied = block < size.from_blocks;
-    while (is_copied && !versions.empty() && versions.back().lsn <= size.from_lsn) versions.pop_back();
+    const BlockQuery query{Key::rel_block(rel, block), is_copied ? size.from_lsn : Lsn()};
+    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.get_many({&query, 1}, at));
+    if (!histories[0].versions) return fail(histories[0].versions.error());
+    const std::vector<Version>& versions = *histories[0].versions;
     uint64_t page = 0;
     if (versions.empty() || !versions.back().will_init) {
       if (!is_copied) return fail(ErrorCode::kCorrupt, to_string(Key::rel_block(rel, block)) + " has no base at " + to_string(at));
@@ -164,6 +166,8 @@ class ToyReader final : public Interpreter {
       const auto value = load<uint64_t>(version->bytes.data());
       page = version->will_init ? value : redo(page, value);
     }
+    // Not all of them: the cache would hide a layer that went too early.
+    if (block % 2 == 1) store_.remember(histories[0], SharedBytes::copy_of(padded(page)));
     return page;
   }
 

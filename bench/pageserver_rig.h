@@ -1,0 +1,184 @@
+// What pageserver_bench stands on: made-up WAL, a pageserver in this process, and a client of its page service.
+// Any error ends the program.
+
+#pragma once
+
+#include <fmt/format.h>
+
+#include <random>
+
+#include "io/disk.h"
+#include "layer/block_cache.h"
+#include "layer/version_cache.h"
+#include "pageserver/page_service_server.h"
+#include "pageserver/test_timeline.h"
+#include "pg/wal_build.h"
+
+namespace helium::pageserver {
+
+template <typename T>
+T must(Result<T> result) {
+  if (!result) {
+    fmt::print(stderr, "pageserver_bench: {}\n", result.error().message);
+    std::_Exit(1);
+  }
+  if constexpr (!std::is_void_v<T>) return std::move(*result);
+}
+
+// A stream with page headers and checksums, about one table.
+class MadeUpWal {
+ public:
+  // 8 kB: an empty heap page, whose free space is rows.
+  void image(uint32_t blkno) {
+    Bytes page(pg::kBlockSize);
+    pg::page_init(page, 0);
+    fill(MutableByteView(page).subspan(pg::kPageHeaderSize));
+    add(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, kRel, blkno, page));
+  }
+  // 100 bytes: a row. A full page begins anew.
+  void insert(uint32_t blkno, bool has_image = false) {
+    rows_.resize(std::max<size_t>(rows_.size(), blkno + 1));
+    const auto offnum = static_cast<uint8_t>(rows_[blkno]++ % 100 + 1);
+    const bool begins = offnum == 1 && !has_image;
+    std::array<std::byte, 48> row{std::byte{3}, {}, {}, {}, std::byte{24}};
+    fill(MutableByteView(row).subspan(6));
+    const std::array<std::byte, 3> main{std::byte{offnum}};
+    add(RecordBuilder(pg::Rmgr::kHeap, begins ? 0x80 : 0, xid_).block(0, kRel, blkno, begins, row).main(main));
+  }
+  void commit() { add(RecordBuilder(pg::Rmgr::kXact, 0, xid_++).main(Bytes(8, std::byte{1}))); }
+  void forget() {
+    start_ = end_;
+    bytes_.clear();
+  }
+  double megabytes() const { return static_cast<double>(bytes_.size()) / 1e6; }
+  ByteView bytes() const { return bytes_; }
+
+  // As the WAL receiver does it, in messages of 128 kB. Returns how many bytes it was.
+  size_t feed(Timeline& timeline, const std::atomic<bool>& stop = false) const {
+    CHECK(must(timeline.start_ingest()) == start_);
+    pg::WalStreamDecoder decoder(start_, 15);
+    for (size_t at = 0; at < bytes_.size() && !stop; at += 128 << 10) {
+      decoder.feed(bytes().subspan(at, std::min<size_t>(128 << 10, bytes_.size() - at)));
+      must(timeline.ingest_all(decoder));
+    }
+    return decoder.fed_lsn() - start_;
+  }
+
+ private:
+  // A third is random, so it shrinks about as tables do.
+  void fill(MutableByteView bytes) {
+    for (size_t i = 0; i + 16 <= bytes.size(); i += 48) store(&bytes[i], std::array{random_(), random_()});
+  }
+  void add(const RecordBuilder& record) {
+    const Bytes built = record.build(last_start_);
+    last_start_ = end_ + (end_.bytes() % (16 << 20) == 0 ? 40 : end_.bytes() % pg::kBlockSize == 0 ? 24 : 0);
+    const Bytes laid_out = pg::lay_out_record(end_, built, 4711, 15, &end_);
+    bytes_.insert(bytes_.end(), laid_out.begin(), laid_out.end());
+  }
+
+  Lsn start_ = kTestStart, end_ = kTestStart, last_start_{kTestStart.bytes() - 0x78};
+  Bytes bytes_;
+  std::vector<uint32_t> rows_;
+  uint32_t xid_ = 1000;
+  std::mt19937_64 random_;
+};
+
+struct FillableDisk : Disk {
+  std::atomic<bool> is_full{false};
+  Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
+    if (is_full) return fail(ErrorCode::kNoSpace, "no space left on device");
+    return real_disk()->create_file(path);
+  }
+  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override { return real_disk()->rename(from, to); }
+  Status remove_file(const std::filesystem::path& path) override { return real_disk()->remove_file(path); }
+  Status make_folder(const std::filesystem::path& path) override { return real_disk()->make_folder(path); }
+  Status sync_folder(const std::filesystem::path& path) override { return real_disk()->sync_folder(path); }
+};
+
+// Two tenants with an empty timeline each, in $TMPDIR.
+class Rig {
+ public:
+  struct Sizes {
+    uint64_t layer_bytes = 64 << 20, version_cache_bytes = 64 << 20, block_cache_bytes = 64 << 20;
+  };
+  explicit Rig(Sizes sizes) {
+    TenantsOptions options;
+    options.data_dir = folder;
+    options.timeline.metrics = std::make_shared<Metrics>();
+    options.store.versions = std::make_shared<layer::VersionCache>(sizes.version_cache_bytes);
+    options.store.cache = std::make_shared<layer::BlockCache>(sizes.block_cache_bytes);
+    options.store.freeze_bytes = sizes.layer_bytes;
+    options.store.limits.deep_ancestors = SIZE_MAX;
+    options.store.disk = disk;
+    const TenantTimelineId ids[] = {create_root(options), create_root(options)};
+    tenants_ = must(Tenants::open(options));
+    ours = must(tenants_->find(ids[0]));
+    theirs = must(tenants_->find(ids[1]));
+    server_.emplace(*tenants_, options.timeline.metrics);
+    must(server_->start({"127.0.0.1", 0}));
+  }
+  ~Rig() {
+    server_.reset();
+    tenants_->stop();
+    std::filesystem::remove_all(folder);
+  }
+  uint16_t port() const { return server_->port(); }
+  std::shared_ptr<Timeline> branch(const Timeline& of) {
+    NewTimeline request;
+    request.id = random_id<TimelineId>();
+    request.ancestor_id = of.id().timeline;
+    return must(tenants_->create_timeline(of.id().tenant, request));
+  }
+
+  const std::filesystem::path folder = std::filesystem::temp_directory_path() / fmt::format("helium-bench-{:x}", random_u64());
+  const std::shared_ptr<FillableDisk> disk = std::make_shared<FillableDisk>();
+  std::shared_ptr<Timeline> ours, theirs;
+
+ private:
+  static TenantTimelineId create_root(const TenantsOptions& options) {
+    const TenantTimelineId id{random_id<TenantId>(), random_id<TimelineId>()};
+    std::filesystem::create_directories(options.data_dir / "tenants");
+    must(Tenant::make_folder(options, id.tenant));
+    const std::filesystem::path timelines = Tenant::folder(options, id.tenant) / "timelines";
+    std::filesystem::create_directories(timelines);
+    create_test_root(timelines / to_string(id.timeline), id.timeline, options.store);
+    return id;
+  }
+
+  std::unique_ptr<Tenants> tenants_;
+  std::optional<PageServiceServer> server_;
+};
+
+class BenchClient {
+ public:
+  BenchClient(const Rig& rig, const Timeline& timeline) : socket_(must(tcp_connect({"127.0.0.1", rig.port()}, Timeout(5000)))) {
+    must(send_all(socket_, wire::encode(wire::Hello{timeline.id(), 0, false})));
+    must(recv_exact(socket_, MutableByteView(answers_).first(wire::encode(wire::HelloAck{}).size())));
+  }
+  // So many requests at once, each for a run of pages from a random one on.
+  void ask(uint32_t requests, uint32_t pages, uint32_t table_pages) {
+    ByteWriter frames;
+    for (uint32_t i = 0; i < requests; ++i) {
+      wire::GetPagesRequest request{++request_id_, kRel, {Lsn::max(), Lsn()}, std::vector<uint32_t>(pages)};
+      std::iota(request.blknos.begin(), request.blknos.end(), static_cast<uint32_t>(random_() % (table_pages - pages + 1)));
+      frames.raw(encode(request));
+    }
+    must(send_all(socket_, frames.view()));
+  }
+  // An answer with an error has another length.
+  void take(uint32_t requests, uint32_t pages) {
+    const size_t each = wire::kFrameHeaderSize + 12 + pages * (2 + pg::kBlockSize);
+    for (size_t got = 0, checked = 0; got < requests * each;) {
+      got += must(recv_some(socket_, MutableByteView(answers_).first(requests * each).subspan(got)));
+      for (; checked + 4 <= got; checked += each) CHECK(load<uint32_t>(&answers_[checked]) + 4 == each);
+    }
+  }
+
+ private:
+  const Fd socket_;
+  Bytes answers_ = Bytes(2 << 20);
+  uint64_t request_id_ = 0;
+  std::mt19937_64 random_;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,99 @@
+// ShardedLru: a map that is bounded in bytes: the least recently used go first. What the process's caches are made of.
+//
+// Values are copied in and out. One that is larger than a shard's part is not kept. Threads: safe from any.
+
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <list>
+#include <mutex>
+#include <optional>
+#include <unordered_map>
+
+namespace helium::layer {
+
+struct CacheStats {
+  uint64_t hits = 0;
+  uint64_t misses = 0;
+  uint64_t bytes = 0;
+  uint64_t capacity_bytes = 0;
+};
+
+// What is used in passing is the next to go: a walk over everything pushes nothing else out.
+enum class Use { kNormal, kInPassing };
+
+// Id has hash(), whose high bits are good.
+template <typename Id, typename Value>
+class ShardedLru {
+ public:
+  explicit ShardedLru(uint64_t capacity_bytes) : shard_capacity_(capacity_bytes / kShards) {}
+
+  std::optional<Value> find(const Id& id, Use use = Use::kNormal) {
+    Shard& shard = shard_of(id);
+    const std::lock_guard lock(shard.mutex);
+    const auto found = shard.by_id.find(id);
+    ++(found == shard.by_id.end() ? shard.misses : shard.hits);
+    if (found == shard.by_id.end()) return std::nullopt;
+    if (use == Use::kNormal) shard.items.splice(shard.items.begin(), shard.items, found->second);
+    return found->second->value;
+  }
+
+  // In place of what the id had. `bytes`: what the value owns.
+  void insert(const Id& id, Value value, uint64_t bytes, Use use = Use::kNormal) {
+    bytes += sizeof(Item) + kItemOverhead;
+    if (bytes > shard_capacity_) return;
+    Shard& shard = shard_of(id);
+    Items evicted;  // freed after the lock
+    const auto evict = [&](typename Items::iterator item) {
+      shard.bytes -= item->bytes;
+      evicted.splice(evicted.end(), shard.items, item);
+    };
+    const std::lock_guard lock(shard.mutex);
+    const auto [slot, is_new] = shard.by_id.try_emplace(id);
+    if (!is_new) evict(slot->second);
+    while (shard.bytes + bytes > shard_capacity_) {
+      shard.by_id.erase(shard.items.back().id);
+      evict(std::prev(shard.items.end()));
+    }
+    shard.bytes += bytes;
+    slot->second = shard.items.insert(use == Use::kNormal ? shard.items.begin() : shard.items.end(), Item{id, std::move(value), bytes});
+  }
+
+  CacheStats stats() const {
+    CacheStats sum{.capacity_bytes = shard_capacity_ * kShards};
+    for (const Shard& shard : shards_) {
+      const std::lock_guard lock(shard.mutex);
+      sum.hits += shard.hits;
+      sum.misses += shard.misses;
+      sum.bytes += shard.bytes;
+    }
+    return sum;
+  }
+
+ private:
+  static constexpr size_t kShards = 16;
+  static constexpr uint64_t kItemOverhead = 120;  // list and hash nodes, the value's control block
+  struct Item {
+    Id id;
+    Value value;
+    uint64_t bytes;
+  };
+  using Items = std::list<Item>;
+  struct Hash {
+    size_t operator()(const Id& id) const { return id.hash(); }  // not noexcept: so the map keeps hashes
+  };
+  struct Shard {
+    mutable std::mutex mutex;
+    Items items;  // most recently used first
+    std::unordered_map<Id, typename Items::iterator, Hash> by_id;
+    uint64_t bytes = 0, hits = 0, misses = 0;
+  };
+
+  Shard& shard_of(const Id& id) { return shards_[(id.hash() >> 40) % kShards]; }
+
+  const uint64_t shard_capacity_;
+  std::array<Shard, kShards> shards_;
+};
+
+}  // namespace helium::layer
