@@ -1,0 +1,121 @@
+"""What bench/engine measures with: a cluster, a client of the page service, WAL without a compute, plots."""
+
+import contextlib
+import pathlib
+import re
+import secrets
+import socket
+import socketserver
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "integration"))
+from harness import Cluster, format_lsn, parse_lsn, wait_until  # noqa: E402
+
+SEGMENT = 16 << 20
+
+
+@contextlib.contextmanager
+def new_cluster(*options):
+    with tempfile.TemporaryDirectory(prefix="helium-bench-") as folder:
+        pathlib.Path(folder).chmod(0o755)
+        cluster = Cluster(folder, init_options=["--num-safekeepers", "1", *options])
+        try:
+            yield cluster
+        finally:
+            cluster.destroy()
+
+
+def metrics(cluster):
+    return {name: float(value) for name, value in re.findall(r"^(\w\S+) (\S+)$", cluster.pageserver("GET", "/metrics"), re.M)}
+
+
+def process_status(cluster, field):
+    return int(re.search(rf"{field}:\s+(\d+)", pathlib.Path(f"/proc/{cluster.pid('pageserver')}/status").read_text()).group(1))
+
+
+def settle(cluster, timeline=None):
+    """Flushes, and runs only the jobs that are due."""
+    cluster.checkpoint(timeline)
+    wait_until(lambda: cluster.pageserver("PUT", cluster.timeline_path(timeline) + "/compact", timeout=3600)["done"], 3600)
+
+
+def new_branch(cluster, ancestor, lsn):
+    body = {"new_timeline_id": secrets.token_hex(16), "ancestor_timeline_id": ancestor, "ancestor_start_lsn": format_lsn(lsn)}
+    made = cluster.pageserver("POST", f"/v1/tenant/{cluster.tenant_id}/timeline", body)
+    assert parse_lsn(made["ancestor_lsn"]) == lsn, made
+    return made["timeline_id"]
+
+
+class PageClient:
+    """docs/protocols/page_service.md"""
+
+    def __init__(self, cluster, timeline=None):
+        self.socket = socket.create_connection(("127.0.0.1", cluster.pageserver_port))
+        self.answers = self.socket.makefile("rb")
+        self.ask(1, b"HLM1" + struct.pack("<H", 2) + bytes.fromhex(cluster.tenant_id + (timeline or cluster.main_id)) + bytes(9))
+
+    def ask(self, kind, payload):
+        self.socket.sendall(struct.pack("<IB", len(payload) + 1, kind) + payload)
+        answer = self.answers.read(int.from_bytes(self.answers.read(4), "little"))
+        assert answer[0] == kind + 1, answer
+        return answer
+
+    def microseconds(self, relnode, block):
+        begin = time.perf_counter()
+        assert len(self.ask(14, struct.pack("<QBIIIBQQII", 1, 1, 1663, 5, relnode, 0, 2**64 - 1, 0, 1, block))) > 8192
+        return (time.perf_counter() - begin) * 1e6
+
+
+class Replayer(socketserver.ThreadingTCPServer):
+    """Stands in for compute and safekeeper of branches: each writes what main wrote from the same position on.
+    It keeps streams open as a safekeeper does. docs/protocols/wal_commit.md"""
+
+    daemon_threads = True
+
+    def __init__(self, cluster):
+        super().__init__(("127.0.0.1", 0), None)
+        self.cluster, self.ends = cluster, {}
+        files = cluster.repo.glob(f"**/{cluster.main_id}/{'[0-9A-F]' * 24}")
+        self.segments = {int(path.name[16:], 16): path.read_bytes() for path in files}
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def write(self, timeline, upto):
+        """Returns when the pageserver has it, and has made a bootstrap there."""
+        self.ends[timeline] = upto
+        address = f"127.0.0.1:{self.server_address[1]}".encode()
+        PageClient(self.cluster, timeline).ask(18, struct.pack("<QQI", 1, upto, len(address)) + address)
+
+    def finish_request(self, connection, _address):
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+        def send(kind, payload):
+            connection.sendall(kind + struct.pack(">I", len(payload) + 4) + payload)
+
+        with contextlib.suppress(OSError):
+            end = self.ends[re.search(rb"timeline_id=(\w+)", connection.recv(4096)).group(1).decode()]
+            send(b"Z", b"I")
+            at = parse_lsn(re.search(rb"START_WAL_FEED (\w+/\w+)", connection.recv(4096)).group(1).decode())
+            send(b"W", bytes(3))
+            send(b"d", b"h" + struct.pack(">IQQ", 1, 1, at))
+            while at < end:
+                piece = self.segments[at // SEGMENT][at % SEGMENT:at % SEGMENT + end - at]
+                send(b"d", b"w" + struct.pack(">QQQ", at, end, 0) + piece)
+                at += len(piece)
+            while True:
+                time.sleep(1)
+                send(b"d", b"k" + struct.pack(">QQB", end, 0, 0))
+
+
+def plot(path, x_label, places, lines):
+    """`lines`: microseconds at each of the places, by title."""
+    data = "\n".join(" ".join(map(str, row)) for row in zip(places, *lines.values()))
+    curves = ", ".join(f"$data using 0:{i}:xtic(1) with linespoints lw 2 pt 7 title '{title}'" for i, title in enumerate(lines, 2))
+    subprocess.run("gnuplot", check=True, text=True, input=f"""$data << END\n{data}\nEND
+        set terminal svg size 640,320 font 'sans,12' background 'white'; set output '{path}'
+        set xlabel '{x_label}'; set ylabel 'GetPage, µs'; set yrange [0:*]; set offsets 0.1, 0.1; set grid ytics; set key outside
+        plot {curves}""")
