@@ -51,6 +51,16 @@ Result<nlohmann::json> put_and_wait(const Cluster& cluster, const std::string& p
   return call_pageserver(cluster.config, "PUT", path, nullptr, kBulkTimeout);
 }
 
+// The ids of the branches that it has afterwards.
+Result<std::set<std::string>> ask_to_promote(Cluster& cluster, const BranchName& which) {
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
+  HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));
+  const auto answer = put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + "/promote");
+  if (!answer) return fail(answer.error().code, answer.error().message + ". The promotion may have begun: give the command again");
+  return answer->value("branches", std::set<std::string>());
+}
+
 // Of the branch that it was made from; its own if there is none.
 std::string parent_name_of(const TenantConfig& tenant, const TimelineConfig& branch) {
   if (!branch.parent_name.empty()) return branch.parent_name;
@@ -109,18 +119,14 @@ Status delete_timeline_command(const BranchName& which) {
 
 Status promote_timeline(const BranchName& which) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_TRY(finish_all_creations(cluster));  // they name the ancestors of now
+  HELIUM_TRY(finish_all_creations(cluster));    // they name the ancestors of now
+  HELIUM_TRY(ask_to_promote(cluster, which));  // without the lock, since it may take long; the second time it does not
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
-  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
-  if (!branch->ancestor_id) {
-    say("Branch '{}' has no ancestor: it stands by itself already", which.name);
-    return {};
-  }
-  HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));
-  HELIUM_ASSIGN(const auto answer, put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + "/promote"));
-  const auto its_branches = answer.value("branches", std::set<std::string>());
+  HELIUM_ASSIGN(const std::set<std::string> its_branches, ask_to_promote(cluster, which));
+  TenantConfig* tenant = *find_tenant(cluster.config, which.tenant_id);
+  const TimelineConfig* branch = tenant->find_branch(which.name);
+  const char* how = branch->ancestor_id ? ", with the history that led to it" : " already";
   std::vector<std::string> moved;
   for (TimelineConfig& each : tenant->timelines) {
     if (&each != branch && (each.ancestor_id == branch->id || !its_branches.contains(to_string(each.id)))) continue;
@@ -129,7 +135,7 @@ Status promote_timeline(const BranchName& which) {
     if (each.ancestor_id) moved.push_back(each.branch_name);
   }
   HELIUM_TRY(cluster.store());
-  say("Branch '{}' stands by itself, with the history that led to it", which.name);
+  say("Branch '{}' stands by itself{}", which.name, how);
   if (!moved.empty()) say("Branches that left that history are its own now: {}", join_names(moved));
   return {};
 }

@@ -170,6 +170,7 @@ uint32_t points_that_keep(const Column& column, size_t i, const Retention& reten
 }
 
 std::optional<Job> plan_job(const JobFacts& facts) {
+  if (facts.index.is_archived()) return std::nullopt;
   const Planner planner(facts);
   for (const auto rule : {&Planner::drop, &Planner::level0, &Planner::image, &Planner::merge, &Planner::prune, &Planner::repack}) {
     if (std::optional<Job> job = (planner.*rule)()) return job;

@@ -12,8 +12,14 @@ namespace fs = std::filesystem;
 
 StoreOptions StoreOptions::defaults() {
   StoreOptions options;
-  if (const char* text = std::getenv("HELIUM_LAYER_FREEZE_BYTES")) {
-    if (const uint64_t bytes = std::strtoull(text, nullptr, 10); bytes > 0) options.freeze_bytes = bytes;
+  const auto from_environment = [](const char* name) {
+    const char* text = std::getenv(name);
+    return text != nullptr ? std::strtoull(text, nullptr, 10) : 0;
+  };
+  if (const uint64_t bytes = from_environment("HELIUM_LAYER_FREEZE_BYTES")) options.freeze_bytes = bytes;
+  if (const uint64_t bytes = from_environment("HELIUM_LAYER_COLUMN_BYTES")) {
+    options.limits.job_bytes = options.limits.job_bytes / options.limits.column_bytes * bytes;
+    options.limits.column_bytes = bytes;
   }
   options.cache = BlockCache::process_wide();
   static const auto versions = std::make_shared<VersionCache>(64 << 20);
@@ -132,7 +138,7 @@ Result<bool> StoreImpl::run_job(const JobOrder& order) {
 }
 
 Result<NextStep> StoreImpl::job_step() {
-  if (interpreter_ == nullptr || index()->is_archived()) return NextStep::kWhenWoken;
+  if (interpreter_ == nullptr) return NextStep::kWhenWoken;
   if (wanting_turn_ > 0 || !interpreter_.load()->is_ready()) return NextStep::kLater;
   HELIUM_ASSIGN(const auto turn, turn_for_job());
   if (compactor_.step(*interpreter_, {}, deep_reads_)) return NextStep::kAtOnce;
@@ -159,8 +165,8 @@ Status StoreImpl::correct_samples() {
 }
 
 Status StoreImpl::forget_before(Lsn cutoff_lsn, UnixSeconds now) {
-  if (index()->is_archived()) return {};
   HELIUM_ASSIGN(const auto turn, turn_for_job());
+  if (index()->is_archived()) return {};
   return history_.forget_before(cutoff_lsn, now, *interpreter_);
 }
 

@@ -3,8 +3,10 @@
 
 #include <gtest/gtest.h>
 
+#include <list>
 #include <thread>
 
+#include "base/sanitized.h"
 #include "layer/fault_disk.h"
 #include "layer/fsck.h"
 #include "layer/layer_bytes.h"
@@ -57,6 +59,11 @@ class StoreJobs : public ::testing::Test {
     for (int i = 0; i < 12'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
     return condition();
   }
+  std::shared_ptr<TimelineStore> branch(uint8_t id) {
+    auto made = *tenant_->create({TimelineId{{id}}, wal_[written_].lsn, store_, wal_[written_].lsn});
+    made->set_interpreter(&readers_.emplace_back(*made, model::Bug::kNone, [] { return true; }));
+    return made;
+  }
   size_t objects() const { return objects_->list(options_.remote->layer_prefix(store_->timeline_id()))->size(); }
 
   const TemporaryFolder folder_;
@@ -67,6 +74,7 @@ class StoreJobs : public ::testing::Test {
   std::atomic<size_t> written_ = 0;
   std::shared_ptr<TimelineStore> store_;
   std::unique_ptr<model::ToyReader> reader_;
+  std::list<model::ToyReader> readers_;
   std::unique_ptr<TenantStore> tenant_;
 };
 
@@ -248,6 +256,92 @@ TEST_F(StoreJobs, AnIndexFromTheStoreComesWithItsFolderOfLayers) {
     machine->forget_unsynced();
     ASSERT_TRUE(machine->exists("timelines/" + to_string(store_->timeline_id()) + "/layers"));
   }
+}
+
+// Found by the model: a process was killed behind the rename of its index, the next one promised it, and then the power went.
+TEST_F(StoreJobs, WithoutAnObjectStoreTheIndexThatIsOpenedIsDurable) {
+  options_.scheduler = nullptr;
+  options_.remote = nullptr;
+  for (int i = 0; i < 20; ++i) {
+    const auto machine = std::make_shared<model::Machine>(fate_);
+    options_.disk = machine;
+    ASSERT_TRUE(is_ok(machine->make_folders("t/layers")));
+    ASSERT_TRUE(is_ok(machine->replace_file("t/next", encode_timeline_index({TimelineId{{1}}, Lsn(8), Lsn(16)}))));
+    ASSERT_TRUE(is_ok(machine->rename("t/next", "t/index")));
+    ASSERT_TRUE(is_ok(TimelineStore::open("t", nullptr, options_)));
+    machine->forget_unsynced();
+    ASSERT_TRUE(machine->exists("t/index"));
+  }
+}
+
+TEST_F(StoreJobs, WhatAnEarlierOwnerMayReadStaysAlsoOverARestart) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(30);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->run_job({Lsn::max()})));
+  ASSERT_TRUE(is_ok(RemoteTenant(objects_, TenantId()).claim({2, "b"})));
+  const auto objects_after_a_start = [&] {
+    restart();
+    EXPECT_TRUE(tenant_->attach(TenantStore::Take::kFromAnybody) && store_->upload());
+    return objects();
+  };
+  const size_t with_replaced = objects_after_a_start();
+  EXPECT_EQ(objects_after_a_start(), with_replaced);
+  options_.clock = [later = options_.clock() + kLeasePeriod] { return later; };
+  EXPECT_EQ(objects_after_a_start(), with_replaced - 1);
+}
+
+TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndWakesThoughLevel0IsFull) {
+  const auto scheduler = std::exchange(options_.scheduler, nullptr);
+  start();
+  for (size_t end = 2; end < 15; ++end) flush_upto(end);
+  ASSERT_TRUE(is_ok(store_->archive()));
+  EXPECT_EQ(store_->run_job({Lsn::max()}), false);
+  options_.scheduler = scheduler;
+  restart();
+  store_->set_interpreter(&readers_.emplace_back(*store_, model::Bug::kNone, [] { return true; }));
+  write_upto(20);
+  EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
+}
+
+TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatCannotUpload) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(10);
+  const auto heir = branch(2);
+  ASSERT_TRUE(is_ok(heir->archive()));
+  store_ = branch(3);
+  flush_upto(20);
+  std::filesystem::remove_all(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers");
+  EXPECT_EQ(tenant_->promote(heir->timeline_id(), [] {}).error().code, ErrorCode::kCorrupt);
+  EXPECT_TRUE(is_ok(tenant_->check_may_forget()));
+  ASSERT_TRUE(tenant_->remove(store_->timeline_id()) && tenant_->finish_removals());
+  ASSERT_TRUE(is_ok(tenant_->promote(heir->timeline_id(), [] {})));
+  EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
+}
+
+TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithItsName) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(6);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  const std::string name = layer_name(store_->index()->layout.layers()[0]);
+  const std::string key = options_.remote->layer_prefix(store_->timeline_id()) + name;
+  const Bytes good = *objects_->get(key);
+  for (size_t bit = 0; bit < 8 * good.size(); bit += kSanitized ? 101 : 1) {
+    Bytes bad = good;
+    bad[bit / 8] ^= std::byte(1u << bit % 8);
+    ASSERT_TRUE(real_disk()->replace_file(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
+    ASSERT_TRUE(objects_->put(key, bad, PutMode::kReplace));
+    restart();
+    reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });
+    const Result<model::Database> read = reader_->read_all(wal_[5].lsn);
+    ASSERT_TRUE(read ? *read == wal_[5].after : read.error().message.contains(name)) << "bit " << bit;
+    ASSERT_TRUE(objects_->put(key, good, PutMode::kReplace));
+    ASSERT_TRUE(reads(5)) << "bit " << bit;
+  }
+  std::printf("%zu bits\n", 8 * good.size());
 }
 
 TEST(Claim, IsAsTheDocumentSaysAndEveryFlippedBitIsSeen) {

@@ -28,7 +28,7 @@ struct JobLimits {
   size_t level0_files = 4;           // so many go into the columns
   size_t level0_files_max = 9;       // flushes wait
   size_t deltas = 4;                 // above a column's newest image; more are merged
-  uint64_t column_bytes = 64 << 20;  // an entry of twice as much splits its column; also the size of files
+  uint64_t column_bytes = 64 << 20;  // an entry of twice as much splits its column; also of files. HELIUM_LAYER_COLUMN_BYTES
   uint64_t job_bytes = 256 << 20;    // of level 0 at once
   uint64_t gain_bytes = 1 << 20;     // nothing is written again for less
   uint32_t chain_records = 64;       // so many records of a block in one file end with an image of it

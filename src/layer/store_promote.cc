@@ -34,6 +34,17 @@ Status take_layers(Heritage& from, const LayerHome& home, LayerMap::Files& files
   return {};
 }
 
+Layout joint_layout(const LayerMap& own, const std::vector<Heritage>& ancestors, LayerMap::Files files) {
+  files.insert(own.files.begin(), own.files.end());
+  Layout joint = own.index.layout;
+  for (const Heritage& each : ancestors) {
+    joint.lay_over(each.layout, [&](const LayoutEntry& entry, const Key& key) {
+      return share_before(*files.at(entry.layer->identity()), entry.covers.keys, key);
+    });
+  }
+  return joint;
+}
+
 // The window reaches down to the first gap. Below it stay the branch's leases, and all branch points on its way.
 Retention joint_retention(const std::vector<Heritage>& line) {
   Retention joint;
@@ -78,21 +89,16 @@ Result<TimelineIndex> StoreImpl::stop_as_root() {
   LayerMap::Files files;
   for (Heritage& each : line) HELIUM_TRY(take_layers(each, *state_->home(), files, stopping_));
   HELIUM_TRY(options_.disk->sync_folder(state_->home()->folder));
+  joint_layout(*state_->map(), line, files);  // what that fetches comes while flushes still go on
 
   stop();
+  TimelineIndex root = *index();
+  root.layout = joint_layout(*state_->map(), line, files);
   line.insert(line.begin(), {state_->map(), disk_consistent_lsn(), history_.branch_points()});
-  files.insert(line.front().map->files.begin(), line.front().map->files.end());
-  TimelineIndex root = line.front().map->index;
-  for (const Heritage& each : std::span(line).subspan(1)) {
-    root.layout.lay_over(each.layout, [&](const LayoutEntry& entry, const Key& key) {
-      return share_before(*files.at(entry.layer->identity()), entry.covers.keys, key);
-    });
-  }
   HELIUM_TRY(root.layout.check(root.disk_consistent_lsn));
   ++root.version.sequence;
   root.former_ancestor = std::exchange(root.ancestor, std::nullopt)->id;
   root.inherited_lsn = line.back().map->index.first_lsn();
-  root.archived_lsn = Lsn();
   root.retention = joint_retention(line);
   if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *interpreter_));
   root.samples = joint_samples(line, root.retention.cutoff_lsn);

@@ -59,8 +59,9 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
       log::warn("a file that the index does not name: it is not used, and stays", {{"path", path}});
     }
   }
-  // A process that was killed may have renamed its index into place and no more: the one before names its inputs.
-  if (!leftovers_.empty()) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
+  // A process that was killed may have renamed its index into place and no more: the one before names its inputs, and
+  // without an object store this one is what we promise.
+  if (!leftovers_.empty() || !home_->store) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
   birth_lsn_ = index.birth_lsn();
   remove_leftovers(index.disk_consistent_lsn);
   return files;

@@ -97,13 +97,13 @@ Status StoreImpl::flush_and_wait() {
   return {};
 }
 
-// So reads stay bounded when WAL comes faster than jobs run. Not for jobs that fail, nor for the whole history of the first
+// So reads stay bounded when WAL comes faster than jobs run. Not for jobs that fail or rest, nor for the whole history of the first
 // release.
 bool StoreImpl::waits_for_jobs() const {
   const std::shared_ptr<const LayerMap> map = state_->map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
   return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 && interpreter_ != nullptr &&
-         !compactor_.level0_is_stuck();
+         !compactor_.level0_is_stuck() && !map->index.is_archived();
 }
 
 Result<NextStep> StoreImpl::flush_step() {

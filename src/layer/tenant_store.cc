@@ -37,7 +37,7 @@ std::optional<TenantStore::Member> TenantStore::find(const TimelineId& id) const
 
 void TenantStore::put(Member member) {
   const std::lock_guard lock(mutex_);
-  if (member.is_being_promoted) promotions_.insert(member.id);
+  if (member.former_ancestor.is_valid()) promotions_.insert(member.id);
   else promotions_.erase(member.id);
   std::swap(members_[member.id], member);
 }
@@ -100,7 +100,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
     return member;
   }
   member.loaded = index->version;
-  member.is_being_promoted = index->former_ancestor.is_valid();
+  member.former_ancestor = index->former_ancestor;
   member.hides_point = index->ancestor.has_value();
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
@@ -193,7 +193,7 @@ Status TenantStore::prepare_store_for(const CreateOptions& create) {
 Status TenantStore::remove(const TimelineId& id) {
   HELIUM_TRY(check_attached());
   const std::optional<Member> member = find(id);
-  if (member && member->store) HELIUM_TRY(check_no_promotion());  // a broken one holds that up
+  if (member && member->store) HELIUM_TRY(check_no_promotion(id));  // a broken one holds that up
   {
     const std::lock_guard lock(mutex_);
     if (tombstones_.contains(id) && !member) removals_[id];

@@ -4,6 +4,7 @@
 //   <dir>/timelines/TIMELINE.partial/  one that is being made (unfinished_folder.h)
 //   <dir>/timelines/TIMELINE.deleted/  one that was deleted, and of which the object store may still have something
 //   <dir>/config                       the owner's bytes; they count where no object store has any
+//   <dir>/shared_until                 seconds since 1970, in digits: an earlier owner may still read
 //
 // load() needs the local disk only: timelines serve and take WAL while the object store is away. attach() claims the
 // tenant there; from then on stores upload, and timelines can be made and deleted. A timeline whose index is damaged or missing,
@@ -33,7 +34,7 @@ class TenantStore {
     std::string broken;
     IndexVersion loaded;       // of the index that the disk had
     bool hides_point = false;  // nobody knows where it hangs
-    bool is_being_promoted = false;
+    TimelineId former_ancestor;  // while it is being promoted
   };
 
   // `owner` names this pageserver in claims, the same in each of its lives.
@@ -61,10 +62,13 @@ class TenantStore {
   Status finish_removals(const std::function<Status(const TimelineId&)>& also = {});
   bool has_removals() const;
   // A branch takes what it sees of its ancestors along, and needs them no more; siblings that left no later become its branches.
-  // The stores of all those are replaced, also if it fails. May be repeated. Precondition: its ancestors are flushed.
-  Status promote(const TimelineId& id);
-  Status finish_promotions();         // those that failed half-way, in earlier lives too
-  Status check_no_promotion() const;  // until then nothing is made, deleted or forgotten
+  // The stores of all those are replaced, also if it fails; `on_replaced` is told at once, since the old ones flush no more.
+  // May be repeated. Precondition: its ancestors are flushed.
+  using OnReplaced = std::function<void()>;
+  Status promote(const TimelineId& id, const OnReplaced& on_replaced);
+  Status finish_promotions(const OnReplaced& on_replaced);  // those that failed half-way, in earlier lives too
+  // Until then nothing is made or forgotten. With `of`: it is neither the branch nor its former ancestor, and may be deleted.
+  Status check_no_promotion(std::optional<TimelineId> of = std::nullopt) const;
   // Stops its store and opens it again; with `metadata` as create() made it, without any version. Then its branches need that too.
   Status reopen(const TimelineId& id, std::optional<Bytes> metadata);
   // All branch points are held, so that cutoffs may rise; or why not.
@@ -81,9 +85,13 @@ class TenantStore {
   void put(Member member);
   Status prepare_store_for(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
-  Status finish_promotion(Member root);
+  // tenant_store_promote.cc
+  Status upload_all_concerned(const Member& branch);
+  Status finish_promotion(Member root, const OnReplaced& on_replaced);
+  Status reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced);
   // tenant_store_attach.cc
   Status claim(Take take);
+  Status begin_sharing(bool with_earlier_owner);
   Status catch_up(const Listing& listing);
   Status put_local_index(const TimelineIndex& index);
 

@@ -1,6 +1,7 @@
 // TenantStore::attach: claim, list, take what is later there than here, let the stores upload.
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "base/log.h"
 #include "base/quantity.h"
@@ -40,14 +41,25 @@ Status TenantStore::attach(Take take) {
   return {};
 }
 
+// The time in which an earlier owner may still read outlasts this life.
+Status TenantStore::begin_sharing(bool with_earlier_owner) {
+  const std::filesystem::path path = dir_ / "shared_until";
+  const UnixSeconds now = options_.clock();
+  if (with_earlier_owner) HELIUM_TRY(options_.disk->replace_file(path, as_bytes(std::to_string(now + kLeasePeriod))));
+  const UnixSeconds until = std::atoll(std::string(as_text(options_.disk->read_all(path).value_or(Bytes()))).c_str());
+  if (with_earlier_owner || until > now) remove_from_ = now + kLeasePeriod;
+  return {};
+}
+
 Status TenantStore::claim(Take take) {
   RemoteTenant& remote = *options_.remote;
   HELIUM_ASSIGN(const Claim newest, remote.newest_claim());
   was_deleted_ = newest.owner == Claim::kDeleted;
   if (was_deleted_) return fail(ErrorCode::kNotFound, "the tenant was deleted");
-  if (newest.generation > 0 && newest.owner != owner_) {
-    if (take == Take::kIfOurs) return fail(remote.lose());
-    if (newest.owner != Claim::kNobody) remove_from_ = options_.clock() + kLeasePeriod;
+  const bool is_foreign = newest.generation > 0 && newest.owner != owner_;
+  if (is_foreign && take == Take::kIfOurs) return fail(remote.lose());
+  HELIUM_TRY(begin_sharing(is_foreign && newest.owner != Claim::kNobody));
+  if (is_foreign) {
     // Deletions that we did not finish while it was ours: others may have gone on with those timelines.
     for (const auto& [id, ancestor_id] : removals_) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
     HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));

@@ -5,8 +5,9 @@
 //   3. Each sibling's index names the branch, and counts there.
 //   4. `former_ancestor` goes.
 //
-// From 1 to 4 the object store may have the old tree or the new, whatever the disk has. So meanwhile nothing is forgotten,
-// made or deleted, and each life that finds a `former_ancestor` goes on at 2, with indexes that outrank those on their way.
+// From 1 to 4 the object store may have the old tree or the new, whatever the disk has. So meanwhile nothing is forgotten or
+// made, the branch and its former ancestor stay, and each life that finds a `former_ancestor` goes on at 2, with indexes that
+// outrank those on their way.
 
 #include "base/log.h"
 #include "layer/tenant_store.h"
@@ -26,7 +27,7 @@ Status check_none_is_broken(const std::vector<Member>& members) {
 }
 
 // Those that left the former ancestor no later than `root` did, if it retains what they and their branches read there.
-std::set<TimelineId> followers_of(const TimelineIndex& root, const std::vector<Member>& members) {
+std::set<TimelineId> followers_of(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
   std::set<TimelineId> followers;
   std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;  // through which of them, at which LSN
   for (const Member& member : members) {
@@ -34,8 +35,7 @@ std::set<TimelineId> followers_of(const TimelineIndex& root, const std::vector<M
     const Lsn start_lsn = member.store->start_lsn();
     if (const auto above = reads.find(*member.ancestor_id); above != reads.end()) {
       reads[member.id] = {above->second.first, std::min(above->second.second, start_lsn)};
-    } else if (start_lsn <= root.start_lsn &&
-               (member.ancestor_id == root.former_ancestor || member.ancestor_id == root.timeline_id)) {
+    } else if (start_lsn <= root.start_lsn && (member.ancestor_id == former || member.ancestor_id == root.timeline_id)) {
       reads[member.id] = {member.id, start_lsn};
       followers.insert(member.id);
     }
@@ -58,59 +58,80 @@ std::vector<TimelineId> trees_of(std::set<TimelineId> tops, const std::vector<Me
 
 }  // namespace
 
-Status TenantStore::promote(const TimelineId& id) {
-  HELIUM_TRY(finish_promotions());
+Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced) {
+  HELIUM_TRY(finish_promotions(on_replaced));
   const std::optional<Member> member = find(id);
   if (!member) return fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
   HELIUM_TRY(check_none_is_broken(members()));
   if (!member->ancestor_id) return {};
   HELIUM_TRY(check_may_forget());
-  HELIUM_TRY(member->store->upload());  // its version is of this life from here on
+  HELIUM_TRY(upload_all_concerned(*member));
 
   const Result<TimelineIndex> root = member->store->stop_as_root();
   const Status written = root ? put_local_index(*root) : fail(root.error());
-  // Also after an error: the new store finds the second names that were given in vain.
-  for (const TimelineId& each : trees_of({id}, members())) (void)reopen(each, std::nullopt);
-  HELIUM_TRY(attach(Take::kIfOurs));
-  return written ? finish_promotions() : written;
+  HELIUM_TRY(reopen_trees({id}, on_replaced));  // also after an error: the new store finds the second names that are in vain
+  return written ? finish_promotions(on_replaced) : written;
 }
 
-Status TenantStore::check_no_promotion() const {
-  const std::lock_guard lock(mutex_);
-  if (promotions_.empty()) return {};
-  return fail(ErrorCode::kUnavailable, "timeline " + to_string(*promotions_.begin()) + " is being promoted: try again");
-}
-
-Status TenantStore::finish_promotions() {
-  HELIUM_TRY(check_attached());
-  while (!promotions_.empty()) {
-    HELIUM_TRY(check_none_is_broken(members()));
-    HELIUM_TRY(finish_promotion(*find(*promotions_.begin())));
+// The branch's version is of this life from here on. And one that cannot upload refuses now, not half-way.
+Status TenantStore::upload_all_concerned(const Member& branch) {
+  for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->upload());
+  for (const Member& each : members()) {
+    if (each.ancestor_id == branch.ancestor_id && each.store->start_lsn() <= branch.store->start_lsn())
+      HELIUM_TRY(each.store->upload());
   }
   return {};
 }
 
-Status TenantStore::finish_promotion(Member root) {
+Status TenantStore::reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced) {
+  for (const TimelineId& id : trees_of(std::move(tops), members())) (void)reopen(id, std::nullopt);
+  on_replaced();
+  const Status attached = attach(Take::kIfOurs);
+  on_replaced();  // that may have loaded all anew
+  return attached;
+}
+
+Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
+  const std::lock_guard lock(mutex_);
+  for (const TimelineId& id : promotions_) {
+    if (of && of != id && of != members_.at(id).former_ancestor) continue;
+    return fail(ErrorCode::kUnavailable,
+                "timeline " + to_string(id) + " is being promoted: try again; to promote it again tells what that waits for");
+  }
+  return {};
+}
+
+Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
+  HELIUM_TRY(check_attached());
+  while (!promotions_.empty()) {
+    HELIUM_TRY(check_none_is_broken(members()));
+    HELIUM_TRY(finish_promotion(*find(*promotions_.begin()), on_replaced));
+  }
+  return {};
+}
+
+Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
+  const TimelineId former_id = std::exchange(root.former_ancestor, {});
   HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // who wrote its index may not have come so far
   HELIUM_TRY(root.store->upload());
   std::set<TimelineId> moved;
-  for (const TimelineId& id : followers_of(*root.store->index(), members())) {
+  for (const TimelineId& id : followers_of(*root.store->index(), former_id, members())) {
     const Member follower = *find(id);
     HELIUM_TRY(follower.store->amend([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
     HELIUM_TRY(follower.store->upload());
     if (follower.ancestor_id != root.id) moved.insert(id);
   }
-  const std::optional<Member> former = find(root.store->index()->former_ancestor);
   HELIUM_TRY(root.store->amend([](TimelineIndex& index) { index.former_ancestor = {}; }));
+  HELIUM_TRY(root.store->upload());
+  put(root);
+  log::info("timeline promoted", {{"timeline", root.id}, {"siblings", moved.size()}});
 
-  for (const TimelineId& id : trees_of(moved, members())) (void)reopen(id, std::nullopt);
+  const std::optional<Member> former = find(former_id);
+  const Status reopened = reopen_trees(std::move(moved), on_replaced);
   for (const TimelineId& id : trees_of({root.id}, members())) {
     if (former) former->store->release(id);
   }
-  log::info("timeline promoted", {{"timeline", root.id}, {"siblings", moved.size()}});
-  root.is_being_promoted = false;
-  put(std::move(root));
-  return attach(Take::kIfOurs);
+  return reopened;
 }
 
 }  // namespace helium::layer

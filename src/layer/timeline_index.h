@@ -72,7 +72,7 @@ struct TimelineIndex {
 
   Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // of its own layers
   Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
-  bool is_archived() const { return archived_lsn == disk_consistent_lsn; }
+  bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
   // The columns have everything up to here, level 0 the rest.
   Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }
   // The next index of a branch whose content is to be taken from WAL once more.

@@ -1,5 +1,7 @@
 #include "pageserver/caretaker.h"
 
+#include <malloc.h>
+
 #include <algorithm>
 
 #include "base/log.h"
@@ -68,6 +70,7 @@ void Caretaker::look_at_tenants() {
   if (now - last_gc_ >= tenants_.options().gc_period) {
     history_now = clock_.read(tenants_.options().store.clock(), now);
     last_gc_ = now;
+    malloc_trim(0);  // what timelines had while they took WAL lies between what stays
   }
   note(TenantId(), tenants_.discover());
   for (const auto& tenant : tenants_.tenants())
@@ -78,6 +81,7 @@ void Caretaker::look_at_tenants() {
 }
 
 Status Caretaker::look_at(Tenant& tenant, std::optional<layer::UnixSeconds> history_now) {
+  if (tenant.is_promoting()) return {};
   Status done = tenant.catch_up();
   if (done) {
     if (history_now) done = tenant.forget_history(*history_now);

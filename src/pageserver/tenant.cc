@@ -137,8 +137,7 @@ Status Tenant::catch_up() {
   HELIUM_TRY(finish_deletions());
   const Status configured = load_config();
   if (stores_.check_no_promotion()) return configured;
-  const Status promoted = stores_.finish_promotions();
-  follow_stores();
+  const Status promoted = stores_.finish_promotions([this] { follow_stores(); });
   return configured ? promoted : configured;
 }
 
@@ -264,8 +263,9 @@ Status Tenant::promote(const TimelineId& id) {
   HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
   if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
   for (Timeline* each = timeline.get(); each != nullptr; each = each->ancestor().get()) HELIUM_TRY(each->checkpoint());
-  const Status promoted = stores_.promote(id);
-  follow_stores();
+  is_promoting_ = true;
+  const Status promoted = stores_.promote(id, [this] { follow_stores(); });
+  is_promoting_ = false;
   return promoted;
 }
 

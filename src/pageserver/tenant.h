@@ -101,6 +101,7 @@ class Tenant {
   Status delete_timeline(const TimelineId& id);
   // As TenantStore has it; computes go on meanwhile. Errors: kUnavailable: an ancestor has not come to the branch point.
   Status promote(const TimelineId& id);
+  bool is_promoting() const { return is_promoting_; }  // all that changes the tenant would wait for that, on S3 perhaps for long
 
   // Forgets what a branch, and all branches that hang on it, have of their own, and takes it again from WAL,
   // each from its branch point on. All the WAL that it was made of is read through first, so it takes as long as that;
@@ -134,7 +135,7 @@ class Tenant {
   const layer::UnixSeconds loaded_at_;
   std::atomic<layer::UnixSeconds> lost_at_{0};
   std::string broken_;  // constant after construction
-  std::atomic<bool> is_closed_{false};
+  std::atomic<bool> is_closed_{false}, is_promoting_{false};
 
   std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
   layer::TenantStore stores_;

@@ -173,10 +173,8 @@ class World {
     Branch& branch = branches_[fate_.one_in(3) ? 0 : fate_.below(branches_.size())];
     server.is_busy = true;
     (void)server.tenant->finish_removals();
-    if (!server.tenant->check_no_promotion() && fate_.one_in(3)) {
-      (void)server.tenant->finish_promotions();
-      follow_members(server);
-    }
+    if (!server.tenant->check_no_promotion() && fate_.one_in(3))
+      (void)server.tenant->finish_promotions([&] { follow_members(server); });
     if (server.timelines.contains(branch.id)) act(server, branch, server.timelines.at(branch.id));
     server.is_busy = false;
     if (!server.machine->is_off && fate_.one_in(2)) calmly([&] { check(server, branch, false); });
@@ -263,11 +261,10 @@ class World {
     if (!ancestor->freeze_would_wait()) (void)ancestor->freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
     (void)ancestor->flush_and_wait();
     may_have_promoted_ = true;
-    if (server.tenant->promote(branch.id)) {
+    if (server.tenant->promote(branch.id, [&] { follow_members(server); })) {
       branch.is_promoted = true;
       ++outcome_.promotions;
     }
-    follow_members(server);
     Branch& former = branches_[ancestor->timeline_id().bytes[0] - 1u];
     if (server.timelines.contains(former.id) && fate_.one_in(3)) remove(server, former);
   }
@@ -349,6 +346,7 @@ class World {
     ingest(opened, branch);
     demand(store.freeze(opened.last_lsn, {}));
     demand(store.flush_and_wait());
+    if (store.index()->is_archived()) demand(store.unarchive());
     int jobs = 0;
     for (Result<bool> more = true; demand(more) && *more; more = store.run_job({})) {
       if (++jobs > 500) return violate("jobs do not end");
@@ -371,7 +369,7 @@ class World {
       if (branch->state == Branch::State::kInDoubt && !server.timelines.contains(branch->id))
         (void)server.tenant->remove(branch->id);
     }
-    demand(server.tenant->finish_promotions());
+    demand(server.tenant->finish_promotions([&] { follow_members(server); }));
     for (auto branch = branches_.rbegin(); branch != branches_.rend(); ++branch) {
       if (branch->state == Branch::State::kInDoubt) (void)server.tenant->remove(branch->id);
     }
