@@ -11,6 +11,10 @@ namespace helium::pageserver {
 
 using walclient::WalFeed;
 
+namespace {
+std::atomic<int> unattended_receivers{0};
+}
+
 WalReceiver::WalReceiver(std::shared_ptr<Timeline> timeline) : timeline_(std::move(timeline)) {}
 
 WalReceiver::~WalReceiver() { stop(); }
@@ -29,16 +33,32 @@ void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
 
 void WalReceiver::look() {
   std::lock_guard lock(mutex_);
-  if (!running_) wake_locked();
+  if (running_) return;
+  if (thread_.joinable()) thread_.join();  // its stack goes
+  wake_locked();
+}
+
+void WalReceiver::set_unattended_locked(bool is_unattended) {
+  unattended_receivers += is_unattended - std::exchange(is_unattended_, is_unattended);
+}
+
+bool WalReceiver::fits_locked(int unattended_max) {
+  set_unattended_locked(!timeline_->fence().has_primary() && timeline_->wanted_lsn() <= timeline_->last_record_lsn());
+  return !is_unattended_ || unattended_receivers <= unattended_max;
 }
 
 void WalReceiver::wake_locked() {
   if (stopping_) return;
   if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
                     choose_for_report_locked(timeline_->store()->remote_consistent_lsn()))) {
+    const bool has_turn = fits_locked(kUnattendedMax / 2) || (fits_locked(kUnattendedMax) && timeline_->inherits_all());
+    if (!has_turn) return set_unattended_locked(false);  // look() comes again
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
-    if (!thread) return timeline_->set_ingest_error(thread.error().message);  // look() comes again
+    if (!thread) {
+      set_unattended_locked(false);
+      return timeline_->set_ingest_error(thread.error().message);
+    }
     thread_ = std::move(*thread);
     running_ = true;
   }
@@ -55,6 +75,8 @@ void WalReceiver::stop() {
     thread.swap(thread_);
   }
   if (thread.joinable()) thread.join();
+  std::lock_guard lock(mutex_);
+  set_unattended_locked(false);
 }
 
 std::vector<HostPort> WalReceiver::known_sources() const {
@@ -92,7 +114,14 @@ std::optional<HostPort> WalReceiver::next_source() {
     std::unique_lock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
+    const auto end = [&] {
+      running_ = false;
+      set_unattended_locked(false);
+      return std::nullopt;
+    };
+    const bool may_wait = fits_locked(kUnattendedMax / 2);
     if (!inherits_all) {  // rule 22: no WAL before the ancestor has come to the branch point
+      if (!may_wait) return end();
       changed_.wait_for(lock, kLookAtAncestor);
       continue;
     }
@@ -103,10 +132,7 @@ std::optional<HostPort> WalReceiver::next_source() {
       (void)report(*safekeeper);  // the broker tells whether it has arrived
       continue;
     }
-    if (now >= until) {
-      running_ = false;
-      return std::nullopt;
-    }
+    if (now >= until || !may_wait) return end();
     // Not for long: nobody tells when a reader begins to wait.
     changed_.wait_until(lock, std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
   }
@@ -189,7 +215,8 @@ Status WalReceiver::stream(const HostPort& source) {
     } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
       return {};  // it may be cut off from those that go on
     }
-    if (now - last_wal > kIdle && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
+    const bool may_wait = fits_locked(kUnattendedMax / 2) && now - last_wal <= kIdle;
+    if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
       log::info("WAL stream ended for now: nothing comes", {{"timeline", to_string(timeline_->id())},
                                                             {"lsn", timeline_->last_record_lsn()}});
       timeline_->rest();

@@ -5,11 +5,12 @@
 // of the last record, checks the stream's term history (rule 6), takes records apart and gives them to the timeline,
 // and tells the safekeeper how far the timeline is, in memory and on disk. A source that fails, falls silent or lags
 // is left for another (wal_sources.h). A stream that brought nothing for a minute ends when nobody has more, so that idle
-// timelines cost safekeepers no connections. What is uploaded while there is no stream is reported by a short one, until the broker
-// says that a safekeeper has heard it.
-// Ingest that waits for the disk stops reading: the safekeeper keeps the WAL.
-// Errors are logged here, once per failed stream, and shown as the timeline's ingest error until WAL flows again.
-// Threads: all functions are safe from any thread and do not block, but stop(), which waits for the thread.
+// timelines cost safekeepers no connections. What is uploaded while there is no stream is reported by a short one, until the
+// broker says that a safekeeper has heard it. Timelines that no compute uses and no reader waits for have kUnattendedMax threads
+// together; others wait for their turn. Only half of these may be spent on waiting, for more WAL or for an ancestor. Ingest that
+// waits for the disk stops reading: the safekeeper keeps the WAL. Errors are logged here, once per failed stream, and shown as
+// the timeline's ingest error until WAL flows again. Threads: all functions are safe from any thread and do not block, but
+// stop(), which waits for the thread.
 
 #pragma once
 
@@ -32,6 +33,7 @@ class WalReceiver {
   static constexpr std::chrono::seconds kIdle{60};
   static constexpr std::chrono::seconds kLinger{2};
   static constexpr std::chrono::milliseconds kLookAtAncestor{50};  // that must come to the branch point first
+  static constexpr int kUnattendedMax = 64;
 
   explicit WalReceiver(std::shared_ptr<Timeline> timeline);
   ~WalReceiver();  // stops
@@ -53,6 +55,9 @@ class WalReceiver {
   std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const;
   Status report(const HostPort& safekeeper);
   void wake_locked();
+  // Counts its thread as attended or not. False: it is one of more than `unattended_max`.
+  bool fits_locked(int unattended_max);
+  void set_unattended_locked(bool is_unattended);
   void run();
   // Waits until there is something to fetch; nothing when stopping, or when nothing has come for a while: then the thread
   // has ended.
@@ -68,6 +73,7 @@ class WalReceiver {
   bool stopping_ = false;
   std::shared_ptr<walclient::WalFeed> feed_;  // while streaming, so that stop() can end it
   std::optional<HostPort> current_;
+  bool is_unattended_ = false;
   std::thread thread_;
   bool running_ = false;  // else thread_ has ended, or will without taking the lock again
 };

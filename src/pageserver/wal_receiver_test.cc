@@ -63,6 +63,32 @@ TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutNewsOfThem) {
   EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
 }
 
+TEST_F(Receiving, ManyBranchesWithoutComputesTakeTurnsAndAReaderDoesNotWaitForThem) {
+  const Lsn end = wal_.add(commit(1001));
+  for (FeedingSafekeeper* each : {first_.get(), second_.get()}) each->has(wal_.start, wal_.bytes);
+  first_->be_silent(true);
+  std::vector<std::shared_ptr<Timeline>> branches;
+  std::list<WalReceiver> receivers;
+  while (branches.size() < WalReceiver::kUnattendedMax + 10) {
+    branches.push_back(
+        branch(timeline_, *timeline_->branch_point(kStart, Timeline::Rounding::kExact), std::to_string(branches.size())));
+    receivers.emplace_back(branches.back());
+  }
+  for (WalReceiver& each : receivers) each.on_progress(first_->address(), end);
+  timeline_->when_readable(end, Clock::now() + std::chrono::hours(1), [](Status) {});
+  receiver_->on_progress(second_->address(), end);
+  EXPECT_TRUE(comes_to(end));
+  const auto streams = [&] { return std::ssize(receivers) - std::ranges::count(receivers, "", &WalReceiver::source); };
+  EXPECT_LE(streams(), WalReceiver::kUnattendedMax);
+
+  first_->be_silent(false);
+  EXPECT_TRUE(comes_true([&] {
+    for (WalReceiver& each : receivers) each.look();
+    return std::ranges::count(branches, end, &Timeline::last_record_lsn) == std::ssize(branches) &&
+           streams() <= WalReceiver::kUnattendedMax / 2;
+  }));
+}
+
 TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
   wal_.add(commit(1001));
   first_->has(wal_.start, wal_.bytes);
