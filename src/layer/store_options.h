@@ -32,7 +32,7 @@ struct JobLimits {
   uint64_t job_bytes = 256 << 20;    // of level 0 at once
   uint64_t gain_bytes = 1 << 20;     // nothing is written again for less
   uint32_t chain_records = 64;       // so many records of a block in one file end with an image of it
-  size_t deep_ancestors = 8;         // a read that asks so many is deep
+  size_t deep_ancestors = 8;         // a read that asks so many is deep; twice as many count twice
   uint64_t deep_reads = 1024;        // after so many, and one for each block, a branch gets images of its own
 };
 

@@ -57,8 +57,9 @@ void StoreImpl::count_reads(std::span<const KeyRead> keys, size_t ancestors) con
     by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
     if (key.files_visited > 0) layers_visited_.fetch_add(key.files_visited, std::memory_order_relaxed);
     if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
-    if (ancestors >= options_.limits.deep_ancestors && ++deep_reads_ % options_.limits.deep_reads == 0) job_task_.wake();
   }
+  const uint64_t deep = keys.size() * (ancestors / options_.limits.deep_ancestors);
+  if (deep > 0 && (deep_reads_ += deep) % options_.limits.deep_reads < deep) job_task_.wake();
 }
 
 Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
