@@ -257,6 +257,7 @@ void bench(std::string_view part) {
 
 int main(int argc, char** argv) {
   helium::log::set_level(helium::log::Level::kError);
+  helium::layer::set_background_nice(helium::layer::kBackgroundNice);
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
   std::vector<std::string_view> parts(argv + 1, argv + argc);
   if (parts.empty()) parts = {"ingest", "reads", "depth", "neighbours"};

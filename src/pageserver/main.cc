@@ -16,6 +16,7 @@
 #include "base/quantity.h"
 #include "http/server.h"
 #include "io/durable_file.h"
+#include "layer/background.h"
 #include "layer/fsck.h"
 #include "layer/layer_bytes.h"
 #include "layer/pace.h"
@@ -44,6 +45,7 @@ struct Arguments {
   uint64_t checkpoint_distance_mb = 64;
   uint64_t checkpoint_timeout_s = 600;
   uint64_t page_cache_mb = 64;
+  int background_nice = layer::default_background_nice();
   StoreLocation object_store;
   std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
   std::string fsck_tenant;
@@ -112,6 +114,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
 
 Result<int> run(const Arguments& arguments) {
   block_stop_signals();
+  layer::set_background_nice(arguments.background_nice);
   HELIUM_ASSIGN(const HostPort listen_pg, parse_host_port(arguments.listen_pg));
   HELIUM_ASSIGN(const HostPort listen_http, parse_host_port(arguments.listen_http));
   TenantsOptions options;
@@ -145,6 +148,7 @@ Result<int> run(const Arguments& arguments) {
   log::info("pageserver started", {{"id", arguments.id},
                                    {"page_service", to_string(listen_pg)},
                                    {"http", to_string(listen_http)},
+                                   {"background_nice", arguments.background_nice},
                                    {"check_redo", arguments.check_redo}});
   const int signal = wait_for_stop(FolderWatch(arguments.data_dir));
   log::info("pageserver stops", {{"signal", signal}});
@@ -182,6 +186,9 @@ int main(int argc, char** argv) {
   app.add_option("--page-cache-mb", arguments.page_cache_mb, "memory for pages and sizes that were read")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
+  app.add_option("--background-nice", arguments.background_nice,
+                 "how far ingest, flushes and jobs give way to reads; without it 15 in a scheduling group of our own, else 0")
+      ->check(CLI::Range(0, 19));
   CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,
                                       "folder or s3://BUCKET/PREFIX that layers go to; without it, --datadir has the only copy");
   add_s3_options(app, arguments.object_store.s3);

@@ -198,7 +198,6 @@ size_t largest_answer(const ClientMessage& message) {
   constexpr size_t kSmall = 1024, kPerPage = pg::kBlockSize + kSmall;
   if (const auto* pages = std::get_if<wire::GetPagesRequest>(&message))
     return std::min(kSmall + pages->blknos.size() * kPerPage, OutputQueue::kMaxBytes);
-  if (std::holds_alternative<wire::ProgressRequest>(message)) return kSmall;
   return std::holds_alternative<wire::RelInfoRequest>(message) ? kSmall : OutputQueue::kMaxBytes / 2;
 }
 
