@@ -1,5 +1,6 @@
 #include "layer/background.h"
 
+#include <sched.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -36,6 +37,9 @@ void set_background_nice(int nice) { background_nice = nice; }
 
 void work_in_background() {
   is_background_thread = true;
+  if (background_nice == 0) return;
+  const sched_param none{};
+  sched_setscheduler(0, SCHED_BATCH, &none);  // when it wakes up, it interrupts nobody
   setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), getpriority(PRIO_PROCESS, static_cast<id_t>(getpid())) + background_nice);
 }
 

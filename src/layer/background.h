@@ -10,7 +10,7 @@
 
 namespace helium::layer {
 
-inline constexpr int kBackgroundNice = 15;  // a thirtieth of a reader's weight
+inline constexpr int kBackgroundNice = 19;  // a seventieth of a reader's weight
 
 // Linux shares the processors out by session: autogroups are on, and no cgroup overrides them. `root` has proc and sys.
 bool schedules_by_session(const std::filesystem::path& root = "/");

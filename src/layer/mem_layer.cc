@@ -121,6 +121,8 @@ MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
 }
 
 void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
+  const Table& table = *tables_.back();
+  for (const Put& put : puts) __builtin_prefetch(&table.slots[put.key.hash() & table.mask]);
   Entry* entry = make_entries(lsn, puts);
   for (const Put& put : puts) {
     const uint64_t hash = put.key.hash();

@@ -22,12 +22,15 @@ class HotPages {
  public:
   static constexpr uint32_t kChain = 128;
 
+  // It will be counted soon: the wait for memory passes beside other work.
+  void expect(const layer::Key& key) const { __builtin_prefetch(&sets_[hash_of(key) & (sets_.size() - 1)]); }
+
   // The keys of these puts whose chain has reached kChain; their count starts anew.
   std::vector<layer::Key> count(std::span<const layer::Put> puts) {
     std::vector<layer::Key> due;
     for (const layer::Put& put : puts) {
       if (!put.key.is_block()) continue;
-      Page& page = find(static_cast<uint32_t>(put.key.hash() >> 40));
+      Page& page = find(hash_of(put.key));
       page.chain = put.will_init ? 0 : (page.chain + 1) % kChain;
       if (page.chain == 0 && !put.will_init) due.push_back(put.key);
     }
@@ -42,6 +45,7 @@ class HotPages {
   };
   using Set = std::array<Page, 8>;  // the most recently used first
 
+  static uint32_t hash_of(const layer::Key& key) { return static_cast<uint32_t>(key.hash() >> 40); }
   Page& find(uint32_t hash) {
     while (true) {
       Set& set = sets_[hash & (sets_.size() - 1)];

@@ -31,6 +31,7 @@ Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
   // A block that was not there starts from zeros, whatever lies below from an earlier life (rule 17).
   HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_hold(ref.rel, ref.blkno, out_));
   const Key key = Key::rel_block(ref.rel, ref.blkno);
+  hot_pages_.expect(key);
   if (is_plain_image(context.record, ref)) {
     // One value per page: the record may hold 32 of them, and a reader wants one.
     redo::RedoContext redo_context;

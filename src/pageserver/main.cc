@@ -187,7 +187,7 @@ int main(int argc, char** argv) {
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
   app.add_option("--background-nice", arguments.background_nice,
-                 "how far ingest, flushes and jobs give way to reads; without it 15 in a scheduling group of our own, else 0")
+                 "how far ingest, flushes and jobs give way to reads; without it 19 in a scheduling group of our own, else 0")
       ->check(CLI::Range(0, 19));
   CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,
                                       "folder or s3://BUCKET/PREFIX that layers go to; without it, --datadir has the only copy");
