@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <sys/file.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 
 #include <atomic>
@@ -91,6 +92,24 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
   return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed, or its disk is full: import again", kTransferProgram) : text);
 }
 
+// The source's code has run in the copy as PostgreSQL's user, and may still run. The pageserver must not read root's files for
+// it. A folder is ours before we look into it, so what we see there stays.
+Status take_copy_back(const fs::path& path) {
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
+  if (!S_ISDIR(status.st_mode)) {
+    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL has left '{}', which is no plain file of its own: do not trust this source",
+                                                 path.string()));
+  }
+  if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
+    return fail_errno(fmt::format("take '{}' back", path.string()), errno);
+  std::error_code error;
+  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(take_copy_back(it->path()));
+  if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
+  return {};
+}
+
 Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
   HELIUM_TRY(call_pageserver(config, "POST", import_path(id)));
   for (int polls = 1;; ++polls) {
@@ -125,6 +144,7 @@ Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id,
 
 Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOptions& options) {
   HELIUM_ASSIGN(const std::string notes, stage_import(cluster.config, folder, options));
+  if (::geteuid() == 0) HELIUM_TRY(take_copy_back(folder.path / "pgdata"));
   HELIUM_TRY(store_import(cluster.config, folder.id));
   HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name));
   say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,

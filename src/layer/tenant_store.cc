@@ -23,6 +23,12 @@ std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<Timel
   return order;
 }
 
+Status keep_trying(const TenantStore::TryAgain& try_again, const std::function<Status()>& step) {
+  Status done = step();
+  while (!done && try_again && try_again(done.error())) done = step();
+  return done;
+}
+
 }  // namespace
 
 std::filesystem::path TenantStore::folder_of(const TimelineId& id, std::string_view suffix) const {
@@ -129,11 +135,11 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
 
 // --- creating and deleting ---
 
-Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
-                                                           const std::function<Status(TimelineStore&)>& fill) {
+Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill,
+                                                           const TryAgain& try_again) {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
-  HELIUM_TRY(prepare_store_for(create));
+  HELIUM_TRY(keep_trying(try_again, [&] { return prepare_store_for(create); }));
   const TimelineId id = create.timeline_id;
   {
     const std::lock_guard lock(mutex_);
@@ -162,7 +168,7 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
   Result<std::shared_ptr<TimelineStore>> store = create_here();
   if (!store) {
     if (create.ancestor) create.ancestor->release(id);
-  } else if (Status stored = (*store)->upload(); !stored) {
+  } else if (Status stored = keep_trying(try_again, [&] { return (*store)->upload(); }); !stored) {
     (*store)->stop();
     (void)mark_deleted(id);  // its index may be on its way. If this fails too, a timeline is left that nobody was told of
     store = fail(std::move(stored).error());

@@ -54,8 +54,10 @@ class TenantStore {
   const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
 
   // Durable when it returns, in the object store too. `fill` may import. After an error it is deleted. Errors: kExists;
-  // kInvalid: one of that id was deleted.
-  Result<std::shared_ptr<TimelineStore>> create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill = {});
+  // kInvalid: one of that id was deleted. `try_again` is asked whenever the object store fails, and may rest first.
+  using TryAgain = std::function<bool(const Error&)>;
+  Result<std::shared_ptr<TimelineStore>> create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill = {},
+                                                const TryAgain& try_again = {});
   // Stops its store and makes the deletion durable here. May be repeated. Errors: kNotFound; kExists: it has branches.
   Status remove(const TimelineId& id);
   // The rest, of all that were removed, by earlier lives too: tombstone, objects, `also`, folder; then the branch point is free.

@@ -31,7 +31,7 @@ Status for_pages_of_file(const fs::path& path, uint64_t bytes, ImageProgress& pr
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
   Bytes page;
   for (uint64_t at = 0; at < bytes; at += pg::kBlockSize) {
-    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled");
+    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled, or its tenant has left this pageserver");
     page.resize(std::min<uint64_t>(pg::kBlockSize, bytes - at));
     HELIUM_TRY(pread_exact(file, page, at));
     if (page.size() == pg::kBlockSize) HELIUM_TRY(visit(static_cast<uint32_t>(at / pg::kBlockSize), page));

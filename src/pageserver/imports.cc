@@ -50,7 +50,7 @@ Status Imports::start(const TenantTimelineId& id) {
   request.import_from = tenants_.options().data_dir / "imports" / fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
   request.progress = &added->progress;
   const auto work = [tenant, request, self = added.get()] {
-    if (auto created = tenant->create_timeline(request); !created) self->outcome = fail(std::move(created).error());
+    self->outcome = tenant->import_timeline(request);
     self->has_ended = true;
   };
   HELIUM_ASSIGN(added->thread, start_thread(work));

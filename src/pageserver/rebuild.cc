@@ -43,7 +43,7 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   for (const TimelineEntry& entry : checked)
     if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
   // WAL that came meanwhile came from a safekeeper, which has it still.
   for (const TimelineEntry& entry : entries)

@@ -127,7 +127,7 @@ Status Tenant::catch_up() {
   Status active = check_active();
   const bool has_nothing_left = config() && !stores_.has_removals() && stores_.check_no_promotion();
   if (active ? has_nothing_left : active.error().code != ErrorCode::kUnavailable) return active;
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   if (is_closed_) return check_active();
   if (!stores_.check_attached()) {
     active = stores_.attach(take_);
@@ -175,7 +175,7 @@ Status Tenant::upload() {
 }
 
 Status Tenant::give_up(std::string_view successor) {
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   const std::shared_ptr<layer::RemoteTenant>& remote = stores_.remote();
   const bool goes_on = successor != layer::Claim::kDeleted;
   if (goes_on && !remote)
@@ -194,7 +194,7 @@ Status Tenant::give_up(std::string_view successor) {
 }
 
 void Tenant::stop() {
-  const std::lock_guard alone(tree_mutex_);
+  const auto alone = cancel_imports_and_lock_tree();
   for (const TimelineEntry& entry : timelines()) {
     if (!entry.timeline || entry.timeline->is_closed()) continue;
     entry.timeline->stop_waiting();  // ingest may be waiting for room on a full disk
@@ -258,7 +258,7 @@ void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn u
 
 Status Tenant::promote(const TimelineId& id) {
   HELIUM_TRY(check_active());
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_TRY(check_active());
   HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
   if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
@@ -271,7 +271,7 @@ Status Tenant::promote(const TimelineId& id) {
 
 Status Tenant::delete_timeline(const TimelineId& id) {
   HELIUM_TRY(check_active());
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_TRY(check_active());
   if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
     return fail(ErrorCode::kExists, fmt::format("a compute uses timeline {}: stop its endpoint first", id));
@@ -296,7 +296,7 @@ Result<TenantConfig> Tenant::config() const {
 
 Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   HELIUM_TRY(check_active());
-  const std::lock_guard alone(tree_mutex_);
+  HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_TRY(check_active());
   const Result<TenantConfig> before = config();
   if (!before && before.error().code != ErrorCode::kCorrupt) return before;

@@ -11,6 +11,7 @@
 
 #include <map>
 #include <mutex>
+#include <set>
 #include <shared_mutex>
 
 #include "layer/tenant_store.h"
@@ -97,6 +98,9 @@ class Tenant {
 
   // A branch takes a few milliseconds whatever its size.
   Result<std::shared_ptr<Timeline>> create_timeline(const NewTimeline& request);
+  // The same with `import_from` and `progress`. It may take hours: what needs the tree alone is kUnavailable meanwhile, and stop()
+  // cancels it.
+  Status import_timeline(const NewTimeline& request);
   // With its layers and its WAL in the object store. May be repeated. Errors: kExists: it has branches, or a compute.
   Status delete_timeline(const TimelineId& id);
   // As TenantStore has it; computes go on meanwhile. Errors: kUnavailable: an ancestor has not come to the branch point.
@@ -118,6 +122,9 @@ class Tenant {
   Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
 
  private:
+  using TreeLock = std::unique_lock<std::shared_mutex>;
+  Result<TreeLock> lock_tree();  // never waits for an import: the caller's thread and locks serve other tenants too
+  TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
   void close();
@@ -137,6 +144,8 @@ class Tenant {
   std::string broken_;  // constant after construction
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
 
+  std::mutex imports_mutex_;  // before tree_mutex_, and held while waiting to have that alone: no import slips in
+  std::set<ImageProgress*> imports_;
   std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
   layer::TenantStore stores_;
 

@@ -1,5 +1,7 @@
 // Tenant::create_timeline: a root from initdb or an import, or a branch.
 
+#include <thread>
+
 #include "base/log.h"
 #include "io/pg_distribution.h"
 #include "pageserver/cluster_image.h"
@@ -12,6 +14,7 @@ namespace helium::pageserver {
 namespace {
 
 constexpr int kDefaultPgVersion = 15;
+constexpr int kImportRetries = 600;  // a second apart
 
 Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
   if (request.pg_version && *request.pg_version != ancestor.pg_version())
@@ -39,7 +42,42 @@ Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptio
   return image;
 }
 
+// Hours of work are not thrown away because the object store is away for a moment.
+layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
+  if (request.import_from.empty()) return {};
+  return [&request, retries = 0](const Error& error) mutable {
+    const bool is_final = error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
+    if (is_final || request.progress->canceled || ++retries > kImportRetries) return false;
+    if (retries == 1) log::warn("an import waits for the object store", {{"timeline", request.id}, {"error", error}});
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+    return true;
+  };
+}
+
 }  // namespace
+
+Result<Tenant::TreeLock> Tenant::lock_tree() {
+  const std::lock_guard lock(imports_mutex_);
+  if (imports_.empty()) return TreeLock(tree_mutex_);
+  return fail(ErrorCode::kUnavailable, fmt::format("an import is at work in tenant {}: try again when it has ended", id_));
+}
+
+Tenant::TreeLock Tenant::cancel_imports_and_lock_tree() {
+  const std::lock_guard lock(imports_mutex_);
+  for (ImageProgress* each : imports_) each->canceled = true;
+  return TreeLock(tree_mutex_);
+}
+
+Status Tenant::import_timeline(const NewTimeline& request) {
+  {
+    const std::lock_guard lock(imports_mutex_);
+    imports_.insert(request.progress);
+  }
+  const auto created = create_timeline(request);
+  const std::lock_guard lock(imports_mutex_);
+  imports_.erase(request.progress);
+  return created ? Status() : fail(created.error());
+}
 
 Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
   if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id is zero");
@@ -69,7 +107,7 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimel
   const auto fill = [&](layer::TimelineStore& store) {
     return image.import_into(store, request.progress ? *request.progress : unwatched);
   };
-  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill));
+  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill, patience_of(request)));
   log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
                                  {"pg_version", image.pg_version()},
                                  {"data_checksums", image.data_checksums()},

@@ -1,6 +1,7 @@
 #include "transfer/export.h"
 
 #include <fcntl.h>
+#include <grp.h>
 #include <pwd.h>
 #include <sys/stat.h>
 
@@ -54,10 +55,13 @@ struct DirectoryWriter {
   Status make_all_folders() {
     HELIUM_TRY(compute::make_data_folders(pgdata, pg_version));
     HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
+    std::error_code error;
+    const fs::path locations = fs::current_path(error) / "tablespaces";
+    if (error) return fail_errno("find the folder's path", error.value());
     for (const compute::Tablespace& tablespace : tablespaces) {
       const std::string oid = std::to_string(tablespace.oid);
       HELIUM_TRY(make_folders(pgdata / "tablespaces" / oid));
-      if (::symlink((pgdata / "tablespaces" / oid).c_str(), (pgdata / "pg_tblspc" / oid).c_str()) != 0)
+      if (::symlink((locations / oid).c_str(), (pgdata / "pg_tblspc" / oid).c_str()) != 0)
         return fail_errno("link tablespace " + oid, errno);
     }
     for (const std::string& folder : bootstrap.folders) {
@@ -163,18 +167,16 @@ Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
   return write_durable(pgdata / "pg_ident.conf", as_bytes(fmt::format("owner \"{}\" cloud_admin\n", owner)));
 }
 
-Result<compute::RunAs> owner_for(const fs::path& folder) {
-  struct stat status {};
-  if (::stat(folder.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", folder.string()), errno);
+Result<compute::RunAs> owner_for(const struct stat& status) {
   HELIUM_ASSIGN(const auto chosen, compute::choose_user());
   if (chosen && status.st_uid == 0) return *chosen;
   const passwd* entry = ::getpwuid(status.st_uid);
-  return compute::RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, status.st_gid};
+  return compute::RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
 }
 
-Result<std::string> fill_and_publish(const ExportSource& source, const fs::path& pgdata, const Fd& version_file,
-                                     const std::atomic<bool>& interrupted) {
-  HELIUM_ASSIGN(const compute::RunAs owner, owner_for(pgdata));
+Status fill_and_publish(const ExportSource& source, const std::string& owner, const Fd& version_file,
+                        const std::atomic<bool>& interrupted) {
+  const fs::path pgdata = ".";
   if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("close '{}' to others", pgdata.string()), errno);
   ExportReader reader(source, interrupted);
   HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
@@ -183,36 +185,67 @@ Result<std::string> fill_and_publish(const ExportSource& source, const fs::path&
   HELIUM_TRY(writer.make_all_folders());
   HELIUM_TRY(writer.write_blocks());
   HELIUM_TRY(writer.write_control_and_wal());
-  HELIUM_TRY(write_access_rules(pgdata, owner.name));
+  HELIUM_TRY(write_access_rules(pgdata, owner));
   HELIUM_TRY(pwrite_all(version_file, as_bytes(fmt::format("{}\n", source.pg_version)), 0));
-  if (::geteuid() == 0) HELIUM_TRY(compute::give_folder(pgdata.string(), owner));
   fmt::print(stderr, "Syncing ...\n");
   // By a descriptor that was open before the first write: it is told of every write that failed since.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
   if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("publish PG_VERSION", errno);
-  HELIUM_TRY(sync_folder(pgdata));
-  return owner.name;
+  return sync_folder(pgdata);
+}
+
+// Into the working directory: the folders above it may be closed to its owner, or be renamed by him.
+Status export_here(const ExportSource& source, const std::string& owner, const std::atomic<bool>& interrupted) {
+  HELIUM_ASSIGN(const Fd version_file, open_file(kUnfinishedVersion, O_CREAT | O_EXCL | O_WRONLY, 0600));
+  Status done = fill_and_publish(source, owner, version_file, interrupted);
+  if (done) return done;
+  ::unlink("PG_VERSION");
+  std::error_code error;
+  for (fs::directory_iterator it(".", error), end; !error && it != end; it.increment(error)) fs::remove_all(it->path(), error);
+  return done;
+}
+
+// The owner can put links into the folder meanwhile, so root writes with no more than his rights.
+Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
+  struct stat before {};
+  if (::stat(".", &before) != 0) return fail_errno("look at the folder", errno);
+  HELIUM_ASSIGN(const compute::RunAs owner, owner_for(before));
+  const bool is_root = ::geteuid() == 0;
+  if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 || ::setegid(owner.gid) != 0 ||
+                  ::seteuid(owner.uid) != 0))
+    return fail_errno(fmt::format("act as user '{}'", owner.name), errno);
+  const Status done = export_here(source, owner.name, interrupted);
+  if (is_root && (::seteuid(0) != 0 || ::setegid(::getgid()) != 0)) return fail_errno("act as root again", errno);
+  if (done) return owner.name;
+  if (is_root) std::ignore = ::chown(".", before.st_uid, before.st_gid);
+  return fail(done.error());
+}
+
+// Root gives the folder away: by a link somebody else could choose which.
+Status enter_empty_folder(const fs::path& folder) {
+  const int no_link = ::geteuid() == 0 ? O_NOFOLLOW : 0;
+  const Result<Fd> opened = open_file(folder, O_RDONLY | O_DIRECTORY | no_link);
+  std::error_code error;
+  if (opened && ::fchdir(opened->get()) == 0 && fs::is_empty(".", error)) return {};
+  const char* why = "is no empty folder: name a new one";
+  if (no_link && fs::is_symlink(folder, error)) why = "is a link: name the folder itself";
+  else if (fs::exists(folder / kUnfinishedVersion, error)) why = "holds an export that has not ended: remove it, or name another folder";
+  return fail(ErrorCode::kExists, fmt::format("'{}' {}", folder.string(), why));
 }
 
 }  // namespace
 
-Result<std::string> export_timeline(const ExportSource& source, const fs::path& folder, const std::atomic<bool>& interrupted) {
-  const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
-  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create folder '{}'", folder.string()), errno);
+Result<std::string> export_timeline(const ExportSource& source, const fs::path& named, const std::atomic<bool>& interrupted) {
   std::error_code error;
-  const fs::path pgdata = fs::canonical(folder, error);
-  if (error || !fs::is_directory(pgdata, error) || !fs::is_empty(pgdata, error)) {
-    return fail(ErrorCode::kExists, fmt::format("'{}' {}", folder.string(), fs::exists(folder / kUnfinishedVersion, error)
-                                                    ? "holds an export that has not ended: remove it, or name another folder"
-                                                    : "is no empty folder: name a new one"));
-  }
-  HELIUM_ASSIGN(const Fd version_file, open_file(pgdata / kUnfinishedVersion, O_CREAT | O_EXCL | O_WRONLY, 0600));
-  Result<std::string> owner = fill_and_publish(source, pgdata, version_file, interrupted);
+  fs::path folder = fs::absolute(named, error);
+  while (folder.has_relative_path() && (!folder.has_filename() || folder.filename() == ".")) folder = folder.parent_path();
+  const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
+  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create folder '{}'", named.string()), errno);
+  HELIUM_TRY(enter_empty_folder(folder));
+  Result<std::string> owner = export_as_owner(source, interrupted);
   if (owner) return owner;
-  ::unlink((pgdata / "PG_VERSION").c_str());
-  for (fs::directory_iterator it(pgdata, error), end; !error && it != end; it.increment(error)) fs::remove_all(it->path(), error);
-  if (is_new) ::rmdir(pgdata.c_str());
-  return owner;
+  if (is_new) ::rmdir(folder.c_str());
+  return fail(std::move(owner).error().context(fmt::format("export to '{}'", named.string())));
 }
 
 }  // namespace helium::transfer

@@ -12,6 +12,7 @@
 namespace helium::transfer {
 
 // The name of the user that it belongs to: the folder's owner, or in the place of root the one that PostgreSQL runs as.
+// The process works in that folder from then on.
 Result<std::string> export_timeline(const ExportSource& source, const std::filesystem::path& folder,
                                     const std::atomic<bool>& interrupted);
 

@@ -42,6 +42,7 @@ Status enter_as_postgres_user(const fs::path& pgdata) {
   HELIUM_TRY(compute::give_folder(".", *user));
   HELIUM_TRY(compute::step_down(*user));
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // which a change of user forgets
+  ::prctl(PR_SET_DUMPABLE, 0);         // our environment has root's passwords and keys
   return {};
 }
 

@@ -40,6 +40,10 @@ Error missing_tablespace(uint32_t oid) {
 
 Result<NextBytes> pieces_of_file(const fs::path& path, int more_flags) {
   HELIUM_ASSIGN(Fd opened, open_file(path, O_RDONLY | more_flags));
+  return pieces_of(std::move(opened), path);
+}
+
+NextBytes pieces_of(Fd opened, const fs::path& path) {
   return NextBytes([path, file = std::make_shared<Fd>(std::move(opened)), buffer = Bytes(kPieceBytes)]() mutable -> Result<ByteView> {
     const ssize_t got = ::read(file->get(), buffer.data(), buffer.size());
     if (got < 0) return fail_errno(fmt::format("read '{}'", path.string()), errno);

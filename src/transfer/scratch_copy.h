@@ -10,6 +10,7 @@
 #include <functional>
 
 #include "base/bytes.h"
+#include "io/fd.h"
 #include "transfer/backup_files.h"
 
 namespace helium::transfer {
@@ -18,6 +19,7 @@ namespace helium::transfer {
 using NextBytes = std::function<Result<ByteView>()>;
 inline constexpr size_t kPieceBytes = 256 * 1024;
 Result<NextBytes> pieces_of_file(const std::filesystem::path& path, int more_flags = 0);
+NextBytes pieces_of(Fd opened, const std::filesystem::path& path);
 
 class ScratchCopy {
  public:

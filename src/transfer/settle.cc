@@ -1,9 +1,10 @@
 #include "transfer/settle.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <locale.h>
 
-#include <set>
+#include <map>
 #include <sstream>
 
 #include "base/quantity.h"
@@ -62,47 +63,82 @@ Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
                                                "'{}': take the backup again, or start the source and stop it cleanly", tablespace.path));
 }
 
+// Of each PostgreSQL timeline, where the last segment begins that was written under its name, and not only recycled.
+using LastSegments = std::map<uint32_t, Lsn>;
+
+Result<LastSegments> find_last_segments() {
+  constexpr uint64_t kPageAddressAt = 8;  // xlp_pageaddr
+  LastSegments found;
+  std::error_code error;
+  for (fs::directory_iterator it("pg_wal", error), last; !error && it != last; it.increment(error)) {
+    const std::string name = it->path().filename().string();
+    const auto pg_timeline = static_cast<uint32_t>(std::strtoul(name.substr(0, 8).c_str(), nullptr, 16));
+    HELIUM_ASSIGN(const Fd file, open_file(it->path(), O_RDONLY));
+    Bytes address(sizeof(uint64_t));
+    if (!pread_exact(file, address, kPageAddressAt)) continue;  // no segment
+    const Lsn start(load<uint64_t>(address.data()));
+    if (name == pg::wal_segment_name(pg_timeline, pg::wal_segment_number(start))) found[pg_timeline] = std::max(found[pg_timeline], start);
+  }
+  if (error) return fail_errno("list the copy's pg_wal", error.value());
+  return found;
+}
+
+struct WalEnd {
+  Lsn record_end_lsn;
+  Lsn read_lsn;  // no segment from here on was reached
+};
+
 // The end of the WAL that a recovery would replay on these PostgreSQL timelines: of each segment the latest one's file.
-Result<Lsn> look_through_wal(Lsn from, const std::set<uint32_t>& pg_timelines, int pg_version) {
+Result<WalEnd> look_through_wal(Lsn from, const LastSegments& pg_timelines, int pg_version) {
   pg::WalStreamDecoder decoder(from, pg_version);
   while (true) {
     fs::path segment;
-    for (const uint32_t each : pg_timelines)
+    for (const auto& [each, last] : pg_timelines)
       if (fs::path path = "pg_wal/" + pg::wal_segment_name(each, pg::wal_segment_number(decoder.fed_lsn())); is_there(path)) segment = path;
-    if (segment.empty()) return decoder.record_end_lsn();
+    if (segment.empty()) return WalEnd{decoder.record_end_lsn(), decoder.fed_lsn()};
     HELIUM_ASSIGN(const Bytes wal, read_file(segment));
     if (wal.size() != pg::kWalSegmentSize)
       return fail(ErrorCode::kCorrupt, fmt::format("{} has {} bytes, not 16 MB: restore that file", segment.string(), wal.size()));
     decoder.feed(ByteView(wal).subspan(pg::wal_segment_offset(decoder.fed_lsn())));
     while (true) {
       const auto record = decoder.next();
-      if (!record) return decoder.record_end_lsn();
+      if (!record) return WalEnd{decoder.record_end_lsn(), decoder.fed_lsn()};
       if (!*record) break;
       HELIUM_TRY(refuse_new_tablespace(**record, pg_version));
     }
   }
 }
 
-// Bytes to replay. Whichever PostgreSQL timeline recovery will take, it was looked through.
-Result<uint64_t> check_wal(const pg::ControlFile& control, int pg_version) {
+// Whichever PostgreSQL timeline recovery will take, it is looked through. The bytes to replay.
+// After a crash PostgreSQL takes any damage for the end of WAL. But it syncs a segment before it begins the next.
+Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timelines, bool has_crashed, int pg_version) {
   Lsn from = control.checkpoint().redo;
   if (is_there("backup_label")) {
     HELIUM_ASSIGN(const std::string label, read_text_file("backup_label"));
     HELIUM_ASSIGN(from, parse_backup_label(label));
   }
-  std::set<uint32_t> pg_timelines;
-  std::error_code error;
-  for (fs::directory_iterator it("pg_wal", error), last; !error && it != last; it.increment(error))
-    pg_timelines.insert(static_cast<uint32_t>(std::strtoul(it->path().filename().string().substr(0, 8).c_str(), nullptr, 16)));
-  if (error) return fail_errno("list the copy's pg_wal", error.value());
-  Lsn end = from;
+  const Lsn last_segment = pg_timelines.empty() ? Lsn() : pg_timelines.rbegin()->second;
+  Lsn end = from, read = from;
   for (; !pg_timelines.empty() && from.bytes() % 8 == 0; pg_timelines.erase(std::prev(pg_timelines.end()))) {
-    HELIUM_ASSIGN(const Lsn reached, look_through_wal(from, pg_timelines, pg_version));
-    end = std::max(end, reached);
+    HELIUM_ASSIGN(const WalEnd reached, look_through_wal(from, pg_timelines, pg_version));
+    end = std::max(end, reached.record_end_lsn);
+    read = std::max(read, reached.read_lsn);
+  }
+  if (has_crashed && last_segment >= read) {
+    return fail(ErrorCode::kCorrupt, fmt::format("the source's WAL breaks off at {}, and there is more at {}, whose commits would be "
+                                                 "lost: restore the segments between them", to_string(end), to_string(last_segment)));
   }
   if (end > from) return end - from;
   return fail(ErrorCode::kInvalid, fmt::format("the source has no WAL at {}, where it starts: put pg_wal.tar beside base.tar or the "
                                                "segments into pg_wal, or take the backup with '-X stream'", to_string(from)));
+}
+
+// Without standby.signal a recovery follows no failover that pg_control has not heard of.
+Status check_recovered_to(uint32_t pg_timeline, int pg_version) {
+  HELIUM_ASSIGN(const pg::ControlFile recovered, read_control_file(pg_version));
+  if (recovered.checkpoint().this_tli >= pg_timeline) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("the source has WAL of PostgreSQL's timeline {}, whose commits would be lost: start it, "
+                                               "let it replay that, and stop it cleanly", pg_timeline));
 }
 
 // Room for the prepared transactions, their locks and the replication origins that the source may have.
@@ -174,10 +210,13 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
 Result<std::vector<std::string>> settle(const fs::path& postgres, int pg_version, const Locations& locations) {
   HELIUM_ASSIGN(const pg::ControlFile control, read_control_file(pg_version));
   HELIUM_TRY(compute::make_data_folders(".", pg_version));
-  HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, pg_version));
+  const bool has_crashed = !control.is_shut_down() && !is_there("backup_label");  // or is a standby: nothing says where its WAL ends
+  HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
+  HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
   fmt::print(stderr, "PostgreSQL {} opens the copy, with {} of WAL ...\n", pg_version, format_size(wal_bytes));
   HELIUM_ASSIGN(const CatalogFacts facts, recover_and_adopt(postgres));
+  if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));
   for (const auto& [oid, location] : locations) {
     if (compute::is_tablespace_location(location))  // else it stays in place

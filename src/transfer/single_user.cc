@@ -21,6 +21,7 @@ constexpr const char* kSingleUserLog = "postgres.log";
 // Folders above the data directory may be closed to this user: it is named by a descriptor, as a compute's is.
 [[noreturn]] void become_single_user(const char* postgres, const char* database, const Fd& script, const Fd& log, pid_t parent) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  ::setsid();  // away from the terminal, which may be root's
   const std::string pgdata = fmt::format("/proc/self/fd/{}", ::open(".", O_RDONLY | O_DIRECTORY));
   std::vector<std::string> environment = compute::clean_environment();
   std::vector<char*> pointers;

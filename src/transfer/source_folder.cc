@@ -69,7 +69,19 @@ Status check_no_server(const fs::path& folder) {
                                                folder.string(), pid));
 }
 
+// The source's owner decides where its links lead, and may put one in a folder's place at any time: only the open file tells.
+Result<NextBytes> pieces_of_owned_file(const fs::path& path, uid_t owner) {
+  HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
+  struct stat status {};
+  if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::geteuid() != 0 || owner == 0 || status.st_uid == owner) return pieces_of(std::move(file), path);
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user than the source's folder: if it is a part of that "
+                                               "cluster, give both the same owner", path.string()));
+}
+
 Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
+  struct stat top {};
+  if (::stat(listing.top.c_str(), &top) != 0) return fail_errno(fmt::format("look at '{}'", listing.top.string()), errno);
   uint64_t bytes = 0;
   for (const auto& [path, entry] : listing.entries) bytes += entry.bytes;
   HELIUM_TRY(check_room_for(copy.path(), bytes));
@@ -79,7 +91,7 @@ Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
       HELIUM_TRY(copy.add_folder(path));
       continue;
     }
-    HELIUM_ASSIGN(const NextBytes next, pieces_of_file(listing.top / path, O_NOFOLLOW));
+    HELIUM_ASSIGN(const NextBytes next, pieces_of_owned_file(listing.top / path, top.st_uid));
     HELIUM_TRY(copy.add_file(path, next));
     progress.add(entry.bytes);
   }

@@ -235,6 +235,7 @@ def test_an_odd_cluster_comes_once_the_advice_is_followed(cluster, folder):
                                      ("inside a page", pages[:-100], b""), ("before its segment 1", pages, pages)):
         table.write_bytes(first)
         table.with_suffix(".1").write_bytes(second)
+        os.chown(table.with_suffix(".1"), source.data.stat().st_uid, -1)
         assert complaint in refusal(cluster, source.data)
     table.with_suffix(".1").write_bytes(b"")
     cluster.helium("timeline", "import", "--from", str(source.data))
@@ -257,6 +258,7 @@ def test_a_table_of_two_segments_goes_in_and_out_in_little_memory(cluster):
     members = {f"pg_multixact/members/{number:04X}": number.to_bytes(2, "big") * 2**17 for number in range(1, 600)}
     for name, content in members.items():
         (source.data / name).write_bytes(content)
+        os.chown(source.data / name, source.data.stat().st_uid, -1)
     endpoint = imported(cluster, "big", "--from", source.data, autovacuum="off")
     peak_kb = int(re.search(r"VmHWM:\s+(\d+)", open(f"/proc/{cluster.pid('pageserver')}/status").read()).group(1))
     print(f"the pageserver's peak: {peak_kb >> 10} MB")
