@@ -30,6 +30,8 @@ enum class Bug {
   kJointNeedsOneHalf,       // rule 9: a majority of the old members decides alone in a joint membership
   kNewcomerVotesEmpty,      // rule 8, 9: a newcomer counts before it holds what the old members have
   kChangerSkipsPrepare,     // rule 9: a changer does not ask for promises
+  kSkipsInAnyTerm,          // a member skips expired WAL in a term whose log does not have it
+  kServesSkippedFiles,      // a reader gets what a crash has left of the files before the horizon
   kAckBeforeFsync,          // an acknowledgement does not wait for the disk
   kServeUncommitted,        // a reader gets all that is flushed
   kControlNotSynced,        // the control file is renamed into place without a sync

@@ -95,6 +95,7 @@ Status show_lsn_at(const BranchName& which, const std::string& time) {
 Status show_sizes(const BranchName& which, bool as_json) {
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
+  Result<json> wal = json::object();  // a store that is away is waited for once
   Status done =
       for_branches(which, [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
         HELIUM_ASSIGN(json size, call_pageserver(config, "GET", timeline_path(id) + "/size"));
@@ -104,14 +105,19 @@ Status show_sizes(const BranchName& which, bool as_json) {
           row.push_back(format_size(number_field(size, name)));
         if (size.value("is_archived", false)) row[0] += " (archived)";
         row.push_back(to_string(oldest));
+        if (wal) wal = call_pageserver(config, "GET", timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
+        if (wal && wal->is_object()) size.update(*wal);
+        row.push_back(wal ? format_size(number_field(size, "wal_bytes")) : "?");
+        row.push_back(size["wal_held_by"].is_string() ? size["wal_held_by"].get<std::string>() : "?");
         size["branch_name"] = timeline.branch_name;
         size["timeline_id"] = to_string(id.timeline);
         list.push_back(std::move(size));
         return {};
       });
   if (!done && rows.empty()) return done;
+  if (!wal) tell("cannot tell how much WAL is kept: {}", wal.error().message);
   if (as_json) say("{}", list.dump(2));
-  else fmt::print("{}", format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN"}, rows));
+  else fmt::print("{}", format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
 }
 

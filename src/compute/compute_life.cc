@@ -253,7 +253,8 @@ void ComputeLife::fetch_wal_for_slots(Lsn from, Lsn start) {
   old_wal_all_ = 0;
   const auto ms = std::chrono::duration_cast<milliseconds>(std::chrono::steady_clock::now() - began).count();
   if (fetched && *fetched > from) {
-    log::error("replication slots that need earlier WAL lack it until the next start: make room on the disk",
+    log::error("replication slots that need earlier WAL lack it until the next start: make room on the disk, or drop "
+               "those whose WAL has expired",
                {{"needed_from", from}, {"from", *fetched}, {"kept_free_bytes", kKeptFreeBytes}});
   } else if (fetched) {
     log::info("replication slots have the WAL that they need", {{"from", from}, {"to", start}, {"ms", ms}});

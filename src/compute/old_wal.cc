@@ -84,6 +84,14 @@ Result<Connection> start_replication(const HostPort& safekeeper, const TenantTim
   return connection;
 }
 
+// kLsnTooOld: it does not have that WAL.
+std::unexpected<Error> why_ended(const Connection& connection) {
+  const std::unique_ptr<PGresult, Clear> result(PQisBusy(connection.get()) == 1 ? nullptr : PQgetResult(connection.get()));
+  const char* const state = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
+  if (state == nullptr) return fail(ErrorCode::kUnavailable, "the safekeeper ended the stream");
+  return fail(std::string_view(state) == "58P01" ? ErrorCode::kLsnTooOld : ErrorCode::kUnavailable, failed(connection).error().message);
+}
+
 Result<std::string> next_message(const Connection& connection, Clock::time_point deadline, const Canceled& canceled) {
   while (true) {
     if (canceled && canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -94,7 +102,7 @@ Result<std::string> next_message(const Connection& connection, Clock::time_point
       PQfreemem(data);
       return message;
     }
-    if (size == -1) return fail(ErrorCode::kUnavailable, "the safekeeper ended the stream");
+    if (size == -1) return why_ended(connection);
     if (size == -2) return failed(connection);
     HELIUM_TRY(wait_ready(connection, POLLIN, deadline, canceled));
     if (PQconsumeInput(connection.get()) != 1) return failed(connection);
@@ -181,6 +189,23 @@ Status fetch_from(const HostPort& safekeeper, const TenantTimelineId& timeline, 
   return {};
 }
 
+// Each goes on where the one before failed. A segment that is gone costs only the slots that need it.
+Status fetch_from_any(const std::vector<walclient::Safekeeper>& safekeepers, const TenantTimelineId& timeline, SegmentWriter& writer,
+                      Progress& progress, const OldWalOptions& options, bool& disk_failed) {
+  Status fetched = fail(ErrorCode::kUnavailable, "no safekeeper is known");
+  while (true) {
+    Lsn gone;
+    for (const walclient::Safekeeper& safekeeper : safekeepers) {
+      fetched = fetch_from(safekeeper.address, timeline, writer, progress, options, disk_failed);
+      if (fetched || disk_failed || fetched.error().code == ErrorCode::kCanceled) return fetched;
+      if (fetched.error().code == ErrorCode::kLsnTooOld) gone = progress.at;
+    }
+    const Lsn next = pg::wal_segment_start(pg::wal_segment_number(progress.at) + 1);
+    if (gone != progress.at || next >= progress.upto) return fetched;
+    progress.start = progress.at = next;
+  }
+}
+
 }  // namespace
 
 Lsn old_wal_that_fits(Lsn from, Lsn upto, uint64_t available, uint64_t keep_free) {
@@ -204,15 +229,11 @@ Result<Lsn> fetch_old_wal(const std::vector<walclient::Safekeeper>& safekeepers,
   }
   Progress progress{start, start, upto};
   SegmentWriter writer(options.pg_wal, options.keep_free_bytes);
-  Status fetched = fail(ErrorCode::kUnavailable, "no safekeeper is known");
   bool disk_failed = false;
-  for (const walclient::Safekeeper& safekeeper : safekeepers) {
-    fetched = fetch_from(safekeeper.address, timeline, writer, progress, options, disk_failed);
-    if (fetched || disk_failed || fetched.error().code == ErrorCode::kCanceled) break;
-  }
+  Status fetched = fetch_from_any(safekeepers, timeline, writer, progress, options, disk_failed);
   if (disk_failed) writer.remove_all();
   if (!fetched) return fail(std::move(fetched).error().context(context(progress.at)));
-  return start;
+  return progress.start;
 }
 
 }  // namespace helium::compute

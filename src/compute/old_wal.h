@@ -1,10 +1,10 @@
 // Old WAL: what lies before a compute's start, fetched for replication slots that still need it.
 //
 // A compute begins with an empty pg_wal; PostgreSQL reads WAL from a slot's restart_lsn on out of segment files. Safekeepers
-// keep all WAL of a timeline (what was offloaded they fetch back), so the agent asks one of them, as a standby does
+// keep the WAL that slots need (what was offloaded they fetch back), so the agent asks one of them, as a standby does
 // (START_REPLICATION PHYSICAL). Which slots there are is known at the elected position only, so this comes behind the
 // election; it is bounded by the room on the disk, and ends when somebody wants the compute to stop.
-// Unit: LSNs, bytes. Owns nothing. Errors: kUnavailable: none of them gave it all, with the last one's reason; kIo;
+// Unit: LSNs, bytes. Owns nothing. Errors: kUnavailable, kLsnTooOld: none of them gave it all, with the last one's reason; kIo;
 // kNoSpace: the rest of the room belongs to the compute itself, what was fetched is removed again; kCanceled.
 // Threads: one.
 
@@ -36,7 +36,7 @@ struct OldWalOptions {
 // Slots that need what lies before it are refused by PostgreSQL, the others are served. `upto`: nothing fits.
 Lsn old_wal_that_fits(Lsn from, Lsn upto, uint64_t available, uint64_t keep_free);
 
-// Writes the bytes of [start of the segment that holds `from`, upto), or as many of the last ones as there is room for, into
+// Writes the bytes of [start of the segment that holds `from`, upto), or as many of the last ones as exist and have room, into
 // segment files of `pg_wal`; a file that is there keeps its other bytes. Returns where they begin. `upto` is committed.
 // Safekeepers are asked in their order, the next one goes on where one failed.
 Result<Lsn> fetch_old_wal(const std::vector<walclient::Safekeeper>& safekeepers, const TenantTimelineId& timeline, Lsn from,

@@ -94,6 +94,19 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
               {"is_archived", timeline->is_archived()}};
 }
 
+// Apart from the size, which does not wait for the object store.
+Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  WalNeed need{timeline->start_lsn(), "no object store"};
+  WalFolder::Content content{.bytes = timeline->last_record_lsn() - timeline->start_lsn()};
+  if (const auto& store = tenants.options().object_store) {
+    HELIUM_ASSIGN(content, WalFolder(*store, timeline->id()).list());
+    HELIUM_ASSIGN(need, oldest_wal_need(*timeline));
+  }
+  return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.by}};
+}
+
 // By the system's clock: who asks agrees with it.
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
@@ -163,6 +176,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
   route("POST", "/timeline/:timeline_id/lsn_lease", lease);
   route("GET", "/timeline/:timeline_id/size", timeline_size);
+  route("GET", "/timeline/:timeline_id/wal", kept_wal);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact);
   route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);

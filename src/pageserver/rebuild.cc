@@ -18,6 +18,13 @@ Bytes metadata_at_start(const Timeline& timeline) {
   return encode(TimelineMetadata{timeline.pg_version(), timeline.system_identifier(), std::nullopt});
 }
 
+// A safekeeper may have such WAL on its disk, but not for long.
+Status check_wal_stays(ObjectStore* store, const std::vector<TimelineEntry>& entries) {
+  for (const TimelineEntry& entry : entries)
+    if (store != nullptr && has_own_wal(*entry.timeline)) HELIUM_TRY(check_nothing_expired(*store, *entry.timeline));
+  return {};
+}
+
 }  // namespace
 
 // It and all branches that hang on it, ancestors first.
@@ -40,11 +47,15 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   HELIUM_ASSIGN(const std::vector<TimelineEntry> checked, subtree(id));
   if (!checked.front().ancestor_id)
     return fail(ErrorCode::kInvalid, fmt::format("timeline {} is no branch: it has no ancestor to begin from", id));
+  std::vector<std::shared_ptr<void>> kept;
+  for (const TimelineEntry& entry : checked) kept.push_back(entry.timeline->keep_history());
+  HELIUM_TRY(check_wal_stays(options_.object_store.get(), checked));
   for (const TimelineEntry& entry : checked)
     if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
 
   HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
+  HELIUM_TRY(check_wal_stays(options_.object_store.get(), entries));
   // WAL that came meanwhile came from a safekeeper, which has it still.
   for (const TimelineEntry& entry : entries)
     if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())

@@ -282,6 +282,7 @@ Status Tenant::delete_timeline(const TimelineId& id) {
 
 Status Tenant::finish_deletions() {
   return stores_.finish_removals([&](const TimelineId& timeline) {
+    wal_expiry_.forget(timeline);
     return options_.object_store ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
                                  : Status();
   });
@@ -324,9 +325,17 @@ Status Tenant::forget_history(layer::UnixSeconds now, std::optional<TimelineId> 
     if (!entry.timeline) continue;
     HELIUM_ASSIGN(const TenantConfig wanted, config());
     const Lsn cutoff_lsn = window_start(wanted, entry.timeline->store()->index()->samples, now);
-    if (Status done = entry.timeline->forget_before(cutoff_lsn, leases_now); first) first = std::move(done);
+    if (only) wal_expiry_.forget(*only);
+    Status done = entry.timeline->forget_before(cutoff_lsn, leases_now);
+    if (done) done = expire_wal(*entry.timeline);
+    if (first) first = std::move(done);
   }
   return first;
+}
+
+Status Tenant::expire_wal(const Timeline& timeline) {
+  const std::shared_lock lock(tree_mutex_);  // a rebuild sees the horizon, or has closed this timeline
+  return stores_.remote() ? wal_expiry_.expire(timeline, *stores_.remote()) : Status();
 }
 
 }  // namespace helium::pageserver

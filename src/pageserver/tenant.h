@@ -17,7 +17,9 @@
 #include "layer/tenant_store.h"
 #include "pageserver/tenant_config.h"
 #include "pageserver/timeline.h"
+#include "pageserver/wal_expiry.h"
 #include "pageserver/wal_receiver.h"
+#include "store/wal_folder.h"
 
 namespace helium::pageserver {
 
@@ -118,7 +120,7 @@ class Tenant {
 
   Result<TenantConfig> config() const;
   Result<TenantConfig> change_config(std::string_view json_text);
-  // Raises the cutoffs of its timelines, or of one, to the window as of `now`. The first error, when all were tried.
+  // Raises the cutoffs of its timelines, or of one, to the window as of `now`, and lets WAL expire. The first error, when all were tried.
   Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
 
  private:
@@ -131,6 +133,7 @@ class Tenant {
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void follow_stores();  // with tree_mutex_ for itself
   Status finish_deletions();
+  Status expire_wal(const Timeline& timeline);
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
   Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
@@ -148,13 +151,11 @@ class Tenant {
   std::set<ImageProgress*> imports_;
   std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
   layer::TenantStore stores_;
+  WalExpiry wal_expiry_;
 
   mutable std::mutex mutex_;  // guards what follows; never held for long
   std::map<TimelineId, TimelineEntry> timelines_;
   Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
 };
-
-// Of what safekeepers keep in the object store (docs/formats/object_store.md).
-inline std::string wal_prefix(const TenantId& tenant) { return "wal/" + to_string(tenant) + "/"; }
 
 }  // namespace helium::pageserver

@@ -3,11 +3,13 @@
 
 #include <gtest/gtest.h>
 
+#include "base/crc32c.h"
 #include "pageserver/feeding_safekeeper.h"
 #include "pageserver/history_clock.h"
 #include "pageserver/lsn_at_time.h"
 #include "pageserver/tenants.h"
 #include "pageserver/test_timeline.h"
+#include "pg/wal_build.h"
 #include "store/memory_store.h"
 
 namespace helium::pageserver {
@@ -121,7 +123,10 @@ class Owners : public TestTimeline {
     first_ = ingest(full_page(kRel, 0, 7));
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     timeline_.reset();
-    objects_->before = [this](auto, auto) { return is_away_ ? fail(ErrorCode::kUnavailable, "away") : Status(); };
+    objects_->before = [this](MemoryStore::Operation operation, std::string_view key) -> Status {
+      if (is_away_) return fail(ErrorCode::kUnavailable, "away");
+      return key.starts_with("wal/") && on_wal_ ? on_wal_(operation) : Status();
+    };
     options_.data_dir = folder_ / "a";
     options_.object_store = objects_;
     options_.timeline = options();
@@ -147,6 +152,7 @@ class Owners : public TestTimeline {
   const TenantId tenant_ = root_id_.tenant;
   const std::shared_ptr<MemoryStore> objects_ = std::make_shared<MemoryStore>();
   std::atomic<bool> is_away_{false};
+  std::function<Status(MemoryStore::Operation)> on_wal_;
   TenantsOptions options_;
   Lsn first_;
 };
@@ -170,6 +176,92 @@ TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
   use(*b);
   EXPECT_EQ(fill_of(kRel, 0, first_), 7);
   EXPECT_TRUE(publish().has_value());
+}
+
+// Segments 1 to 3 are in the store, the timeline stands in segment 4, and the window is 0.
+class ExpiringWal : public Owners {
+ protected:
+  using Segments = std::set<uint64_t>;
+  void SetUp() override {
+    Owners::SetUp();
+    options_.gc_period = std::chrono::hours(1);
+    a_ = start("a");
+    use(*a_);
+    ASSERT_TRUE((*a_->tenant(tenant_))->change_config(R"({"pitr_interval_seconds": 0})").has_value());
+    ASSERT_TRUE(timeline_->announce_history({{7, first_}}).has_value());
+    for (const uint64_t segno : {1, 2, 3}) offload(segno);
+    next_start_ = pg::wal_segment_start(4) + 40;
+    ingest(commit(1001));
+  }
+  void TearDown() override {
+    a_.reset();
+    Owners::TearDown();
+  }
+  void offload(uint64_t segno, bool with_a_record = true) {
+    Bytes segment = pg::build_shutdown_checkpoint(pg::wal_segment_start(segno), kStart, {}, 4711, 15).wal;
+    if (!with_a_record) segment.resize(pg::kWalLongPageHeader);
+    segment.resize(pg::kWalSegmentSize);
+    ASSERT_TRUE(objects_->put(wal_.segment_key(segno), segment, PutMode::kReplace).has_value());
+  }
+  void save_slot(const std::string& name, uint64_t segno, bool persistent) {
+    Bytes file(200);
+    std::ranges::copy(words({0x1051CA1, 0, 2, 184}), file.begin());
+    std::ranges::copy(as_bytes(name), file.begin() + 16);
+    store<uint32_t>(file.data() + 84, persistent ? 0 : 1);
+    store(file.data() + 96, pg::wal_segment_start(segno).bytes() + 800);
+    store(file.data() + 4, crc32c(ByteView(file).subspan(8)));
+    const auto key = pg::auxiliary_key(test_control_file().mock_authentication_nonce(), std::as_bytes(std::span(root_id_.timeline.bytes)));
+    ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({"pg_replslot/" + name + "/state", false, file}, key)));
+  }
+  Status collect(Tenants& tenants) {
+    HELIUM_TRY(timeline_->checkpoint());
+    return (*tenants.tenant(tenant_))->forget_history(options_.store.clock());
+  }
+  Segments after_gc() {
+    EXPECT_TRUE(collect(*a_).has_value());
+    return wal_.list()->segments;
+  }
+
+  const WalFolder wal_{*objects_, root_id_};
+  std::unique_ptr<Tenants> a_;
+};
+
+TEST_F(ExpiringWal, ASlotThatIsBeingMadeHoldsItAsLongAsItsComputeLives) {
+  save_slot("coming", 1, false);
+  save_slot("made", 2, true);
+  EXPECT_EQ(after_gc(), (Segments{1, 2, 3}));
+  ASSERT_TRUE(timeline_->announce_history({{7, first_}, {8, timeline_->last_record_lsn()}}).has_value());
+  ingest(commit(1002));
+  EXPECT_EQ(after_gc(), (Segments{2, 3}));
+  EXPECT_EQ(oldest_wal_need(*timeline_)->by, "slot made");
+  save_slot("made", 4, true);
+  EXPECT_EQ(after_gc(), (Segments{3}));
+  EXPECT_EQ(*wal_.horizon(), (WalHorizon{pg::wal_segment_start(3), 7}));
+  EXPECT_EQ(objects_->list(wal_.prefix())->size(), 2u) << "one horizon";
+}
+
+TEST_F(ExpiringWal, ALogCanBeginInWhatStaysAndThenTheStoreIsLeftAlone) {
+  offload(3, false);
+  on_wal_ = [](auto operation) { return operation == MemoryStore::Operation::kRemove ? fail(ErrorCode::kIo, "no") : Status(); };
+  EXPECT_FALSE(collect(*a_).has_value());
+  on_wal_ = {};
+  EXPECT_EQ(after_gc(), (Segments{2, 3}));
+  on_wal_ = [](auto) -> Status { return fail(ErrorCode::kIo, "it was asked"); };
+  EXPECT_TRUE(collect(*a_).has_value());
+  ingest(commit(1002));
+  EXPECT_TRUE(collect(*a_).has_value());
+}
+
+TEST_F(ExpiringWal, AnOwnerThatIsFencedAtTheLastMomentLeavesItToTheNext) {
+  const auto b = start("b");
+  on_wal_ = [&](auto operation) { return operation == MemoryStore::Operation::kPut ? b->attach_tenant(tenant_) : Status(); };
+  EXPECT_EQ(collect(*a_).error().code, ErrorCode::kFenced);
+  on_wal_ = {};
+  EXPECT_EQ(wal_.list()->segments, (Segments{1, 2, 3}));
+  use(*b);
+  EXPECT_EQ(timeline_->oldest_lsn(), next_start_) << "the cutoff was in the store first";
+  EXPECT_TRUE(collect(*b).has_value());
+  EXPECT_EQ(wal_.list()->segments, (Segments{3}));
 }
 
 TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {

@@ -321,6 +321,11 @@ Result<bool> Timeline::announce_history(const TermHistory& history) {
   return true;
 }
 
+TermHistory Timeline::term_history() const {
+  std::lock_guard lock(ingest_mutex_);
+  return history_;
+}
+
 Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
   std::lock_guard lock(ingest_mutex_);
   if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};

@@ -114,6 +114,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<bool> announce_history(const TermHistory& history);
   // For readers of stored WAL: is what they read before `upto` what was ingested? Errors: kCorrupt. Any thread.
   Status check_history(const TermHistory& history, Lsn upto) const;
+  TermHistory term_history() const;  // as announced last. Any thread
   void set_ingest_error(std::string why);  // empty: it goes well again
   std::string ingest_error() const;
 

@@ -272,6 +272,11 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
   return AppendDecision{.skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
 }
 
+bool Acceptor::may_skip_to(Lsn lsn, uint64_t witness_term) const {
+  const bool takes_appends = !state_.history.empty() && (state_.history.back().term == state_.term || state_.filling);
+  return takes_appends && lsn > written_lsn_ && (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
+}
+
 void Acceptor::on_written(Lsn record_end) {
   CHECK(record_end >= written_lsn_);
   written_lsn_ = record_end;

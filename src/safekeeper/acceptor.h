@@ -128,6 +128,10 @@ class Acceptor {
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
+  // WAL up to `lsn` is committed, and has expired (store/wal_folder.h). True: the log whose appends are accepted has it, so
+  // the member may go on as if it had been appended: with flush_lsn and commit_lsn there.
+  bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
+
   void on_written(Lsn record_end);
   // All that on_written told of before the sync began, up to record_end, is synced.
   void on_flushed(Lsn record_end);

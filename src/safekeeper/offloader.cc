@@ -64,8 +64,11 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
   SegmentCheck check(known.start_lsn);
   WalReader local(timeline.environment().disk, timeline.folder());
   Bytes segment(pg::kWalSegmentSize);
-  Lsn backup = known.backup_lsn;
-  if (backup > backup_start(known.start_lsn)) {
+  // A member that was away does not bring back what has expired.
+  HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
+  timeline.note_backup(horizon.kept_from_lsn());
+  Lsn backup = std::max(known.backup_lsn, horizon.kept_from_lsn());
+  if (backup > std::max(backup_start(known.start_lsn), horizon.kept_from_lsn())) {
     // The segment before, so that a record which crosses over is checked as a whole.
     const uint64_t before = pg::wal_segment_number(backup) - 1;
     Status got = local.read(pg::wal_segment_start(before), segment);

@@ -18,7 +18,7 @@ constexpr Timeout kStartupTimeout = std::chrono::seconds(10);
 constexpr Timeout kSendTimeout = std::chrono::seconds(60);  // a client that takes nothing for so long is given up
 
 constexpr std::string_view kNoSlotNeeded =
-    "WAL of a branch is kept without slots, for every reader: leave the slot's name out (primary_slot_name, --slot). "
+    "WAL of a branch is kept without slots, for its window of history: leave the slot's name out (primary_slot_name, --slot). "
     "Temporary slots work.";
 
 // One connection before and between its streams.

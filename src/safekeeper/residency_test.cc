@@ -224,6 +224,19 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   box.check_all_is_there();
 }
 
+TEST(TimelineResidency, WhatHasExpiredIsNotOffloadedAgainAndLeavesTheDisk) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(kSegment));
+  const WalFolder folder(*box.store, box.timeline->id());
+  ASSERT_TRUE(folder.put_horizon({box.acknowledged, 1}));
+  box.rounds(Age(0));
+  EXPECT_TRUE(folder.list()->segments.empty());
+  EXPECT_EQ(box.segments_on_disk(), 0u);
+  ASSERT_TRUE(box.elect());
+}
+
 TEST(TimelineResidency, WithoutAStoreNothingEverLeavesTheDisk) {
   Box box;
   box.store.reset();

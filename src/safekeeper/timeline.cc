@@ -41,6 +41,10 @@ Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment,
                             "another one's place",
                             folder.string(), control->safekeeper_id, safekeeper_id));
   }
+  // A process that was killed while it skipped WAL: the control file's name may not be durable yet.
+  if (!control->partial_object.empty() && environment.disk->exists(folder / control->partial_object)) {
+    HELIUM_TRY(environment.disk->sync_folder(folder));
+  }
   return std::shared_ptr<Timeline>(new Timeline(environment, folder, std::move(*control), metrics));
 }
 
@@ -251,7 +255,7 @@ Status Timeline::write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn 
   return {};
 }
 
-Status Timeline::append(const wire::Append& append) {
+Status Timeline::write(const wire::Append& append) {
   const auto begin = now();
   const std::lock_guard write_lock(write_mutex_);
   HELIUM_TRY(check_running());
@@ -379,13 +383,17 @@ Status Timeline::catch_up(const HostPort& peer, uint32_t generation, uint64_t lo
   notify();
   if (from >= upto_lsn) return {};
   const auto consume = [&](Lsn start, ByteView bytes) -> Status {
-    return append({.generation = generation, .term = log_term, .wants_reply = false, .start_lsn = start,
-                   .commit_lsn = Lsn(), .wal = bytes});
+    return write({.generation = generation, .term = log_term, .wants_reply = false, .start_lsn = start,
+                  .commit_lsn = Lsn(), .wal = bytes});
   };
   const Status pulled = environment_.read_peer_wal(
       {.peer = peer, .id = id(), .term = log_term, .start = from, .end = upto_lsn}, consume);
   flush();
   notify();
+  if (!pulled && pulled.error().code == ErrorCode::kLsnTooOld) {
+    HELIUM_ASSIGN(const bool skipped, skip_expired());
+    if (skipped) return catch_up(peer, generation, log_term, history, upto_lsn);
+  }
   if (!pulled) return fail(Error(pulled.error()).context(fmt::format("catch up from {}", to_string(peer))));
   log::info("caught up from a peer", {{"timeline", to_string(id())}, {"log_term", log_term}, {"lsn", upto_lsn}});
   return {};

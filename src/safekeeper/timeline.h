@@ -87,10 +87,11 @@ class Timeline {
   Result<wire::GreetingReply> greet(const wire::Greeting& greeting);
   Result<wire::VoteReply> vote(const wire::VoteRequest& request);
   Result<wire::AppendReply> elected(const wire::Elected& message);
+  // kUnavailable: it leaves a gap up to a later segment. What has expired of that was skipped: ask again where the log ends.
   Status append(const wire::Append& append);
   wire::AppendReply flush();
 
-  // Rule 7: pulls WAL of log_term up to upto_lsn from a peer (its pg protocol address).
+  // Rule 7: pulls WAL of log_term up to upto_lsn from a peer (its pg protocol address), but for what has expired.
   Status catch_up(const HostPort& peer, uint32_t generation, uint64_t log_term, const TermHistory& history,
                   Lsn upto_lsn);
 
@@ -162,6 +163,8 @@ class Timeline {
   Retention retention() const;
   // Null without an object store.
   WalArchive* archive() const { return archive_.get(); }
+  // Its segment's file counts. A crash may leave others, which need not be whole.
+  bool is_local(Lsn lsn) const;
   // Rises each time when local files leave that may come back.
   uint64_t files_epoch() const { return files_epoch_; }
 
@@ -203,6 +206,8 @@ class Timeline {
 
   TimePoint now() const { return environment_.time->now(); }
   Status check_running() const;
+  Status write(const wire::Append& append);
+  Result<bool> skip_expired();  // timeline_skip.cc; true: it stands at the horizon now
   bool flush_locked();  // with write_mutex_; true if commit_lsn rose
   void sync(WalStorage& storage, const WalStorage::PendingSync& pending);
   bool note_durable(Lsn record_end);  // with write_mutex_ and state_mutex_; true if commit_lsn rose
@@ -220,9 +225,11 @@ class Timeline {
   // With write_mutex_:
   Status open_locked();
   Status restore(const ControlFile& control);
+  Result<Bytes> read_partial(const ControlFile& control) const;
   Status close_locked();
+  Status fall_asleep_at(const WalHorizon& horizon, ByteView head);
   Status leave_disk(const std::string& partial_object);
-  // Whole segments.
+  // Whole segments, but for those that have expired.
   Status check_in_store(Lsn from, Lsn to) const;
   void set_residency(Residency residency);
 

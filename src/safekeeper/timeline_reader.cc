@@ -37,14 +37,19 @@ Status TimelineReader::read(Lsn start, MutableByteView bytes) {
   return {};
 }
 
+Status TimelineReader::read_local(Lsn start, MutableByteView bytes) {
+  if (timeline_.is_local(start)) return local_.read(start, bytes);
+  return fail(ErrorCode::kLsnTooOld, "WAL at " + to_string(start) + " has left this safekeeper's disk");
+}
+
 Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
-  Status got = local_.read(start, bytes);
+  Status got = read_local(start, bytes);
   if (got || got.error().code != ErrorCode::kLsnTooOld) return got;
   const Lsn segment_end = pg::wal_segment_start(pg::wal_segment_number(start) + 1);
   if (segment_end <= timeline_.retention().backup_lsn) return read_from_store(start, bytes);
   // It sleeps, or it left between our look at the disk and the one at backup_lsn.
   HELIUM_TRY(timeline_.wake());
-  got = local_.read(start, bytes);
+  got = read_local(start, bytes);
   if (got || got.error().code != ErrorCode::kLsnTooOld) return got;
   if (segment_end <= timeline_.retention().backup_lsn) return read_from_store(start, bytes);
   return got;

@@ -26,6 +26,7 @@ class TimelineReader {
 
  private:
   Status read_in_segment(Lsn start, MutableByteView bytes);
+  Status read_local(Lsn start, MutableByteView bytes);
   Status read_from_store(Lsn start, MutableByteView bytes);
 
   Timeline& timeline_;

@@ -57,6 +57,13 @@ Result<size_t> remove_segments(Disk& disk, const std::filesystem::path& folder,
   return removed;
 }
 
+// Of skips (timeline_skip.cc), once the control file names none. What stays goes the next time.
+void remove_local_partials(Disk& disk, const std::filesystem::path& folder) {
+  for (const Disk::Entry& file : disk.list_folder(folder).value_or(std::vector<Disk::Entry>())) {
+    if (file.name.contains(".partial")) (void)disk.remove_file(folder / file.name);
+  }
+}
+
 }  // namespace
 
 std::string_view Timeline::name_of(Residency residency) {
@@ -91,6 +98,12 @@ Timeline::Retention Timeline::retention() const {
   now_known.has_writers = writers_ > 0;
   now_known.idle_for = age(now() - last_used_.load());
   return now_known;
+}
+
+bool Timeline::is_local(Lsn lsn) const {
+  if (planted(Bug::kServesSkippedFiles)) return true;
+  const std::lock_guard lock(state_mutex_);
+  return keeping_.residency != Residency::kEvicted && lsn >= segment_begin(keeping_.local_start_lsn);
 }
 
 bool Timeline::note_backup(Lsn backup_lsn) {
@@ -182,10 +195,36 @@ Status Timeline::open_locked() {
   recovered_ = true;
   set_residency(Residency::kOpen);
   if (control.evicted) {
+    remove_local_partials(*environment_.disk, folder_);
     metrics_.count_restore();
     log::info("timeline woke up", {{"timeline", to_string(id())}, {"flush_lsn", acceptor_.flush_lsn()}});
   }
   return {};
+}
+
+// From the store; from the folder after a skip.
+Result<Bytes> Timeline::read_partial(const ControlFile& control) const {
+  HELIUM_ASSIGN(const PartialName name, parse_partial_name(control.partial_object));
+  if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
+    return fail(ErrorCode::kCorrupt, fmt::format("partial object '{}' does not fit flush_lsn {}", control.partial_object,
+                                                 to_string(control.flushed_lsn)));
+  }
+  if (const std::filesystem::path file = folder_ / control.partial_object; environment_.disk->exists(file)) {
+    HELIUM_ASSIGN(Bytes content, environment_.disk->read_all(file));
+    if (!fits(name, content)) return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not what was written there", file.string()));
+    return content;
+  }
+  if (!archive_) {
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("the WAL of timeline {} is in an object store: start the safekeeper with the --object-store "
+                            "that it had",
+                            to_string(id())));
+  }
+  Result<Bytes> got = archive_->get_partial(control.partial_object);
+  if (got) return got;
+  Error error = std::move(got).error();
+  if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;  // the timeline is here; its WAL is not
+  return fail(std::move(error).context(fmt::format("wake timeline {} up", to_string(id()))));
 }
 
 Status Timeline::restore(const ControlFile& control) {
@@ -193,24 +232,7 @@ Status Timeline::restore(const ControlFile& control) {
   const uint64_t segno = pg::wal_segment_number(flush);
   Bytes content;
   if (!control.partial_object.empty()) {
-    if (!archive_) {
-      return fail(ErrorCode::kUnavailable,
-                  fmt::format("the WAL of timeline {} is in an object store: start the safekeeper with the --object-store "
-                              "that it had",
-                              to_string(id())));
-    }
-    HELIUM_ASSIGN(const PartialName name, parse_partial_name(control.partial_object));
-    if (name.flush_lsn != flush || name.safekeeper_id != control.safekeeper_id) {
-      return fail(ErrorCode::kCorrupt, fmt::format("partial object '{}' does not fit flush_lsn {}", control.partial_object,
-                                                   to_string(flush)));
-    }
-    Result<Bytes> got = archive_->get_partial(control.partial_object);
-    if (!got) {
-      Error error = std::move(got).error();
-      if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;  // the timeline is here; its WAL is not
-      return fail(std::move(error).context(fmt::format("wake timeline {} up", to_string(id()))));
-    }
-    content = std::move(*got);
+    HELIUM_ASSIGN(content, read_partial(control));
   } else if (flush == control.acceptor.start_lsn) {
     // Nothing was ever written: its first segment is made of what it starts with.
     HELIUM_TRY(WalStorage::create(*environment_.disk, folder_, flush, control.system_id, static_cast<int>(control.pg_version)));
@@ -328,7 +350,9 @@ Status Timeline::leave_disk(const std::string& partial_object) {
 Status Timeline::check_in_store(Lsn from, Lsn to) const {
   for (uint64_t segno = pg::wal_segment_number(from); segno < pg::wal_segment_number(to); ++segno) {
     HELIUM_ASSIGN(const bool there, archive_->has_segment(segno));
-    if (!there) {
+    if (there) continue;
+    HELIUM_ASSIGN(const WalHorizon horizon, archive_->horizon());
+    if (segno >= pg::wal_segment_number(horizon.lsn)) {
       return fail(ErrorCode::kInvalid,
                   fmt::format("WAL segment {} is not in the object store ({}), though it is said to be: it stays here",
                               pg::wal_segment_name(1, segno), archive_->describe()));
@@ -360,6 +384,7 @@ Status Timeline::trim(Lsn to) {
     }
     CHECK(to <= state.commit_lsn);
     if (control_.verify_lsn < to) return {};  // cut off meanwhile; the next round decides anew
+    if (control_.local_start_lsn >= to) return {};  // skipped meanwhile
     HELIUM_TRY(write_control(state, flushed, control_.verify_lsn,
                              [&](ControlFile& next) { next.local_start_lsn = to; }));
   }

@@ -35,15 +35,6 @@ std::vector<std::string_view> split(std::string_view text, char separator) {
 
 }  // namespace
 
-std::optional<uint64_t> parse_segment_name(std::string_view name) {
-  if (name.size() != 24) return std::nullopt;
-  uint64_t high = 0, low = 0;
-  if (!parse_number(name.substr(8, 8), 16, high) || !parse_number(name.substr(16, 8), 16, low)) return std::nullopt;
-  const uint64_t segno = high * (0x100000000ull / pg::kWalSegmentSize) + low;
-  if (pg::wal_segment_name(kArchivePgTimeline, segno) != name) return std::nullopt;
-  return segno;
-}
-
 std::string to_string(const PartialName& name) {
   return fmt::format("{}_{}_{:016X}_{:016X}_{:08X}_sk{}{}", pg::wal_segment_name(kArchivePgTimeline, name.segno), name.log_term,
                      name.flush_lsn.bytes(), name.commit_lsn.bytes(), name.crc, name.safekeeper_id, kPartialSuffix);
@@ -69,19 +60,18 @@ Result<PartialName> parse_partial_name(std::string_view text) {
   return name;
 }
 
-WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline)
-    : store_(std::move(store)),
-      folder_(fmt::format("wal/{}/{}/", helium::to_string(timeline.tenant), helium::to_string(timeline.timeline))) {}
-
-std::string WalArchive::segment_key(uint64_t segno) const {
-  return folder_ + pg::wal_segment_name(kArchivePgTimeline, segno);
+bool fits(const PartialName& name, ByteView content) {
+  return content.size() == pg::wal_segment_offset(name.flush_lsn) && crc32c(content) == name.crc;
 }
 
-std::string WalArchive::describe() const { return fmt::format("{} in {}", folder_, store_->describe()); }
+WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline)
+    : store_(std::move(store)), folder_(*store_, timeline) {}
+
+std::string WalArchive::describe() const { return fmt::format("{} in {}", folder_.prefix(), store_->describe()); }
 
 Status WalArchive::put_segment(uint64_t segno, ByteView segment) {
   CHECK(segment.size() == pg::kWalSegmentSize);
-  const std::string key = segment_key(segno);
+  const std::string key = folder_.segment_key(segno);
   const Status put = store_->put(key, segment, PutMode::kIfAbsent);
   if (put || put.error().code != ErrorCode::kExists) return put;
   HELIUM_ASSIGN(const Bytes there, store_->get(key));
@@ -94,7 +84,7 @@ Status WalArchive::put_segment(uint64_t segno, ByteView segment) {
 }
 
 Result<bool> WalArchive::has_segment(uint64_t segno) const {
-  const Result<uint64_t> size = store_->size(segment_key(segno));
+  const Result<uint64_t> size = store_->size(folder_.segment_key(segno));
   if (!size && size.error().code == ErrorCode::kNotFound) return false;
   if (!size) return fail(size.error());
   return *size == pg::kWalSegmentSize;
@@ -104,9 +94,9 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
   while (!bytes.empty()) {
     const uint32_t offset = pg::wal_segment_offset(start);
     const MutableByteView part = bytes.first(std::min<uint64_t>(bytes.size(), pg::kWalSegmentSize - offset));
-    if (Status got = store_->get_range(segment_key(pg::wal_segment_number(start)), offset, part); !got) {
+    if (Status got = store_->get_range(folder_.segment_key(pg::wal_segment_number(start)), offset, part); !got) {
       Error error = std::move(got).error();
-      if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kLsnTooOld;
+      if (error.code == ErrorCode::kNotFound) error = explain_missing(start, std::move(error));
       return fail(std::move(error).context(fmt::format("read WAL at {} from the store", helium::to_string(start))));
     }
     start = start + part.size();
@@ -115,13 +105,18 @@ Status WalArchive::read(Lsn start, MutableByteView bytes) const {
   return {};
 }
 
+Error WalArchive::explain_missing(Lsn at, Error error) const {
+  const Lsn kept_from = horizon().value_or(WalHorizon()).kept_from_lsn();
+  if (at >= kept_from) return {ErrorCode::kLsnTooOld, std::move(error.message)};
+  return {ErrorCode::kLsnTooOld, fmt::format("WAL before {} has expired with the window of history: a standby that needs it must be "
+                                             "made anew, from a base backup",
+                                             helium::to_string(kept_from))};
+}
+
 Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
-  HELIUM_ASSIGN(const auto objects, store_->list(folder_));  // in order
+  HELIUM_ASSIGN(const WalFolder::Content content, folder_.list());
   uint64_t next = pg::wal_segment_number(from);
-  for (const ObjectInfo& object : objects) {
-    const auto segno = parse_segment_name(std::string_view(object.key).substr(folder_.size()));
-    if (segno && *segno == next && object.size == pg::kWalSegmentSize) ++next;
-  }
+  while (content.segments.contains(next)) ++next;
   return pg::wal_segment_start(next);
 }
 
@@ -129,25 +124,25 @@ Result<std::string> WalArchive::put_partial(PartialName name, ByteView content) 
   CHECK(content.size() == pg::wal_segment_offset(name.flush_lsn));
   name.crc = crc32c(content);
   const std::string text = to_string(name);
-  HELIUM_TRY(store_->put(folder_ + text, content, PutMode::kReplace));
+  HELIUM_TRY(store_->put(folder_.prefix() + text, content, PutMode::kReplace));
   HELIUM_TRY(get_partial(text));
   return text;
 }
 
 Result<Bytes> WalArchive::get_partial(std::string_view text) const {
   HELIUM_ASSIGN(const PartialName name, parse_partial_name(text));
-  HELIUM_ASSIGN(Bytes content, store_->get(folder_ + std::string(text)));
-  if (content.size() != pg::wal_segment_offset(name.flush_lsn) || crc32c(content) != name.crc) {
+  HELIUM_ASSIGN(Bytes content, store_->get(folder_.prefix() + std::string(text)));
+  if (!fits(name, content)) {
     return fail(ErrorCode::kCorrupt, fmt::format("object '{}{}' in {} is not what was put there: {} bytes, CRC {:08X}",
-                                                 folder_, text, store_->describe(), content.size(), crc32c(content)));
+                                                 folder_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
   }
   return content;
 }
 
 Status WalArchive::remove_partials(uint64_t safekeeper_id, std::string_view keep) {
-  HELIUM_ASSIGN(const auto objects, store_->list(folder_));
+  HELIUM_ASSIGN(const auto objects, store_->list(folder_.prefix()));
   for (const ObjectInfo& object : objects) {
-    const std::string_view text = std::string_view(object.key).substr(folder_.size());
+    const std::string_view text = std::string_view(object.key).substr(folder_.prefix().size());
     const auto name = parse_partial_name(text);
     if (name && name->safekeeper_id == safekeeper_id && text != keep) HELIUM_TRY(store_->remove(object.key));
   }

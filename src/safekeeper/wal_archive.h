@@ -14,7 +14,7 @@
 #include "base/ids.h"
 #include "base/lsn.h"
 #include "base/result.h"
-#include "store/object_store.h"
+#include "store/wal_folder.h"
 
 namespace helium::safekeeper {
 
@@ -31,9 +31,8 @@ struct PartialName {
 // The object's name, without its folder.
 std::string to_string(const PartialName& name);
 Result<PartialName> parse_partial_name(std::string_view text);
-
-// The number of a segment from its file name; nullopt if it is none.
-std::optional<uint64_t> parse_segment_name(std::string_view name);
+// The content is what the name says.
+bool fits(const PartialName& name, ByteView content);
 
 class WalArchive {
  public:
@@ -47,6 +46,8 @@ class WalArchive {
   Status read(Lsn start, MutableByteView bytes) const;
   // The end of the last segment of those that are there without a gap from `from` (a segment's start) on.
   Result<Lsn> end_of_segments(Lsn from) const;
+  // Segments before it have expired.
+  Result<WalHorizon> horizon() const { return folder_.horizon(); }
 
   // Puts it and reads it back. `content`: the segment's bytes up to name.flush_lsn; name.crc is set here.
   Result<std::string> put_partial(PartialName name, ByteView content);
@@ -58,10 +59,10 @@ class WalArchive {
   std::string describe() const;
 
  private:
-  std::string segment_key(uint64_t segno) const;
+  Error explain_missing(Lsn at, Error error) const;
 
   const std::shared_ptr<ObjectStore> store_;
-  const std::string folder_;  // "wal/TENANT/TIMELINE/"
+  const WalFolder folder_;
 };
 
 // Finds damage in segments before they go to the store: pages and records must be valid. Segments are given in order;

@@ -47,6 +47,19 @@ TEST_F(Archive, TheSameSegmentAgainIsFineAnotherOneIsRefused) {
   EXPECT_EQ(*store_->get(key("000000010000000000000002")), segment('b'));
 }
 
+// The names are stored.
+TEST_F(Archive, TheHighestHorizonTellsWhatHasExpiredFromWhatIsLost) {
+  for (const char* name : {"horizon/0000000003000A28_12", "horizon/0000000002000000_9"}) {
+    ASSERT_TRUE(store_->put(key(name), {}, PutMode::kIfAbsent));
+  }
+  EXPECT_EQ(*archive_.horizon(), (WalHorizon{Lsn(0x3000A28), 12}));
+  Bytes bytes(20);
+  EXPECT_TRUE(archive_.read(Lsn(2 * kArchiveSegment), bytes).error().message.contains("before 0/3000000 has expired"));
+  EXPECT_FALSE(archive_.read(Lsn(3 * kArchiveSegment), bytes).error().message.contains("expired"));
+  ASSERT_TRUE(store_->put(key("horizon/0000000004000000_12x"), {}, PutMode::kIfAbsent));
+  EXPECT_EQ(archive_.horizon().error().code, ErrorCode::kCorrupt);
+}
+
 TEST_F(Archive, KnowsHowFarItReachesWithoutAGap) {
   const auto end = [&](uint64_t from) { return *archive_.end_of_segments(Lsn(from * kArchiveSegment)); };
   EXPECT_EQ(end(2), Lsn(2 * kArchiveSegment));

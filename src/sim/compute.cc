@@ -78,20 +78,23 @@ void Compute::send_wal(Node& node, Lsn from) {
   wire::Append append{.generation = core_->generation_of(node.id()), .term = core_->term(), .wants_reply = true,
                       .start_lsn = from, .commit_lsn = core_->commit_lsn(), .wal = {}};
   Bytes wal;
-  if (!news && from < core_->start_lsn()) {
+  if (!news && from >= core_->start_lsn() && from < world_.truth.horizon().kept_from_lsn() && world_.random.chance(50)) {
+    append.start_lsn = writer_.end();  // it has left the buffer, and no donor has it
+  } else if (!news && from < core_->start_lsn()) {
     // Not ours: from a member that has it.
     std::vector<uint64_t> donors = core_->members_with(core_->start_lsn());
     std::erase(donors, node.id());
     if (donors.empty()) return;
     Node* donor = world_.node(donors[world_.random.below(donors.size())]);
-    const auto there = donor != nullptr ? donor->timeline() : nullptr;
+    const auto there = donor != nullptr ? donor->awake_timeline() : nullptr;
     if (!there || !world_.network.connected(address_, static_cast<int>(donor->id()))) return;
     const Lsn upto = std::min(core_->start_lsn(), from + world_.send_size());
     const Status read = safekeeper::read_uncommitted(*there, core_->term(), from, upto, [&](Lsn, ByteView bytes) -> Status {
       wal.insert(wal.end(), bytes.begin(), bytes.end());
       return {};
     });
-    if (!read) return;
+    if (!read && read.error().code != ErrorCode::kLsnTooOld) return;
+    if (!read) append.start_lsn = core_->start_lsn();  // the gap that makes it skip
     append.commit_lsn = Lsn();
   } else if (!news) {
     const size_t size = std::min<uint64_t>(writer_.end() - from, world_.send_size());

@@ -51,6 +51,16 @@ std::shared_ptr<Timeline> Node::timeline() {
   }
 }
 
+std::shared_ptr<Timeline> Node::awake_timeline() {
+  const auto sleeps = [&] {
+    const auto here = timeline();
+    return here && here->view().local_start_lsn > World::start_of(world_) && !here->is_local(here->view().flush_lsn);
+  };
+  if (!world_.truth.horizon().lsn.is_valid()) return timeline();
+  if (sleeps()) guarded([&] { (void)timeline()->wake(); });
+  return sleeps() ? nullptr : timeline();
+}
+
 bool Node::is_busy() { return world_.is_slow(id_) && !world_.random.one_in(8); }
 
 template <typename Work>
@@ -103,7 +113,8 @@ void Node::start() {
   if (safekeeper_) return;
   ++life_;
   try {
-    Environment environment{.disk = disk_.mount(), .time = &world_.time, .read_peer_wal = {}, .read_peer_history = {}};
+    Environment environment{.disk = disk_.mount(), .time = &world_.time, .store = world_.store,
+                            .read_peer_wal = {}, .read_peer_history = {}};
     environment.read_peer_wal = [this](const auto& wanted, const auto& consume) { return read_from_peer(wanted, consume); };
     environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) { return read_history(peer); };
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
@@ -162,6 +173,15 @@ void Node::check_recovered(const Status& opened) {
                                       view.membership.generation, view.term, view.log_term, to_string(view.flush_lsn)));
   }
   world_.truth.holds(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
+  check_served(*timeline());
+}
+
+// Expired WAL is served right, or not at all.
+void Node::check_served(Timeline& timeline) {
+  const Lsn start = World::start_of(world_), kept_from = world_.truth.horizon().kept_from_lsn();
+  if (!kept_from.is_valid() || timeline.view().commit_lsn < kept_from) return;
+  Bytes bytes(kept_from - start);
+  if (safekeeper::TimelineReader(timeline).read(start, bytes)) world_.truth.reads(fmt::format("a standby of node {}", id_), start, bytes);
 }
 
 void Node::check_said() {
@@ -171,6 +191,11 @@ void Node::check_said() {
   if (view.commit_lsn > said_.commit_lsn || !created_) {
     world_.truth.committed(fmt::format("node {}", id_), view.log_term, view.commit_lsn);
   }
+  if (view.local_start_lsn > std::max(said_.flush_lsn, view.start_lsn)) {
+    ++world_.figures.skips;
+    world_.trace("node {} has skipped: flush {}, history {}", id_, to_string(view.flush_lsn), to_string(view.history));
+    world_.truth.holds(fmt::format("node {}", id_), view.log_term, wal(view.flush_lsn));
+  }
   world_.truth.has_membership(fmt::format("node {}", id_), view.membership);
   const auto first_term = [](const TermHistory& history) { return history.empty() ? 0 : history.front().term; };
   if (first_term(said_.history) != 0 && first_term(view.history) > first_term(said_.history)) ++world_.figures.forgotten;
@@ -179,7 +204,17 @@ void Node::check_said() {
 
 Bytes Node::wal(Lsn end) const {
   Bytes bytes;
-  for (Lsn at = World::start_of(world_); at < end;) {
+  if (world_.truth.horizon().lsn.is_valid()) {
+    const auto control = safekeeper::decode_control_file(disk_.peek(control_path(), 0, disk_.size_of(control_path()).value_or(0)));
+    if (!control) return bytes;
+    const ByteView expired = world_.truth.committed_wal().first(control->local_start_lsn - World::start_of(world_));
+    bytes.assign(expired.begin(), expired.end());
+    if (!control->partial_object.empty()) {
+      const Bytes head = disk_.peek(folder() + "/" + control->partial_object, 0, pg::wal_segment_offset(end));
+      bytes.insert(bytes.end(), head.begin(), head.end());
+    }
+  }
+  for (Lsn at = World::start_of(world_) + bytes.size(); at < end;) {
     const uint32_t offset = pg::wal_segment_offset(at);
     const size_t size = std::min<uint64_t>(end - at, pg::kWalSegmentSize - offset);
     const Bytes part = disk_.peek(safekeeper::segment_path(folder(), pg::wal_segment_number(at)).string(), offset, size);
@@ -243,6 +278,8 @@ void Node::reply(int to, const wire::AcceptorMessage& message) {
 void Node::refuses_what_is_right(const Error& error) {
   // Who was away while it was replaced, and has not heard of that yet, may find that the others forgot what it knows.
   if (world_.newest_membership()->generation > said_.membership.generation) return;
+  // Who has skipped knows of a commit without having promised its term: a deposed proposer may still come with a log that lacks it.
+  if (said_.commit_lsn == world_.truth.horizon().lsn && said_.term < world_.truth.newest_term()) return;
   world_.truth.violated(fmt::format("node {} refuses what is right: {}", id_, error.message));
 }
 
@@ -338,7 +375,14 @@ void Node::on_peer(const safekeeper::MemberProgress& progress, Lsn remote_consis
 
 void Node::housekeep() {
   guarded([&] {
-    if (const auto here = timeline()) here->housekeep();
+    const auto here = timeline();
+    if (!here) return;
+    here->housekeep();
+    // As the offloader does.
+    const Lsn kept_from = world_.truth.horizon().kept_from_lsn();
+    if (!kept_from.is_valid() || here->view().commit_lsn < kept_from) return;
+    here->note_backup(kept_from);
+    (void)here->trim(kept_from);
   });
 }
 
@@ -385,7 +429,7 @@ Result<TermHistory> Node::read_history(const HostPort& from) {
 
 Status Node::read_from_peer(const Environment::PeerWal& wanted, const Environment::Consume& consume) {
   Node* peer = world_.node(wanted.peer.port);
-  const auto there = peer != nullptr ? peer->timeline() : nullptr;
+  const auto there = peer != nullptr ? peer->awake_timeline() : nullptr;
   const int from = static_cast<int>(id_), to = static_cast<int>(wanted.peer.port);
   if (!there || !world_.network.connected(from, to) || !world_.network.connected(to, from)) {
     return fail(ErrorCode::kUnavailable, "connection refused");

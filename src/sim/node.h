@@ -32,6 +32,8 @@ class Node {
   uint64_t life() const { return life_; }  // changes with each start
   // Null: it is down, or does not have the timeline, or refuses it.
   std::shared_ptr<safekeeper::Timeline> timeline();
+  // For who reads its WAL: that would wake one which has just skipped, and a power cut in there is this node's.
+  std::shared_ptr<safekeeper::Timeline> awake_timeline();
   // Its state is damaged or gone: it must never count again.
   bool is_lost() const { return lost_; }
   // The timeline was deleted here, or may have been: it is never made again.
@@ -73,7 +75,9 @@ class Node {
   void check_recovered(const Status& opened);
   void check_said();
   // All WAL that it has, as reads see it, up to `end`.
+  // What has expired, and is not here, counts as what was committed.
   Bytes wal(Lsn end) const;
+  void check_served(safekeeper::Timeline& timeline);
   Result<TermHistory> read_history(const HostPort& from);
   Status read_from_peer(const safekeeper::Environment::PeerWal& wanted, const safekeeper::Environment::Consume& consume);
   void reply(int to, const wire::AcceptorMessage& message);

@@ -15,7 +15,7 @@ struct Planted {
 };
 inline constexpr Planted kPlanted[] = {
     {Bug::kUncutHistory, "UncutHistory", Profile::kGeneral, 59},
-    {Bug::kStartCommittedByVote, "StartCommittedByVote", Profile::kGeneral, 20},
+    {Bug::kStartCommittedByVote, "StartCommittedByVote", Profile::kGeneral, 76},
     {Bug::kTailCounts, "TailCounts", Profile::kGeneral, 6},
     {Bug::kNoTruncation, "NoTruncation", Profile::kDisks, 159},
     {Bug::kHistoryFirst, "HistoryFirst", Profile::kDisks, 543},
@@ -29,18 +29,20 @@ inline constexpr Planted kPlanted[] = {
     {Bug::kPromisedCounts, "PromisedCounts", Profile::kChanges, 362},
     {Bug::kCatchUpKeepsTail, "CatchUpKeepsTail", Profile::kGeneral, 201},
     {Bug::kForgetsAlone, "ForgetsAlone", Profile::kChanges, 184},
-    {Bug::kForgetsAheadOfReaders, "ForgetsAheadOfReaders", Profile::kGeneral, 1529},
+    {Bug::kForgetsAheadOfReaders, "ForgetsAheadOfReaders", Profile::kGeneral, 2139},
     {Bug::kAmnesia, "Amnesia", Profile::kGeneral, 25},
     {Bug::kOldGenerationAccepted, "OldGenerationAccepted", Profile::kChanges, 8},
     {Bug::kJointNeedsOneHalf, "JointNeedsOneHalf", Profile::kChanges, 21},
     {Bug::kNewcomerVotesEmpty, "NewcomerVotesEmpty", Profile::kChanges, 2},
     {Bug::kChangerSkipsPrepare, "ChangerSkipsPrepare", Profile::kChanges, 53},
+    {Bug::kSkipsInAnyTerm, "SkipsInAnyTerm", Profile::kDisks, 119},
+    {Bug::kServesSkippedFiles, "ServesSkippedFiles", Profile::kDisks, 247},
     {Bug::kAckBeforeFsync, "AckBeforeFsync", Profile::kGeneral, 6},
     {Bug::kServeUncommitted, "ServeUncommitted", Profile::kGeneral, 4},
     {Bug::kControlNotSynced, "ControlNotSynced", Profile::kGeneral, 3},
     {Bug::kFolderNotSynced, "FolderNotSynced", Profile::kGeneral, 1},
     {Bug::kFlushedStays, "FlushedStays", Profile::kDisks, 263},
-    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 87},
+    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 471},
     {Bug::kDamageIsATear, "DamageIsATear", Profile::kGeneral, 193},
 };
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "pg/wal_position.h"
+#include "pg/wal_segment.h"
 #include "sim/world.h"
 
 namespace helium::sim {
@@ -76,6 +78,53 @@ void World::continue_plot() {
   trace("plot: a new compute without {}", fmt::join(plot_rest_, ","));
   plot_stage_ = 2;
   plot_until_ = step_ + static_cast<int>(random.between(60, 250));
+}
+
+// As the pageserver does, once: the first segment goes. Of the next one, which no schedule fills, the store has the beginning.
+void World::expire_wal() {
+  const Lsn kept_from = pg::wal_segment_start(pg::wal_segment_number(start_) + 1);
+  if (!store || truth.horizon().lsn.is_valid()) return;
+  const Reader& owner = **std::ranges::max_element(readers_, {}, [](const auto& reader) { return reader->durable(); });
+  if (owner.durable() <= kept_from) return;
+  const ByteView segment = truth.committed_wal().subspan(kept_from - start_);
+  const Result<Lsn> first = pg::find_first_record(segment, kept_from);
+  if (!first || *first >= owner.durable()) return;
+  const Lsn lsn = pg::as_record_end(*first);
+  truth.expires({lsn, witness_term(owner.durable_history(), lsn)});
+  trace("WAL expires: horizon {}, term {}", to_string(lsn), truth.horizon().term);
+  const WalFolder folder(*store, timeline_id());
+  CHECK(store->put(folder.segment_key(pg::wal_segment_number(lsn)), segment, PutMode::kIfAbsent).has_value());
+  CHECK(folder.put_horizon(truth.horizon()).has_value());
+  store->before = [this](auto, auto) { return faulty() && random.one_in(10) ? fail(ErrorCode::kUnavailable, "away") : Status(); };
+  for (const auto& reader : readers_) {
+    if (reader->durable() < kept_from) reader->take_index_of(owner);
+  }
+  for (auto& [id, node] : nodes_) node->housekeep();
+}
+
+// A member hears nothing of the next compute until WAL has expired. Then the deposed one comes to it first, and the power goes
+// while it catches up.
+void World::leave_one_behind() {
+  std::set<uint64_t> members;
+  for (uint64_t id = 1; id <= member_count_; ++id) members.insert(id);
+  Compute& deposed = newest_compute();
+  for (int i = 0; i < 100 && !deposed.runs(); ++i) work_between(deposed, members);
+  Node& late = *nodes_.at(1 + random.below(member_count_));
+  members.erase(late.id());
+  trace("plot: node {} is left behind", late.id());
+  new_compute();
+  for (int i = 0; i < 300 && !truth.horizon().lsn.is_valid(); ++i) {
+    for (const uint64_t id : members) nodes_.at(id)->start();
+    work_between(newest_compute(), members);
+    readers_.front()->poll();
+    expire_wal();
+  }
+  late.start();
+  for (int i = 0; i < 2; ++i) deposed.write(2000);
+  for (int i = 0; i < 5; ++i) work_between(deposed, {late.id()});
+  late.disk().cut_at(random.below(50));
+  for (int i = 0; i < 20; ++i) work_between(newest_compute(), {late.id()});
+  late.start();
 }
 
 // The disk of a node that is about to truncate.

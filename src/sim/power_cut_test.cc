@@ -12,9 +12,11 @@
 #include "base/log.h"
 #include "pg/constants.h"
 #include "safekeeper/safekeeper.h"
+#include "safekeeper/timeline_reader.h"
 #include "base/sanitized.h"
 #include "sim/sim_disk.h"
 #include "sim/wal_writer.h"
+#include "store/memory_store.h"
 
 namespace helium::sim {
 namespace {
@@ -81,7 +83,8 @@ class Machine {
 
   void boot() {
     safekeeper_.reset();
-    auto opened = Safekeeper::open({.id = 1, .datadir = "/data", .broker = {}, .environment = {.disk = disk.mount(), .time = &time}});
+    auto opened = Safekeeper::open({.id = 1, .datadir = "/data", .broker = {},
+                                    .environment = {.disk = disk.mount(), .time = &time, .store = store}});
     ASSERT_TRUE(opened.has_value()) << opened.error().message;
     safekeeper_ = std::move(*opened);
   }
@@ -115,6 +118,7 @@ class Machine {
   Random random;
   SimDisk disk;
   Time time;
+  std::shared_ptr<MemoryStore> store;
 
  private:
   std::unique_ptr<Safekeeper> safekeeper_;
@@ -351,6 +355,83 @@ TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
     EXPECT_EQ(machine.timeline()->view().flush_lsn, kStart);
   }
 }
+
+// A member stands at first_short of term 1, whose log goes on to a horizon in a later segment.
+class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
+ protected:
+  void lag_behind(Machine& machine) const {
+    machine.store = std::make_shared<MemoryStore>();
+    const WalFolder folder(*machine.store, timeline_id());
+    ASSERT_TRUE(machine.store->put(folder.segment_key(GetParam().first), kept_, PutMode::kIfAbsent));
+    ASSERT_TRUE(folder.put_horizon({horizon_, 1}));
+    run_before(machine, 4);
+  }
+  Status send_next(Machine& machine) const {
+    return machine.timeline()->append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
+                                       .wal = ByteView(kept_).subspan(horizon_ - kept_from_)});
+  }
+  // It is where it was, or at the horizon, for good; and it goes on from there.
+  void check_and_go_on(Machine& machine) const {
+    const Lsn said = state_of(machine).flush_lsn;
+    ASSERT_TRUE(said == logs().first_short || said == horizon_) << to_string(said);
+    machine.power_off();
+    machine.boot();
+    ASSERT_GE(state_of(machine).flush_lsn, said);
+    Bytes bytes(logs().first_short - kStart);
+    const bool has_skipped = state_of(machine).flush_lsn == horizon_;
+    EXPECT_EQ(safekeeper::TimelineReader(*machine.timeline()).read(kStart, bytes).has_value(), !has_skipped);
+    if (!has_skipped) {
+      ASSERT_FALSE(send_next(machine));
+    }
+    ASSERT_TRUE(send_next(machine));
+    (void)machine.timeline()->flush();
+    machine.power_off();
+    machine.boot();
+    ASSERT_EQ(state_of(machine).flush_lsn, kept_from_ + kept_.size());
+    bytes.resize(kept_.size());
+    ASSERT_TRUE(safekeeper::TimelineReader(*machine.timeline()).read(kept_from_, bytes));
+    EXPECT_EQ(bytes, kept_);
+  }
+  void SetUp() override {
+    PowerCutTest::SetUp();
+    WalWriter writer(kept_from_, Lsn(), kSystemId, kVersion);
+    if (GetParam().second > 0) kept_ = writer.record(GetParam().second, 5);
+    horizon_ = writer.end();
+    for (const std::byte byte : writer.record(300, 6)) kept_.push_back(byte);
+  }
+
+  const Lsn kept_from_ = pg::wal_segment_start(GetParam().first);
+  Lsn horizon_;
+  Bytes kept_;
+};
+
+TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
+  for (const std::string_view fault : {"cut", "kill", "full"}) {
+    bool was_whole = false;
+    for (uint64_t at = 0; !was_whole && !HasFailure(); at += kStride) {
+      SCOPED_TRACE(fmt::format("{} at operation {}", fault, at));
+      Machine machine(at + 1);
+      lag_behind(machine);
+      const uint64_t before = machine.disk.operations();
+      if (fault == "cut") machine.disk.cut_at(at);
+      if (fault == "kill") machine.disk.kill_at(at);
+      if (fault == "full") machine.disk.fill_at(at);
+      try {
+        EXPECT_FALSE(send_next(machine));
+        was_whole = machine.disk.operations() - before < at;
+        machine.disk.stop_faults();
+        EXPECT_TRUE(!was_whole || state_of(machine).flush_lsn == horizon_);
+      } catch (const PowerCut&) {
+        machine.after_power_cut();
+        machine.boot();
+      }
+      check_and_go_on(machine);
+    }
+  }
+}
+// The horizon's segment, and the size of the record before it there.
+INSTANTIATE_TEST_SUITE_P(Horizons, PowerCutInASkip,
+                         testing::ValuesIn(std::vector<std::pair<uint64_t, uint32_t>>{{2, 9000}, {2, 0}, {7, 100}}));
 
 TEST_F(PowerCutTest, AFullDiskStopsPromisesAndNothingElse) {
   const std::vector<State> expected = expected_states();

@@ -32,6 +32,7 @@ void Reader::poll() {
   if (!cursor_) return;
   const int node = static_cast<int>(node_->id());
   if (!world_.network.connected(node, address_) || !world_.network.connected(address_, node)) return;
+  if (!node_->awake_timeline()) return disconnect();
   const auto item = cursor_->next();
   if (!item || !take(*item)) disconnect();
   if (world_.random.one_in(4)) {
@@ -87,6 +88,12 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
     world_.truth.violated(fmt::format("{}: commit_lsn {} is no record end", who, to_string(item.commit_lsn)));
   }
   return true;
+}
+
+void Reader::take_index_of(const Reader& owner) {
+  durable_ = owner.durable_;
+  durable_history_ = owner.durable_history_;
+  forget();
 }
 
 void Reader::forget() {

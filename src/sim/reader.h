@@ -21,8 +21,10 @@ class Reader {
 
   void poll();     // takes what there is, from the one it follows or from another one
   void forget();   // crashes
+  void take_index_of(const Reader& owner);  // its own disk is stale
   Lsn position() const { return decoder_.record_end_lsn(); }
   Lsn durable() const { return durable_; }
+  const TermHistory& durable_history() const { return durable_history_; }
 
  private:
   void connect();

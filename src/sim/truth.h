@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/lsn.h"
+#include "store/wal_folder.h"
 #include "wire/membership.h"
 #include "wire/term_history.h"
 
@@ -41,6 +42,11 @@ class Truth {
   // A reader was given this. Checked: it was committed before.
   void reads(const std::string& who, Lsn at, ByteView wal);
 
+  // -- what expires ---------------------------------------------------------------------------------------------------
+  ByteView committed_wal() const { return committed_; }  // from the start on
+  void expires(const WalHorizon& horizon) { horizon_ = horizon; }
+  const WalHorizon& horizon() const { return horizon_; }
+
   Lsn committed_end() const { return start_ + committed_.size(); }
   uint64_t commits() const { return commits_; }
   uint64_t record_count() const { return records_; }
@@ -62,6 +68,7 @@ class Truth {
   const Lsn start_;
   std::map<uint64_t, Log> logs_;
   Bytes committed_;
+  WalHorizon horizon_;
   std::map<uint32_t, wire::Membership> memberships_;
   uint64_t commits_ = 0, records_ = 0;
   std::optional<std::string> violation_;

@@ -37,6 +37,7 @@ Profile profile_of(uint64_t seed) {
 Lsn World::choose_start() {
   constexpr uint64_t kSegment = pg::kWalSegmentSize, kPage = pg::kWalPageSize;
   const auto aligned = [](uint64_t n) { return n / 8 * 8; };
+  if (has_expiry_) return Lsn(2 * kSegment - aligned(random.between(100, 1500)));
   switch (profile_ == Profile::kDisks ? 5 : random.below(6)) {
     case 0: return Lsn(kSegment + 0x128);
     case 1: return Lsn(2 * kSegment);                                       // exactly at a segment's start
@@ -50,8 +51,8 @@ Lsn World::choose_start() {
 }
 
 World::World(uint64_t seed)
-    : random(seed), network(random), profile_(profile_of(seed)), start_(choose_start()), truth(start_),
-      tracing_(std::getenv("HELIUM_SIM_TRACE") != nullptr) {
+    : random(seed), network(random), profile_(profile_of(seed)), has_expiry_(seed / 8 % 4 == 2), start_(choose_start()),
+      truth(start_), tracing_(std::getenv("HELIUM_SIM_TRACE") != nullptr) {
   const bool is_small = profile_ != Profile::kGeneral && random.chance(75);
   member_count_ = is_small ? 3 : random.chance(75) ? 3 : random.chance(60) ? 5 : random.chance(50) ? 4 : 2;
   const uint64_t cuts[] = {0, 60, 200, 400, 1000};
@@ -74,6 +75,7 @@ World::World(uint64_t seed)
     has_kills_ = true;
     record_bytes_max = random.chance(50) ? 20'000 : 300;
   }
+  if (has_expiry_) store = std::make_shared<MemoryStore>();
   for (uint64_t id = 1; id <= member_count_ + (profile_ == Profile::kChanges ? 6 : 4); ++id) nodes_[id] = std::make_unique<Node>(*this, id);
 }
 
@@ -187,6 +189,7 @@ void World::work() {
     any_live_compute().write();
   } else if (what < 87) {
     readers_[random.below(readers_.size())]->poll();
+    expire_wal();
   } else if (what < 90) {
     Node& from = any_node();
     const auto progress = from.progress();
@@ -549,6 +552,7 @@ void World::prove_following() {
       member->housekeep();
     }
     for (auto& reader : readers_) reader->poll();
+    expire_wal();
     if (is_written) late.follow();
     if (is_written && late.timeline() && late.timeline()->view().commit_lsn >= target) return;
   }
@@ -615,6 +619,7 @@ Outcome World::run(int steps) {
     create_timeline();
     for (Address i = 0; i < 2; ++i) readers_.push_back(std::make_unique<Reader>(*this, kFirstReader + i));
     new_compute();
+    if (has_expiry_ && profile_ == Profile::kDisks && member_count_ > 2) leave_one_behind();
     for (step_ = 0; step_ < steps && !truth.violation(); ++step_) {
       time.pass(std::chrono::milliseconds(random.below(40)));
       if (random.one_in(40)) fault();

@@ -24,6 +24,7 @@
 #include "sim/node.h"
 #include "sim/reader.h"
 #include "sim/truth.h"
+#include "store/memory_store.h"
 
 namespace helium::sim {
 
@@ -33,6 +34,7 @@ struct Figures {
   uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
   uint64_t lost_pages = 0, torn_pages = 0, lost_names = 0;
   uint64_t forgotten = 0;  // beginnings of term histories
+  uint64_t skips = 0;      // of expired WAL
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
   void add(const Figures& other);
 };
@@ -114,11 +116,13 @@ class World {
  private:
   Lsn choose_start();
   const Profile profile_;
+  const bool has_expiry_;
 
  public:
   const Lsn start_;
   Truth truth;
   Figures figures;
+  std::shared_ptr<MemoryStore> store;  // null: WAL never expires
 
  private:
   void create_timeline();
@@ -142,6 +146,8 @@ class World {
   void begin_plot();
   void continue_plot();
   void work_between(Compute& compute, const std::set<uint64_t>& nodes);
+  void expire_wal();
+  void leave_one_behind();
   void kill_and_cut(Node& node);
   void stop_faults();
   Compute& compute_that_tries(int round);

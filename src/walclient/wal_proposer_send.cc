@@ -166,6 +166,11 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, std
     }
     return sent;
   });
+  // It has expired, perhaps. The gap makes the safekeeper look, skip that much, and end the connection.
+  if (sent && !got && got.error().code == ErrorCode::kLsnTooOld) {
+    sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true, .start_lsn = upto,
+                                .commit_lsn = Lsn(), .wal = {}});
+  }
   lock.lock();
   if (!sent) return fail(sent.error());
   if (!got) {

@@ -31,6 +31,17 @@ uint64_t log_term_at(std::span<const TermSwitch> history, Lsn flush_lsn) {
   return owner;
 }
 
+uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn) {
+  return std::max(log_term_at(committed, lsn), committed.front().term);
+}
+
+bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness) {
+  if (history.empty()) return false;
+  if (lsn < history.front().lsn) return true;  // what was forgotten is final
+  // It is the witness's log until a later term begins.
+  return std::ranges::count(history, witness, &TermSwitch::term) > 0 && log_term_at(history, lsn) <= witness;
+}
+
 TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn) {
   TermHistory cut;
   for (const TermSwitch& entry : history) {

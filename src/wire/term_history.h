@@ -33,6 +33,12 @@ bool is_valid_history(std::span<const TermSwitch> history);
 // exactly there counts: its start was adopted). 0 if none. This is what counts in an election.
 uint64_t log_term_at(std::span<const TermSwitch> history, Lsn flush_lsn);
 
+// Of the history of a committed log that goes on behind `lsn`: a term by which other histories prove that their logs are the same
+// up to there, and in the record that follows. Precondition: it is not empty.
+uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn);
+// The proof. That of every term which can still commit gives it.
+bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness);
+
 // The entries that start at or before flush_lsn; the first one in any case, since what is before it is shared.
 TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn);
 

@@ -7,6 +7,18 @@
 namespace helium {
 namespace {
 
+TEST(TermHistoryWitness, ProvesThatALogHasCommittedWal) {
+  const Lsn at(500);
+  EXPECT_EQ(witness_term(TermHistory{{1, Lsn(100)}, {3, at}, {5, Lsn(900)}}, at), 3u);
+  EXPECT_EQ(witness_term(TermHistory{{5, Lsn(900)}}, at), 5u);
+  EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}}, at, 3));
+  EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {5, Lsn(900)}}, at, 5));
+  EXPECT_TRUE(passes_through(TermHistory{{5, Lsn(900)}}, at, 3)) << "it has forgotten the witness";
+  EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {2, Lsn(300)}}, at, 3));
+  EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {4, at}}, at, 3));
+  EXPECT_FALSE(passes_through(TermHistory{}, at, 3));
+}
+
 TEST(TermHistory, TheOwnerOfAnEndIsTheLastEntryAtOrBeforeIt) {
   const TermHistory history{{1, Lsn(100)}, {3, Lsn(200)}, {4, Lsn(200)}, {6, Lsn(300)}};
   EXPECT_EQ(log_term_at(history, Lsn(99)), 0u);

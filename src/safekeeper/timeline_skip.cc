@@ -1,0 +1,79 @@
+// A member that lacks WAL which has expired goes on at the horizon. In one durable step it becomes a timeline that fell asleep
+// there, and wakes up as those do. Why that is safe: docs/wal_expiry.md.
+
+#include <fmt/format.h>
+
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "pg/constants.h"
+#include "safekeeper/timeline.h"
+
+namespace helium::safekeeper {
+
+Result<bool> Timeline::skip_expired() {
+  if (!archive_) return false;
+  // Without write_mutex_: a vote does not wait for the store.
+  HELIUM_ASSIGN(const WalHorizon horizon, archive_->horizon());
+  if (view().flush_lsn >= horizon.kept_from_lsn()) return false;
+  Bytes head(pg::wal_segment_offset(horizon.lsn));
+  HELIUM_TRY(archive_->read(horizon.kept_from_lsn(), head));
+  {
+    const std::lock_guard write_lock(write_mutex_);
+    HELIUM_TRY(check_running());
+    HELIUM_TRY(open_locked());
+    flush_locked();
+    {
+      const std::lock_guard lock(state_mutex_);
+      if (acceptor_.flush_lsn() >= horizon.kept_from_lsn() || !acceptor_.may_skip_to(horizon.lsn, horizon.term)) return false;
+    }
+    // Also: no segment is being prepared any more, which could take the place of the horizon's.
+    HELIUM_TRY(storage_->truncate(storage_->record_end()));
+    HELIUM_TRY(close_locked());
+    HELIUM_TRY(fall_asleep_at(horizon, head));
+    HELIUM_TRY(open_locked());
+  }
+  notify();
+  return true;
+}
+
+Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
+  const std::lock_guard control_lock(control_mutex_);
+  AcceptorState state = state_now();
+  state.commit_lsn = horizon.lsn;
+  const Acceptor skipped(control_.safekeeper_id, state, horizon.lsn);
+  // Step 1: the partial segment is in the timeline's folder.
+  const std::string partial = to_string(PartialName{.segno = pg::wal_segment_number(horizon.lsn), .log_term = skipped.log_term(),
+                                                    .flush_lsn = horizon.lsn, .commit_lsn = horizon.lsn, .crc = crc32c(head),
+                                                    .safekeeper_id = control_.safekeeper_id});
+  HELIUM_TRY(environment_.disk->replace_file(folder_ / partial, head));
+  // Step 2: the control file names it.
+  HELIUM_TRY(write_control(state, horizon.lsn, horizon.lsn, [&](ControlFile& next) {
+    next.evicted = true;
+    next.partial_object = partial;
+    next.local_start_lsn = next.backup_lsn = horizon.kept_from_lsn();
+  }));
+  ++files_epoch_;
+  log::info("WAL that this member lacks has expired: it goes on behind it",
+            {{"timeline", to_string(id())}, {"flush_lsn", acceptor_.flush_lsn()}, {"horizon_lsn", horizon.lsn}});
+  const std::lock_guard lock(state_mutex_);
+  keeping_.residency = Residency::kEvicted;
+  keeping_.backup_lsn = horizon.kept_from_lsn();
+  acceptor_ = skipped;
+  return {};
+}
+
+Status Timeline::append(const wire::Append& append) {
+  Status written = write(append);
+  // By a gap a proposer says that it finds the WAL nowhere.
+  if (written || written.error().code != ErrorCode::kInvalid ||
+      pg::wal_segment_number(append.start_lsn) <= pg::wal_segment_number(view().flush_lsn)) {
+    return written;
+  }
+  const Result<bool> skipped = skip_expired();
+  return fail(ErrorCode::kUnavailable,
+              !skipped   ? "cannot skip expired WAL: " + skipped.error().message
+              : *skipped ? fmt::format("expired WAL was skipped: go on at {}", to_string(view().flush_lsn))
+                         : written.error().message + ", and no object store of this safekeeper says that it may be skipped");
+}
+
+}  // namespace helium::safekeeper

@@ -1,0 +1,16 @@
+// Goal: no name of an object makes its reader read outside, and a horizon's name is read as it was written.
+
+#include "base/check.h"
+#include "store/wal_folder.h"
+
+using namespace helium;
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const std::string_view name(reinterpret_cast<const char*>(data), size);
+  (void)parse_segment_name(name);
+  (void)parse_horizon_name(name);
+  if (size < 16) return 0;
+  const WalHorizon horizon{Lsn(load<uint64_t>(name.data()) << 4 | 8), load<uint64_t>(name.data() + 8) | 1};
+  CHECK(parse_horizon_name(horizon_name(horizon)) == horizon);
+  return 0;
+}
