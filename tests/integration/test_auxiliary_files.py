@@ -107,8 +107,7 @@ def test_a_start_takes_any_amount_of_mappings(cluster):
         endpoint.sql("VACUUM FULL pg_attribute")
     largest, total = endpoint.sql("SELECT max(size), sum(size) FROM pg_ls_logicalmapdir()")[0]
     assert largest > 16 << 20 and total > 48 << 20
-    endpoint.sql("INSERT INTO cdc VALUES (2)")
-    endpoint.sql("SET synchronous_commit = on")
+    endpoint.sql("SET synchronous_commit = on; INSERT INTO cdc VALUES (2)")
     kill(endpoint)
     endpoint.start()
     assert endpoint.sql("SELECT max(size), sum(size) FROM pg_ls_logicalmapdir()")[0] == (largest, total)
