@@ -160,10 +160,15 @@ Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  // What is half deleted can never arrive. The one that it was going to refuses what is still somebody else's.
+  if (tenant->moving_to && !call_pageserver(cluster.config, "GET", tenant_path(id) + "/timeline")) tenant->arrive();
   if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id));
   HELIUM_TRY(delete_with_endpoints(cluster, tenant_path(id), endpoints));
+  for (const uint64_t other : tenant->left_at) {  // who does not hear of it finds out at its next start
+    if (check_pageserver(cluster.config, other)) (void)call_pageserver(cluster.config, other, "DELETE", tenant_path(id));
+  }
   for (const TimelineConfig& timeline : tenant->timelines) {
     if (!timeline.members.empty()) cluster.config.deletions.push_back({id, timeline.id});
   }

@@ -41,6 +41,18 @@ bool upload_at_source(const ClusterConfig& config, const TenantConfig& tenant) {
   return true;
 }
 
+// Errors: kExists: its disk has the only copy of something.
+Result<nlohmann::json> check_all_in_store(const ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
+  return call_pageserver(config, pageserver, "GET", tenant_path(tenant) + "/upload");
+}
+
+// Once another one has claimed, it could never upload that.
+Status check_may_leave(const ClusterConfig& config, const TenantConfig& tenant) {
+  const auto stored = check_all_in_store(config, tenant.pageserver, tenant.id);
+  if (stored || stored.error().code != ErrorCode::kExists) return {};
+  return fail(Error(stored.error()).context(fmt::format("tenant {} stays on pageserver {}", to_string(tenant.id), tenant.pageserver)));
+}
+
 Status tell_computes(const Cluster& cluster, const TenantId& tenant) {
   Status first;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
@@ -74,16 +86,23 @@ Status hand_over(Cluster& cluster, const TenantId& id, uint64_t to, bool source_
   return source_serves ? Status() : tell_computes(cluster, id);
 }
 
-// Step 4. A branch that the new one lacks, or cannot read, ends the migration: the old one may have its only good copy.
+// Step 4. A branch that the new one lacks, or cannot read, ends the migration where an old one may have its only good copy.
 Status catch_up_with_sources(const ClusterConfig& config, const TenantConfig& tenant) {
   if (is_being_created(tenant)) return {};
   TimelineEnds wanted;
+  bool all_have_answered = true;
   for (const uint64_t source : tenant.left_at) {
-    for (const auto& [id, end] : timeline_ends(config, source, tenant.id).value_or(TimelineEnds())) wanted[id] = std::max(wanted[id], end);
+    const Result<TimelineEnds> ends = timeline_ends(config, source, tenant.id);
+    all_have_answered &= ends || ends.error().code == ErrorCode::kNotFound;
+    for (const auto& [id, end] : ends.value_or(TimelineEnds())) wanted[id] = std::max(wanted[id], end);
   }
   HELIUM_ASSIGN(TimelineEnds there, timeline_ends(config, tenant.pageserver, tenant.id));
   for (const TimelineConfig& timeline : tenant.timelines) {
     if (timeline.creation || (there.contains(timeline.id) && there[timeline.id] >= wanted[timeline.id])) continue;
+    if (all_have_answered && !wanted.contains(timeline.id)) {
+      tell("branch '{}' is broken, as it was before the move", timeline.branch_name);
+      continue;
+    }
     const TenantTimelineId id{tenant.id, timeline.id};
     nlohmann::json order{{"upto_lsn", to_string(wanted[timeline.id])}, {"safekeepers", nlohmann::json::array()}};
     for (const HostPort& safekeeper : wal_addresses(config, timeline)) order["safekeepers"].push_back(to_string(safekeeper));
@@ -93,8 +112,30 @@ Status catch_up_with_sources(const ClusterConfig& config, const TenantConfig& te
   return {};
 }
 
+// Branches may be deleted meanwhile.
+Status catch_up_with_what_stays(Cluster& cluster, const TenantId& id) {
+  while (true) {
+    const TenantConfig before = *cluster.config.find_tenant(id);
+    Status done = catch_up_with_sources(cluster.config, before);
+    if (done) return done;
+    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    HELIUM_ASSIGN(const TenantConfig* now, find_tenant(cluster.config, to_string(id)));
+    const auto stays = [&](const TimelineConfig& timeline) { return now->find_timeline(timeline.id) != nullptr; };
+    if (std::ranges::all_of(before.timelines, stays)) return done;
+  }
+}
+
 Status forget_at(Cluster& cluster, TenantConfig& tenant, uint64_t pageserver) {
-  const auto gone = call_pageserver(cluster.config, pageserver, "POST", tenant_path(tenant.id) + "/forget");
+  const auto forget = [&] { return call_pageserver(cluster.config, pageserver, "POST", tenant_path(tenant.id) + "/forget"); };
+  auto gone = forget();
+  // Then it refuses because the newest claim is its own, and no compute knows of it.
+  if (!gone && gone.error().code == ErrorCode::kExists && check_all_in_store(cluster.config, pageserver, tenant.id)) {
+    tell("pageserver {} has attached tenant {} after that move was called off: pageserver {} takes it back ...", pageserver,
+         to_string(tenant.id), tenant.pageserver);
+    gone = call_pageserver(cluster.config, "POST", tenant_path(tenant.id) + "/attach");
+    if (gone) gone = forget();
+  }
   if (!gone) {
     tell("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id), gone.error().message);
     return {};
@@ -124,8 +165,9 @@ Status migrate_tenant(Cluster& cluster, TenantId id, uint64_t to) {
   HELIUM_TRY(check_pageserver(cluster.config, to));
   HELIUM_ASSIGN(const TenantConfig* before, find_tenant(cluster.config, to_string(id)));
   const bool source_serves = before->pageserver == to || upload_at_source(cluster.config, *before);
+  if (source_serves && before->pageserver != to) HELIUM_TRY(check_may_leave(cluster.config, *before));
   Status done = hand_over(cluster, id, to, source_serves);
-  if (done) done = catch_up_with_sources(cluster.config, *cluster.config.find_tenant(id));
+  if (done) done = catch_up_with_what_stays(cluster, id);
   if (done) done = change_over(cluster, id, to);
   if (done) say("tenant {} is on pageserver {}", to_string(id), to);
   const TenantConfig* after = cluster.config.find_tenant(id);

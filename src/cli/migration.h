@@ -1,6 +1,6 @@
 // Moving a tenant from pageserver A to B while its computes run (docs/pageservers.md).
 //
-//   1  A flushes and uploads, if it can
+//   1  A flushes and uploads, if it can; where it has the only copy of something, nothing moves
 //   2  `moving_to` is written down; computes are told to go to B should A fail them
 //   3  B claims and attaches; it is written down as the tenant's pageserver, and A in `left_at`
 //   4  B reads WAL up to where A is, which still serves

@@ -23,9 +23,10 @@ Result<json> act_on_tenant(Tenants& tenants, const http::Request& request) {
   return json::object();
 }
 
-Result<json> upload_tenant(Tenants& tenants, const http::Request& request) {
+template <auto kAct>
+Result<json> act_in_tenant(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
-  HELIUM_TRY(tenant->upload());
+  HELIUM_TRY(((*tenant).*kAct)());
   return json::object();
 }
 
@@ -169,7 +170,8 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
   route("POST", "/detach", act_on_tenant<&Tenants::detach_tenant>);
   route("POST", "/forget", act_on_tenant<&Tenants::forget_tenant>);
-  route("PUT", "/upload", upload_tenant);
+  route("PUT", "/upload", act_in_tenant<&Tenant::upload>);
+  route("GET", "/upload", act_in_tenant<&Tenant::check_all_in_store>);
   route("GET", "/config", tenant_config<false>);
   route("PUT", "/config", tenant_config<true>);
   route("DELETE", "/timeline/:timeline_id", delete_timeline);

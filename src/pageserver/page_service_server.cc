@@ -316,7 +316,7 @@ void PageServiceServer::submit(FairLane& lane, const std::shared_ptr<Job>& job, 
 }
 
 Result<Bytes> PageServiceServer::read(const Connection& connection, const ClientMessage& message, Lsn oldest_lsn,
-                                      const layer::ReachLimit& limit) {
+                                      const layer::ReachLimit& limit, bool& lacks_pages) {
   const Timeline& timeline = *connection.timeline;
   // The cutoff may overtake a primary's request. It might have asked a moment later, at a later position of its own.
   const auto lsn_of = [&](const auto& request) {
@@ -327,6 +327,7 @@ Result<Bytes> PageServiceServer::read(const Connection& connection, const Client
     if (!limit.was_exceeded())
       metrics_->count_pages(pages->blknos.size(), answered ? answered->redo_refused : 0, answered ? answered->failed : pages->blknos.size());
     if (!answered) return fail(std::move(answered).error());
+    lacks_pages = answered->failed > 0;
     return std::move(answered->frame);
   }
   if (const auto* info = std::get_if<wire::RelInfoRequest>(&message)) return answer_rel_info(timeline, *info, lsn_of(*info));
@@ -341,16 +342,21 @@ Result<Bytes> PageServiceServer::read(const Connection& connection, const Client
 std::optional<Bytes> PageServiceServer::answer(const Connection& connection, const Request& request, layer::Reach reach) {
   const layer::TimelineStore& store = *connection.timeline->store();
   layer::ReachLimit limit(reach);
+  bool lacks_pages = false;
   const auto reply = [&]() -> Result<Bytes> {
     HELIUM_TRY(request.wait);
     HELIUM_TRY(connection.check_wanted());
     while (true) {
       const Lsn cutoff_lsn = store.gc_cutoff_lsn();
-      if (Result<Bytes> frame = read(connection, request.message, cutoff_lsn, limit); cutoff_lsn == store.gc_cutoff_lsn()) return frame;
+      Result<Bytes> frame = read(connection, request.message, cutoff_lsn, limit, lacks_pages);
+      if (cutoff_lsn == store.gc_cutoff_lsn()) return frame;
     }
   };
   Result<Bytes> frame = reply();
   if (limit.was_exceeded()) return std::nullopt;
+  // A new owner may have removed the layer. Then that is no damage: the client goes there once we have closed.
+  if (reach == layer::Reach::kObjectStore && (frame ? lacks_pages : !may_pass(frame.error())))
+    if (const auto tenant = tenants_.tenant(connection.hello.timeline.tenant)) (*tenant)->stop_if_lost();
   // Whatever was found: it may be of the successor's, and layers may have gone meanwhile.
   if (Status wanted = connection.check_wanted(); !wanted) frame = fail(std::move(wanted).error());
   const uint64_t id = id_of(request.message);

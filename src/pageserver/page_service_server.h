@@ -61,7 +61,8 @@ class PageServiceServer {
   void submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach);
   // The frames of its reply or error. Nothing: it needs what lies beyond `reach`.
   std::optional<Bytes> answer(const Connection& connection, const Request& request, layer::Reach reach);
-  Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit);
+  Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit,
+                     bool& lacks_pages);
   // Ends connections of terms that were superseded and of timelines that were closed, and joins threads of connections that ended.
   void sweep_loop();
   void end_unwanted();

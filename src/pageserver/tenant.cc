@@ -151,15 +151,35 @@ Status Tenant::load_config() {
   return config_ ? Status() : fail(config_.error());
 }
 
-// A timeline of the first release may have been on this disk only.
-Status Tenant::check_all_in_store() const {
-  HELIUM_ASSIGN(auto there, stores_.remote()->list());
-  for (const TimelineEntry& entry : timelines()) {
-    if (!there[entry.id.timeline].indexes.empty()) continue;
-    return fail(ErrorCode::kExists,
-                fmt::format("timeline {} is only on this pageserver's disk: attach the tenant here, or delete the timeline",
-                            entry.id.timeline));
+// A timeline of the first release may have been on this disk only. A life uploads what the store lacks when it attaches.
+Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const {
+  const auto only_here = [&](std::string_view what) {
+    return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk: attach the tenant here and let it upload "
+                                                "(if it is attached, restart the pageserver), or delete the timeline", what, id));
+  };
+  if (there.indexes.empty()) return only_here("timeline");
+  if (there.is_deleted()) return {};
+  const std::filesystem::path layers = folder(options_, id_) / "timelines" / to_string(id) / "layers";
+  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, there.newest());
+  if (!index) {
+    const ErrorCode code = index.error().code;
+    const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
+    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message);  // who attaches it sees what is broken
   }
+  for (const layer::LayerDesc& desc : index->layout.layers()) {
+    const std::string name = layer_name(desc);
+    const auto object = there.layers.find(name);
+    const bool is_stored = object != there.layers.end() && object->second == desc.file_size;
+    if (!is_stored && options_.store.disk->exists(layers / name)) return only_here("layer " + name + " of timeline");
+  }
+  return {};
+}
+
+Status Tenant::check_all_in_store() const {
+  if (!stores_.remote()) return fail(ErrorCode::kExists, "without an object store the pageserver's disk has the only copy");
+  const std::vector<TimelineEntry> entries = timelines();
+  HELIUM_ASSIGN(auto there, stores_.remote()->list());
+  for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, there[entry.id.timeline]));
   return {};
 }
 
@@ -209,6 +229,11 @@ void Tenant::stop() {
 void Tenant::stop_if_lost_for(layer::UnixSeconds seconds) {
   if (lost_at_ == 0) lost_at_ = options_.store.clock();
   if (!is_closed_ && options_.store.clock() - lost_at_ >= seconds) stop();
+}
+
+void Tenant::stop_if_lost() {
+  const Status ours = stores_.remote() ? stores_.remote()->confirm() : Status();
+  if (!ours && ours.error().code == ErrorCode::kFenced) stop();
 }
 
 void Tenant::close() {

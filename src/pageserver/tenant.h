@@ -86,10 +86,11 @@ class Tenant {
   Status give_up(std::string_view successor);
   // Flushes all timelines, and uploads them: who attaches it next has little WAL to read.
   Status upload();
-  Status check_all_in_store() const;  // kExists: the object store lacks a timeline. Precondition: there is a store
+  Status check_all_in_store() const;  // kExists: the object store lacks a timeline, or has lost a layer that is here
   void stop();  // flushes what the disk takes, and closes
   // For one that somebody else has: so long after the first call. Until then its computes can change over.
   void stop_if_lost_for(layer::UnixSeconds seconds);
+  void stop_if_lost();  // asks the object store, and grants no time
 
   // kNotFound; kUnavailable where the object store may still bring it.
   Result<TimelineEntry> find_entry(const TimelineId& id) const;
@@ -134,6 +135,7 @@ class Tenant {
   void follow_stores();  // with tree_mutex_ for itself
   Status finish_deletions();
   Status expire_wal(const Timeline& timeline);
+  Status check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const;
   Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
   Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
   Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;

@@ -125,7 +125,8 @@ Status Tenants::forget_tenant(const TenantId& id) {
   const auto known = tenant(id);
   if (!known) return {};
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
-  if (claim.generation == 0 || claim.owner == options_.owner)
+  if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store does not know tenant {}", id));
+  if (claim.owner == options_.owner)
     return fail(ErrorCode::kExists, fmt::format("no other pageserver has tenant {}: attach it there first", id));
   if (claim.owner != Claim::kDeleted) HELIUM_TRY((*known)->check_all_in_store());
   return remove(id);

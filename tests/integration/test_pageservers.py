@@ -1,5 +1,6 @@
 """Several pageservers: tenants are placed, move under load, and leave one that died; of two owners the older changes nothing."""
 
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -35,6 +36,15 @@ class TwoPageservers(Cluster):
 
     def migrate(self, to, **options):
         return self.run("tenant", "migrate", self.tenant_id, "--to", str(to), **options)
+
+    def interrupt_move(self, to, once):
+        for step in itertools.count(1):
+            assert self.migrate(to, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
+            if once():
+                return
+
+    def stored(self, kind, timeline_id):
+        return list((self.repo / "object_store" / "tenants" / self.tenant_id / kind / timeline_id).iterdir())
 
     def placement(self):
         return {each["id"]: len(each["tenants"]) for each in json.loads(self.helium("pageserver", "list", "--json"))}
@@ -133,14 +143,102 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
 
 def test_a_compute_finds_the_new_pageserver_by_itself_after_an_interrupted_move(two):
     with load(cold_endpoint(two)) as goes_on:
-        for step in itertools.count(1):
-            assert two.migrate(2, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
-            if two.states(2):
-                break
+        two.interrupt_move(2, once=lambda: two.states(2))
         two.kill("ps1")
         goes_on()
         assert "is moving" in two.helium("tenant", "list") and "is moving" in two.refused("tenant", "attach")
         assert "has tenant" in two.refused("pageserver", "remove", "2")
+
+
+def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_layers(two):
+    two.expect_log("the file is missing")
+    cold_endpoint(two).stop()
+    two.branch("kid")
+    kid = two.endpoint("kid", settings={"autovacuum": "off"})
+    two.interrupt_move(2, once=lambda: two.placement()[2])
+    two.helium("timeline", "promote", "kid")
+    two.helium("timeline", "delete", "main")
+    for layer in two.repo.glob(f"pageserver_1/tenants/*/timelines/{two.main_id}/layers/*"):
+        layer.unlink()  # as if evicted
+    two.helium("pageserver", "stop")  # which empties its caches
+    two.helium("pageserver", "start", "1")
+    wait_until(lambda: kid.status()["pageserver"]["connected"] and two.states(1) == ["Stale"], what="the old one")
+    two.helium("pageserver", "start", "2")
+    assert kid.value("SELECT count(*) FROM t") == PAGES and kid.status()["restarts"] == 0
+
+
+@pytest.mark.parametrize("kind", ["layers", "index"])
+def test_a_tenant_stays_where_the_only_copy_of_something_is(two, kind):
+    for path in two.stored(kind, two.main_id):
+        path.unlink()
+    assert "only on" in two.refused("tenant", "migrate", "--to", "2") and "only on" in two.refused("tenant", "detach")
+    two.check_only_at(1)
+    two.helium("pageserver", "restart", "1")
+    two.wait_for_attach()
+    two.migrate(2)
+    two.check_only_at(2)
+    assert "problems: 0" in two.helium("fsck")
+
+
+def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two):
+    two.expect_log("missing")
+    two.kill("ps1")
+    two.helium("pageserver", "drain", "1")
+    for path in two.stored("layers", two.main_id):
+        path.unlink()
+    assert "keeps its files" in two.run("pageserver", "start", "1").stderr
+    two.migrate(1)
+    two.check_only_at(1)
+    assert "problems: 0" in two.helium("fsck")
+
+
+def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
+    two.expect_log("timeline cannot be loaded", "all history stays")
+    kid, _ = two.branch("kid")
+    two.helium("pageserver", "stop", "1")
+    for path in [*two.stored("index", kid), *two.repo.glob(f"pageserver_1/tenants/*/timelines/{kid}/index")]:
+        path.write_bytes(path.read_bytes()[:-1])
+    two.helium("pageserver", "start", "1")
+    assert "'kid' is broken" in two.migrate(2).stderr
+    two.check_only_at(2)
+
+
+@pytest.mark.long
+def test_a_branch_that_is_deleted_meanwhile_holds_no_move_up(two):
+    two.branch("kid")
+    os.kill(two.pid("ps1"), signal.SIGSTOP)  # the move waits for it a while before it looks at the branches
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        move = pool.submit(two.migrate, 2)
+        wait_until(lambda: two.states(2), what="the attach")
+        two.helium("timeline", "delete", "kid")
+        move.result()
+
+
+@pytest.mark.long
+def test_an_attach_that_comes_after_its_move_was_called_off_is_undone(two):
+    two.interrupt_move(2, once=lambda: "is moving" in two.helium("tenant", "list"))
+    os.kill(two.pid("ps2"), signal.SIGSTOP)
+    two.migrate(1)
+    os.kill(two.pid("ps2"), signal.SIGCONT)
+    two.ask(2, "POST", f"/v1/tenant/{two.tenant_id}/attach")
+    two.start()
+    two.check_only_at(1)
+    two.branch("kid")
+
+
+def test_a_tenant_that_is_deleted_during_a_move_leaves_both_disks(two):
+    two.interrupt_move(2, once=lambda: two.placement()[2])
+    two.kill("sk3")  # so no second sweep comes to one of them
+    two.helium("tenant", "delete", two.tenant_id)
+    assert not list(two.repo.glob("pageserver_*/tenants/*"))
+
+
+def test_a_deletion_ends_although_its_pageserver_has_died(two):
+    two.ask(1, "DELETE", f"/v1/tenant/{two.tenant_id}")
+    two.kill("ps1")
+    assert "has no tenant" in two.refused("pageserver", "drain", "1")
+    two.helium("tenant", "delete", two.tenant_id)
+    two.helium("pageserver", "remove", "1")
 
 
 def test_a_dead_pageserver_is_replaced_and_takes_nothing_back(two):
