@@ -196,6 +196,7 @@ void MemLayer::Iterator::seek(const Key& from) {
   Node* before[kHeightMax];
   layer_->find_before(from, before);
   node_ = before[0]->next[0].load(std::memory_order_acquire);
+  while (valid() && key() < from) next();  // put in between
 }
 
 const Key& MemLayer::Iterator::key() const { return node_->key; }

@@ -72,6 +72,7 @@ struct StoreStats {
 struct BlockQuery {
   Key key;    // is_block()
   Lsn after;  // versions up to here do not count
+  bool asks_cache = true;  // false: the layers answer, for all blocks of the call
 };
 
 // Under what the result of a read may go into the version cache. False: it may not, or is there.

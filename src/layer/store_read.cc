@@ -69,7 +69,7 @@ Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery
     CHECK(block.key.is_block());
     keys.emplace_back(block.key, block.after).found.reserve(4);
   }
-  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, true));
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, std::ranges::all_of(blocks, &BlockQuery::asks_cache)));
   std::vector<BlockHistory> histories;
   histories.reserve(keys.size());
   for (KeyRead& key : keys) {

@@ -1,5 +1,6 @@
 #include "pageserver/ingest.h"
 
+#include "layer/reach.h"
 #include "pageserver/format.h"
 #include "redo/side_effects.h"
 
@@ -94,8 +95,9 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
 // An image at the same LSN replaces the record; readers may not look there yet.
 Status Ingest::put_hot_images(Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count(out_.puts())) {
+    const layer::ReachLimit limit(layer::Reach::kDisk);  // readers wait for this batch
     const auto page = reader_.page_of_key(key, lsn);
-    if (!page) continue;  // it stays refused
+    if (!page) continue;  // it stays refused, or is left to the flush
     const layer::Put image{key, layer::ValueKind::kImage, true, *page};
     HELIUM_TRY(store_->write(lsn, {&image, 1}));
   }

@@ -30,7 +30,7 @@ Status PageCheck::check_fork(const PageReader::RelFork& fork) {
   ++findings_->forks;
   for (uint32_t blkno = 0; blkno < fork.size.nblocks; ++blkno) {
     HELIUM_TRY(advance());
-    const auto page = reader_.get_rel_page(fork.rel, fork.size, blkno, at_);
+    const auto page = reader_.stored_page(layer::Key::rel_block(fork.rel, blkno), at_);
     if (!page && may_pass(page.error())) return fail(page.error());
     const std::string wrong = page ? what_is_wrong(fork.rel, blkno, page->view()) : page.error().message;
     ++findings_->pages[static_cast<size_t>(fork.rel.forknum)];
@@ -44,7 +44,7 @@ Status PageCheck::check_segment(const PageReader::SlruFork& segment) {
   for (uint32_t number = 0; number < segment.npages; ++number) {
     HELIUM_TRY(advance());
     ++pages;
-    const auto page = reader_.get_slru_page(segment.segment, number, at_);
+    const auto page = reader_.stored_page(layer::Key::slru_block(segment.segment, number), at_);
     if (!page && may_pass(page.error())) return fail(page.error());
     if (!page) differ(fmt::format("{} page {}", segment.segment, number), page.error().message);
   }

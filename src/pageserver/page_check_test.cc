@@ -46,6 +46,15 @@ TEST_F(PageChecks, GoodPagesAreCountedByFork) {
   EXPECT_EQ(found.map_bits, 1u);
 }
 
+TEST_F(PageChecks, WhatTheVersionCacheHasDoesNotVouchForTheLayers) {
+  put(kRel, 0, empty_page(0x4000));  // no flag of PostgreSQL's
+  const layer::BlockQuery block{layer::Key::rel_block(kRel, 0), Lsn()};
+  const Lsn end = timeline_->last_record_lsn();
+  timeline_->store()->remember(timeline_->store()->get_many({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
+  ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 0, end)->to_bytes(), empty_page());
+  EXPECT_EQ(look().differences, 1u);
+}
+
 TEST_F(PageChecks, AMapThatSaysMoreThanItsPageIsADifference) {
   for (uint32_t blkno = 0; blkno < 6; ++blkno) put(kRel, blkno, empty_page(blkno == 5 ? 0 : pg::kPdAllVisible));
   Bytes map = empty_page();

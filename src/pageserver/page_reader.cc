@@ -85,11 +85,18 @@ Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, ui
 }
 
 Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
-  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
-  const Reading reading{.at = at, .remembers = false};
-  HELIUM_ASSIGN(const SharedBytes page, key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
-                                                                                 : read_rel_page(key.rel(), key.blkno(), reading));
+  HELIUM_ASSIGN(const SharedBytes page, read_page(key, {.at = at, .remembers = false}));
   return page.to_bytes();
+}
+
+Result<SharedBytes> PageReader::stored_page(const Key& key, Lsn at) const {
+  return read_page(key, {.at = at, .asks_cache = false, .remembers = false});
+}
+
+Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading) const {
+  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
+  return key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
+                                                  : read_rel_page(key.rel(), key.blkno(), reading);
 }
 
 Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
@@ -107,7 +114,7 @@ Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, cons
   std::vector<layer::BlockQuery> queries;
   queries.reserve(blknos.size());
   for (size_t i = 0; i < blknos.size(); ++i)
-    if (blknos[i] < size.nblocks) queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn});
+    if (blknos[i] < size.nblocks) queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache});
   HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
 
   Pages pages;
@@ -160,7 +167,7 @@ Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, u
   };
   if (!npages) return context({ErrorCode::kNotFound, "the segment does not exist"});
   if (page >= *npages) return context({ErrorCode::kNotFound, fmt::format("the segment has only {} pages", *npages)});
-  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn()};
+  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn(), reading.asks_cache};
   HELIUM_ASSIGN(const auto histories, store_->get_many({&query, 1}, reading.at));
   auto rebuilt = rebuild(histories.front(), Floor{}, reading);
   if (!rebuilt) return context(std::move(rebuilt).error());

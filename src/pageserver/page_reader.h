@@ -49,6 +49,8 @@ class PageReader {
 
   // What rel_block and slru_block keys look like as of `at`; for images. It pushes no page out of the cache.
   Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
+  // From the layers, whatever the version cache knows; for who verifies them.
+  Result<layer::SharedBytes> stored_page(const layer::Key& key, Lsn at) const;
 
   struct RelFork {
     pg::RelTag rel;
@@ -73,6 +75,7 @@ class PageReader {
  private:
   struct Reading {
     Lsn at;
+    bool asks_cache = true;
     bool remembers = true;
     int copy_depth = 0;
   };
@@ -82,6 +85,7 @@ class PageReader {
     std::function<Result<layer::SharedBytes>()> base;  // empty: there is none
   };
 
+  Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
   Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const;
   Result<Pages> read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
                                const Reading& reading) const;

@@ -119,7 +119,7 @@ void PageServiceServer::stop() {
   if (acceptor_.joinable()) acceptor_.join();
   if (sweeper_.joinable()) sweeper_.join();
   for (const auto& connection : connections_) connection->close();
-  for (FairLane* lane : {&reads_, &lists_, &fetches_}) lane->stop();
+  for (FairLane* lane : {&reads_, &lists_, &fetches_, &list_fetches_}) lane->stop();
   for (const auto& connection : connections_)
     if (connection->thread.joinable()) connection->thread.join();
   connections_.clear();
@@ -283,9 +283,17 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
     frames = encode(answer_progress(tenants_, *connection->timeline, *progress));
   else if (is_quick(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
-    frames = answer(*connection, request, layer::Reach::kMemory);
+    frames = answer_at_once(*connection, request);
   if (frames) connection->gathered.insert(connection->gathered.end(), frames->begin(), frames->end());
   else hand_over(connection, std::move(request));
+}
+
+std::optional<Bytes> PageServiceServer::answer_at_once(const Connection& connection, const Request& request) {
+  std::atomic<size_t>& answering = answering_at_once_[connection.hello.timeline.tenant.bytes.back()];
+  std::optional<Bytes> frames;
+  if (++answering <= reads_per_tenant_) frames = answer(connection, request, layer::Reach::kMemory);
+  --answering;
+  return frames;
 }
 
 void PageServiceServer::hand_over(const std::shared_ptr<Connection>& connection, Request request) {
@@ -311,7 +319,7 @@ void PageServiceServer::submit(FairLane& lane, const std::shared_ptr<Job>& job, 
   lane.submit(job->connection->hello.timeline.tenant, [this, job, reach] {
     if (job->connection->output.closed()) return;
     if (auto frames = answer(*job->connection, job->request, reach)) send(job->connection, std::move(*frames));
-    else submit(fetches_, job, layer::Reach::kObjectStore);
+    else submit(is_list(job->request.message) ? list_fetches_ : fetches_, job, layer::Reach::kObjectStore);
   });
 }
 

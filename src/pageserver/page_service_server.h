@@ -61,6 +61,8 @@ class PageServiceServer {
   void submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach);
   // The frames of its reply or error. Nothing: it needs what lies beyond `reach`.
   std::optional<Bytes> answer(const Connection& connection, const Request& request, layer::Reach reach);
+  // On the connection's thread, from memory, unless too many of its tenant do so.
+  std::optional<Bytes> answer_at_once(const Connection& connection, const Request& request);
   Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit,
                      bool& lacks_pages);
   // Ends connections of terms that were superseded and of timelines that were closed, and joins threads of connections that ended.
@@ -71,7 +73,8 @@ class PageServiceServer {
   const std::shared_ptr<Metrics> metrics_;
   const Clock::duration patience_;
   const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());  // they wait for the disk, too
-  FairLane reads_{2 * reads_per_tenant_, reads_per_tenant_}, lists_{4, 2}, fetches_{64, 8};
+  FairLane reads_{2 * reads_per_tenant_, reads_per_tenant_}, lists_{4, 2}, fetches_{64, 8}, list_fetches_{8, 2};
+  std::array<std::atomic<size_t>, 256> answering_at_once_{};  // connections, by a byte of their tenant's id
   OutputSender sender_;
   Fd listener_;
   std::thread acceptor_;
