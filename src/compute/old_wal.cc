@@ -171,7 +171,7 @@ Status fetch_from(const HostPort& safekeeper, const TenantTimelineId& timeline, 
   while (progress.at < progress.upto) {
     HELIUM_ASSIGN(const std::string message, next_message(connection, deadline, options.canceled));
     constexpr size_t kWalHead = 1 + 8 + 8 + 8;  // 'w', start, end of WAL, time
-    if (message[0] != 'w') continue;
+    if (!message.starts_with('w')) continue;
     if (message.size() < kWalHead) return fail(ErrorCode::kUnavailable, "a malformed message of WAL");
     const Lsn start(__builtin_bswap64(load<uint64_t>(message.data() + 1)));
     if (start != progress.at)
