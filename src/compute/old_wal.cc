@@ -190,15 +190,17 @@ Status fetch_from(const HostPort& safekeeper, const TenantTimelineId& timeline, 
 }
 
 // Each goes on where the one before failed. A segment that is gone costs only the slots that need it.
-Status fetch_from_any(const std::vector<walclient::Safekeeper>& safekeepers, const TenantTimelineId& timeline, SegmentWriter& writer,
+Status fetch_from_any(std::vector<walclient::Safekeeper> safekeepers, const TenantTimelineId& timeline, SegmentWriter& writer,
                       Progress& progress, const OldWalOptions& options, bool& disk_failed) {
   Status fetched = fail(ErrorCode::kUnavailable, "no safekeeper is known");
   while (true) {
     Lsn gone;
-    for (const walclient::Safekeeper& safekeeper : safekeepers) {
+    for (const walclient::Safekeeper& safekeeper : std::exchange(safekeepers, {})) {
       fetched = fetch_from(safekeeper.address, timeline, writer, progress, options, disk_failed);
       if (fetched || disk_failed || fetched.error().code == ErrorCode::kCanceled) return fetched;
-      if (fetched.error().code == ErrorCode::kLsnTooOld) gone = progress.at;
+      if (fetched.error().code != ErrorCode::kLsnTooOld) continue;  // a silent one is not waited for at each segment
+      gone = progress.at;
+      safekeepers.push_back(safekeeper);
     }
     const Lsn next = pg::wal_segment_start(pg::wal_segment_number(progress.at) + 1);
     if (gone != progress.at || next >= progress.upto) return fetched;

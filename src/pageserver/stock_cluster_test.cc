@@ -101,6 +101,7 @@ class Imported {
   // As if the process had been killed: what is on disk now is all that is left.
   void reopen_a_copy_of_the_disk() {
     const fs::path copy = data_dir_.string() + ".copy";
+    for (const TimelineEntry& entry : tenants_->all_timelines()) entry.timeline->store()->stop();  // else jobs change it meanwhile
     fs::remove_all(copy);
     fs::copy(data_dir_, copy, fs::copy_options::recursive);
     tenants_.reset();

@@ -56,11 +56,13 @@ Result<Lsn> find_horizon(ObjectStore& store, const WalFolder& folder, const std:
   return Lsn();
 }
 
-// False: more can go once safekeepers have offloaded more, or told their terms.
+// False: more can go once safekeepers have offloaded more, or told their terms, or layers are uploaded.
 Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote, uint64_t segno) {
   const WalFolder folder(*remote.store(), timeline.id());
   const TermHistory history = timeline.term_history();
   if (history.empty()) return false;
+  constexpr uint64_t kBacklogWaitedFor = 512 << 20;  // bytes of layers; the care of all other tenants waits, too
+  if (timeline.store()->stats().unstored_bytes > kBacklogWaitedFor) return false;
   HELIUM_ASSIGN(const WalFolder::Content content, folder.list());
   HELIUM_ASSIGN(const Lsn lsn, find_horizon(*remote.store(), folder, content.segments, segno));
   if (lsn.is_valid()) {

@@ -414,17 +414,15 @@ std::optional<MemberProgress> Timeline::donor(const std::set<uint64_t>& without)
 
 Status Timeline::follow(const MemberProgress& donor, const HostPort& peer) {
   TermHistory history;
-  Lsn at;
   bool same_log = false;
   {
     const std::lock_guard lock(state_mutex_);
     history = acceptor_.state().history;
-    at = acceptor_.commit_lsn();
     same_log = donor.log_term == acceptor_.log_term();
   }
   // One term has one history.
   if (!same_log) {
-    HELIUM_ASSIGN(history, environment_.read_peer_history(peer, id(), at));
+    HELIUM_ASSIGN(history, environment_.read_peer_history(peer, id(), donor.flush_lsn));  // WAL at ours may have expired
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
       return fail(ErrorCode::kUnavailable, fmt::format("{} does not know yet that log term {} has a beginning that counts",
                                                        to_string(peer), donor.log_term));

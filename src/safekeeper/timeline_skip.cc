@@ -65,11 +65,10 @@ Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
 Status Timeline::append(const wire::Append& append) {
   Status written = write(append);
   // By a gap a proposer says that it finds the WAL nowhere.
-  if (written || written.error().code != ErrorCode::kInvalid ||
-      pg::wal_segment_number(append.start_lsn) <= pg::wal_segment_number(view().flush_lsn)) {
-    return written;
-  }
+  if (written || written.error().code != ErrorCode::kInvalid || append.start_lsn <= view().flush_lsn) return written;
+  const bool is_small = pg::wal_segment_number(append.start_lsn) == pg::wal_segment_number(view().flush_lsn);
   const Result<bool> skipped = skip_expired();
+  if (is_small && skipped == false) return written;
   return fail(ErrorCode::kUnavailable,
               !skipped   ? "cannot skip expired WAL: " + skipped.error().message
               : *skipped ? fmt::format("expired WAL was skipped: go on at {}", to_string(view().flush_lsn))

@@ -42,7 +42,7 @@ void Truth::term_writes(uint64_t term, ByteView record) {
 void Truth::committed(const std::string& who, uint64_t term, Lsn end) {
   if (end <= start_) return;
   // Who has skipped knows that the horizon is committed, but not in which term. Its log is checked by holds().
-  if (end == horizon_.lsn) return;
+  if (end == horizon_.lsn && term == 0) return;
   const auto found = logs_.find(term);
   if (found == logs_.end()) return violated(fmt::format("{} calls WAL of term {} committed, which nobody won", who, term));
   Log& log = found->second;
@@ -56,6 +56,7 @@ void Truth::committed(const std::string& who, uint64_t term, Lsn end) {
     return violated(fmt::format("{} calls WAL up to {} committed in term {}: it is not what was committed before", who,
                                 to_string(end), term));
   }
+  if (end == horizon_.lsn) return;
   for (const auto& [later, known] : logs_) {
     if (later > term && !same(known.bytes, log.bytes, log.committed, size)) {
       return violated(fmt::format("{} calls WAL up to {} committed in term {}, and term {} has begun without it", who,

@@ -51,6 +51,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t (x text)")
     cluster.kill("sk3")
+    main.restart()  # it misses an election, too
     finish_segments(main, 1)
     write(main, 20)  # a record crosses into the segment that stays
     finish_segments(main, 1)
@@ -83,6 +84,24 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
     assert (skips(cluster, 3), skips(cluster, 4), len(stored(cluster))) == (1, 1, 1)
     assert all(": good, " in cluster.helium("safekeeper", "verify", number) for number in "34")
     assert "no differences" in cluster.helium("verify", "main")
+
+
+@pytest.mark.long
+def test_a_member_skips_when_what_the_proposer_has_begins_in_its_own_expired_segment(make_cluster):
+    cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
+    cluster.helium("tenant", "config", "--pitr-interval", "0")
+    main = cluster.endpoint(settings={"autovacuum": "off"})
+    main.sql("CREATE TABLE t (x text)")
+    cluster.kill("sk3")
+    main.restart()
+    finish_segments(main, 2)
+    collect_all(cluster, main)
+    wait_until_trimmed(cluster, 1, 2)
+    for daemon in ("sk1", "storage_broker"):
+        cluster.kill(daemon)
+    cluster.start_daemon("sk3")
+    wait_until(lambda: skips(cluster, 3) == 1, 40, "the skip")
+    main.sql("INSERT INTO t VALUES ('with 2 and 3')")
 
 
 @pytest.mark.parametrize("backend", ["folder", pytest.param("s3", marks=pytest.mark.long)])
