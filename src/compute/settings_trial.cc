@@ -87,7 +87,11 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   while (true) {
     const pid_t ended = ::waitpid(pid, nullptr, WNOHANG);
     read_some();
-    if (ended == pid) return trial;
+    if (ended == pid) {
+      // Between two of our looks it has started up, and come as far as the trial's blank control file.
+      trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
+      return trial;
+    }
     if (const auto lock_file = read_text_file(std::filesystem::path(kTrialFolder) / "postmaster.pid");
         lock_file && !postmaster_status(*lock_file).empty()) {
       trial.would_run = true;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <filesystem>
+#include <fstream>
 
 #include "compute/postgres_process.h"
 
@@ -50,6 +51,18 @@ TEST_F(SettingsTrial, WhatPostgresTakesPasses) {
   const Status tried = try_settings(kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
   EXPECT_TRUE(tried) << tried.error().message;
   EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
+}
+
+// Its lock file is never seen, as on a machine that is too busy to let us look.
+TEST_F(SettingsTrial, APostgresThatIsQuickerThanOurLookPasses) {
+  const std::filesystem::path program = folder_ / "postgres", unseen = folder_ / "unseen";
+  std::filesystem::create_directory(unseen);
+  std::filesystem::permissions(unseen, std::filesystem::perms::all);
+  std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data"
+                         << "\nexec " << kPostgres << " \"$@\" -D " << unseen / "data";
+  std::filesystem::permissions(program, std::filesystem::perms{0755});
+  const Status tried = try_settings(program, with_settings({}));
+  EXPECT_TRUE(tried) << tried.error().message;
 }
 
 TEST_F(SettingsTrial, WhatPostgresRefusesIsToldInItsWords) {
