@@ -45,9 +45,10 @@ def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, 
     endpoint = cluster.endpoint()
 
     # A server that says nothing holds up no commit, no stop and no start.
-    s3_server.inject("stall", times=None)
+    s3_server.inject("stall", "^(?!GET .*horizon)", times=None)  # that look comes before each upload
     write_a_segment(endpoint)
     wait_until(lambda: any(request.startswith("PUT /helium/cluster/wal/") for request in s3_server.requests), 60, "an upload")
+    s3_server.inject("stall", times=None)
     cluster.helium("safekeeper", "stop", "1")
     cluster.start_daemon("sk1")
     with s3_server.lock:
