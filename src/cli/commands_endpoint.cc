@@ -269,6 +269,8 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   HELIUM_TRY(check_chosen_port(cluster, options.pg_port));
   HELIUM_TRY(check_chosen_port(cluster, options.http_port));
   if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
+  if (endpoint.name != endpoint.branch_name && tenant->find_branch(endpoint.name) != nullptr)
+    tell("endpoint '{0}' is on branch '{1}', not on '{0}': --branch-name chooses the branch", endpoint.name, endpoint.branch_name);
   return store_endpoint(cluster, endpoint);
 }
 

@@ -76,7 +76,7 @@ Status export_to(const std::vector<std::string>& words) {
   for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
   HELIUM_ASSIGN(const std::string owner, export_timeline(source, words[1], interrupted));
   fmt::print("Exported timeline '{0}' at Lsn {1} to '{2}'\n"
-             "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' start; psql -U cloud_admin postgres\n",
+             "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
              words[5], to_string(source.lsn), words[1], owner, source.pg_version);
   return {};
 }
