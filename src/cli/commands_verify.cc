@@ -7,9 +7,11 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "cli/branch_point.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/names.h"
+#include "cli/now.h"
 #include "cli/output.h"
 #include "cli/storage_api.h"
 #include "cli/text.h"
@@ -32,9 +34,8 @@ std::atomic<bool> interrupted{false};
 // What a name stands for.
 struct Target {
   TenantTimelineId id;
-  std::string branch_name;
+  TimelineConfig branch;
   std::optional<Endpoint> running;  // an endpoint that runs
-  std::vector<uint64_t> members;
 };
 
 Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
@@ -58,9 +59,25 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
     timeline = *branch;
   }
   target.id = {tenant->id, timeline->id};
-  target.branch_name = timeline->branch_name;
-  target.members = timeline->members;
+  target.branch = *timeline;
   return target;
+}
+
+// The pageserver verifies what it has. That must be all that was acknowledged, as far as it is asked for.
+Status await_range(const ClusterConfig& config, const Target& target, const VerifyOptions& options) {
+  HELIUM_ASSIGN(const Lsn wanted, options.to_lsn.empty() ? Lsn::max() : parse_lsn(options.to_lsn));
+  HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, target.id));
+  if (wanted <= seen.readable_lsn) return {};
+  const std::string& name = target.branch.branch_name;
+  const Result<Lsn> now = resolve_now(config, target.id.tenant, target.branch);
+  if (!now) {
+    tell("the safekeepers cannot tell where branch '{}' ends (see 'helium status'): what the pageserver has is verified, and "
+         "later commits may be left out", name);
+    return {};
+  }
+  Status arrived = follow_ingest(config, target.id, name, std::min(wanted, *now));
+  if (!arrived && arrived.error().code == ErrorCode::kTimeout) arrived.error().message += "; --to LSN verifies a part";
+  return arrived;
 }
 
 void show_progress(const json& state) {
@@ -77,7 +94,7 @@ Result<json> verify_storage(const ClusterConfig& config, const Target& target, c
   json wish{{"records", options.records}, {"pages", options.pages}, {"safekeepers", json::array()}};
   if (!options.from_lsn.empty()) wish["from_lsn"] = options.from_lsn;
   if (!options.to_lsn.empty()) wish["to_lsn"] = options.to_lsn;
-  for (const uint64_t member : target.members)
+  for (const uint64_t member : target.branch.members)
     if (const SafekeeperConfig* safekeeper = config.find_safekeeper(member))
       wish["safekeepers"].push_back(to_string(config.address_for_others(*safekeeper).pg()));
   HELIUM_ASSIGN(std::string text, start_verification(config, target.id, wish.dump()));
@@ -171,6 +188,7 @@ Status verify_command(const VerifyOptions& options) {
     if (!lsn.empty()) HELIUM_TRY(parse_lsn(lsn));
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Target target, find_target(cluster, options));
+  HELIUM_TRY(await_range(cluster.config, target, options));
   HELIUM_ASSIGN(const json storage, verify_storage(cluster.config, target, options));
   const bool failed = storage.value("state", "") == "failed";
   const bool with_compute = target.running && options.pages && !failed;
@@ -182,7 +200,7 @@ Status verify_command(const VerifyOptions& options) {
   const uint64_t differences = storage.value("differences", uint64_t{0}) +
                                (with_compute ? compute.value("differences", uint64_t{0}) : 0);
   if (options.as_json) {
-    json report{{"branch", target.branch_name}, {"differences", differences}, {"storage", storage}};
+    json report{{"branch", target.branch.branch_name}, {"differences", differences}, {"storage", storage}};
     if (with_compute) report["compute"] = compute;
     say("{}", report.dump(2));
   } else {
@@ -197,7 +215,7 @@ Status verify_command(const VerifyOptions& options) {
     }
     if (!failed && differences == 0) say("{}: no differences", options.name);
   }
-  if (failed) return fail(ErrorCode::kIo, fmt::format("verify branch '{}': {}", target.branch_name, storage.value("error", "")));
+  if (failed) return fail(ErrorCode::kIo, fmt::format("verify branch '{}': {}", target.branch.branch_name, storage.value("error", "")));
   if (differences == 0) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("verify '{}': {} differences: keep the cluster as it is and see docs/verify.md",
                                                options.name, differences));

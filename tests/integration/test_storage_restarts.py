@@ -168,6 +168,7 @@ def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
     kid_id, _ = cluster.branch("kid")
     kid = cluster.endpoint("kid", settings={"autovacuum": "off"})
     kid.sql("INSERT INTO a VALUES (1)")
+    cluster.wait_for_ingest(kid.lsn(), kid_id)
     cluster.checkpoint(kid_id)
     # WAL that the branch's state on disk does not have: it makes both longer, behind where the parent's stood on disk.
     kid.sql("INSERT INTO b SELECT g, repeat('k', 500) FROM generate_series(1000001, 1002000) g")

@@ -5,12 +5,13 @@ Each kind of damage is one that no checksum shows, so nothing but the comparison
 
 import json
 import re
+import subprocess
 import urllib.request
 
 import psycopg
 import pytest
 
-from harness import HeliumError
+from harness import HeliumError, parse_lsn
 from wal_surgery import change_record
 
 CHECKED = {"wal_consistency_checking": "all", "autovacuum": "off"}
@@ -172,3 +173,28 @@ def test_a_database_copied_from_a_users_template_is_no_difference(cluster):
     assert status == 0 and report["differences"] == 0, report
     assert report["storage"]["records"]["records"]["BRIN/INSERT"]["compared"] > 0, report
     assert report["compute"]["copied_maps"] > 0, report
+
+
+def test_what_was_acknowledged_is_verified_though_the_pageserver_lags(cluster):
+    cluster.expect_log("pageserver|storage")  # the compute may say that it waits
+    endpoint = cluster.endpoint(settings=CHECKED)
+    commit = "SELECT pg_logical_emit_message(true, 'test', '')::text"
+    with endpoint.connect() as connection:
+        connection.execute(commit)  # reads the pages that it needs
+        cluster.helium("pageserver", "stop")
+        end = parse_lsn(connection.execute(commit).fetchone()[0])
+    endpoint.stop("immediate")
+    cluster.helium("storage_broker", "stop")
+    cluster.start_daemon("pageserver")  # it hears of nobody
+    assert parse_lsn(cluster.timeline()["last_record_lsn"]) < end
+    with subprocess.Popen([cluster.bin / "helium", "verify", "main", "--records", "--json"], cwd=cluster.folder, text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as waiting:
+        progress = waiting.stderr.readline()
+        cluster.start_daemon("storage_broker")
+        report = json.loads(waiting.communicate()[0])
+    assert parse_lsn(report["storage"]["to_lsn"]) >= end and "WAL up to" in progress, report
+
+    for name in ("sk1", "sk2"):
+        cluster.kill(name)
+    result = cluster.run("verify", "main", "--pages")
+    assert "no differences" in result.stdout and "later commits may be left out" in result.stderr
