@@ -159,7 +159,7 @@ void Compute::watch_storage() {
     log::info(news.is_over ? "storage is back, going on" : "waiting for storage",
               {{"for", news.wait.what}, {"whom", news.wait.whom}, {"ms", static_cast<uint64_t>(news.lasted.count())}});
   }
-  life()->look_after_commits(now);
+  life()->look_after(now);
 }
 
 int Compute::run() {
@@ -286,7 +286,7 @@ Compute::Outcome Compute::run_life() {
     }
   }
   if (life->fenced()) outcome = Outcome::kFenced;
-  if (outcome == Outcome::kStopped) life->keep_last_files();
+  if (outcome == Outcome::kStopped) life->on_stopped();
   life->end();
   heritage_ = life->heritage();  // final now
   return outcome;
@@ -353,8 +353,8 @@ void Compute::look_for_readiness() {
   for (const std::string& notice : state().notices) log::warn("started with less than ALTER SYSTEM had set", {{"why", notice}});
   log::info("PostgreSQL accepts connections", {{"port", options_.spec.pg_address.port},
                                                {"pid", state().postgres_pid},
-                                               {"term", life()->term()},
-                                               {"lsn", life()->start_lsn()},
+                                               {"term", life()->role().term()},
+                                               {"lsn", life()->role().start_lsn()},
                                                {"elected_ms", life()->phases().elected_ms},
                                                {"bootstrapped_ms", life()->phases().bootstrapped_ms},
                                                {"prepared_ms", life()->phases().prepared_ms},
@@ -368,7 +368,7 @@ void Compute::drive_stop(pid_t pid) {
   if (wanted > stop_sent_) {
     set_status(ComputeStatus::kStopping);
     stop_sent_ = wanted;
-    life()->throttle()->lift();
+    life()->role().on_stop_asked();
     stop_deadline_ = Clock::now() + (wanted == StopMode::kFast ? kFastStopPatience : kImmediateStopPatience);
     log::info("stopping PostgreSQL", {{"mode", wanted == StopMode::kFast ? "fast" : "immediate"}});
     ::kill(pid, wanted == StopMode::kFast ? SIGINT : SIGQUIT);

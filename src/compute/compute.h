@@ -105,7 +105,7 @@ class Compute {
   int refusals_ = 0;        // it did not start with them so often
   bool set_aside_ = false;  // for this try
   bool blameless_ = false;  // it did not start without them either
-  ComputeLife::Heritage heritage_;  // of the last life: members change while we run
+  Heritage heritage_;  // of the last life: members change while we run
   StorageWatch storage_watch_;
   std::chrono::steady_clock::time_point storage_looked_at_;
   std::thread cleaner_;  // removes what earlier lives left

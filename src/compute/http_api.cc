@@ -47,11 +47,6 @@ class ComputeMetrics : public prometheus::Registry {
     const std::shared_ptr<ComputeLife> life = compute_.life();
     if (!life || life->cache() == nullptr) return families;
 
-    gauge("helium_compute_term", "The term that this compute writes in", static_cast<double>(life->term()));
-    gauge("helium_compute_shipped_lsn", "End of the last record handed to the safekeepers",
-          static_cast<double>(life->shipped_lsn().bytes()));
-    gauge("helium_compute_commit_lsn", "What a majority of the safekeepers holds durably",
-          static_cast<double>(life->commit_lsn().bytes()));
     const PageserverSource::Metrics pages = life->source()->metrics();
     counter("helium_compute_pages_fetched_total", "Pages that the pageserver sent", pages.pages_fetched);
     counter("helium_compute_page_errors_total", "Pages that the pageserver could not give", pages.page_errors);
@@ -73,7 +68,15 @@ class ComputeMetrics : public prometheus::Registry {
     gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
     counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
     counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", cache.wal_syncs);
-    const Pressure pressure = life->throttle()->pressure();
+
+    const PrimaryWal* primary = life->primary();
+    if (primary == nullptr) return families;
+    gauge("helium_compute_term", "The term that this compute writes in", static_cast<double>(primary->term()));
+    gauge("helium_compute_shipped_lsn", "End of the last record handed to the safekeepers",
+          static_cast<double>(primary->shipped_lsn().bytes()));
+    gauge("helium_compute_commit_lsn", "What a majority of the safekeepers holds durably",
+          static_cast<double>(primary->commit_lsn().bytes()));
+    const Pressure pressure = primary->throttle()->pressure();
     for (const LagKind kind : kLagKinds) {
       if (!pressure.positions[kind].is_valid()) continue;
       gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Committed WAL that the pageserver is behind",
@@ -81,7 +84,7 @@ class ComputeMetrics : public prometheus::Registry {
     }
     gauge("helium_compute_backpressure_delay_seconds", "What a megabyte of WAL waits now", pressure.delay_per_mb.count());
     add("helium_compute_backpressure_seconds_total", "Time that WAL was held back", prometheus::MetricType::Counter,
-        life->throttle()->waited().count());
+        primary->throttle()->waited().count());
     return families;
   }
 
@@ -104,6 +107,21 @@ json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limit
   return out;
 }
 
+void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpec& spec) {
+  body["term"] = primary.term();
+  body["shipped_lsn"] = to_string(primary.shipped_lsn());
+  body["lsn"] = to_string(primary.commit_lsn());
+  json members = json::array();
+  for (const auto& member : primary.safekeepers()) {
+    members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
+  }
+  body["safekeepers"] = members;
+  if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
+  if (const auto old_wal = primary.old_wal_progress(); old_wal.all != 0) {
+    body["waiting_for"] = fmt::format("the WAL that replication slots need: {} of {} MB", old_wal.done >> 20, old_wal.all >> 20);
+  }
+}
+
 std::string status_json(const Compute& compute) {
   const EndpointSpec& spec = compute.spec();
   const Compute::State state = compute.state();
@@ -122,22 +140,11 @@ std::string status_json(const Compute& compute) {
       {"notices", state.notices},
   };
   if (const std::shared_ptr<ComputeLife> life = compute.life()) {
-    body["term"] = life->term();
-    body["start_lsn"] = to_string(life->start_lsn());
-    body["shipped_lsn"] = to_string(life->shipped_lsn());
-    body["lsn"] = to_string(life->commit_lsn());
-    json members = json::array();
-    for (const auto& member : life->safekeepers()) {
-      members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
-    }
-    body["safekeepers"] = members;
+    body["start_lsn"] = to_string(life->role().start_lsn());
     const PageClient* client = life->page_client();
     body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
-    if (const WalThrottle* throttle = life->throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
     body["waiting_for"] = describe(life->waits());
-    if (const auto old_wal = life->old_wal_progress(); old_wal.all != 0) {
-      body["waiting_for"] = fmt::format("the WAL that replication slots need: {} of {} MB", old_wal.done >> 20, old_wal.all >> 20);
-    }
+    if (const PrimaryWal* primary = life->primary()) add_primary_status(body, *primary, spec);
   }
   return body.dump();
 }

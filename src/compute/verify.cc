@@ -149,7 +149,7 @@ class Round {
 
   Status compare_slru_sizes() {
     HELIUM_ASSIGN(const auto reply, life_.page_client()->call<wire::ListSlruReply>(
-                                        wire::ListSlruRequest{0, {std::max(lsn_, life_.shipped_lsn()), lsn_}}));
+                                        wire::ListSlruRequest{0, {std::max(lsn_, life_.role().read_lsn()), lsn_}}));
     std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // here, there
     for (const wire::SlruSize& size : reply.segments) sizes[size.segment].second = size.npages;
     life_.cache()->visit_files([&](const vfs::CachedFile& file) {
@@ -270,8 +270,8 @@ Result<VerifyReport> verify_pages(ComputeLife& life, const EndpointSpec& spec, V
     HELIUM_ASSIGN(const Catalog catalog, read_catalog(spec));
     HELIUM_ASSIGN(PgConnection connection, PgConnection::connect(spec.pg_address, "postgres"));
     HELIUM_TRY(connection.query("CHECKPOINT"));
-    report.lsn = life.shipped_lsn();
-    HELIUM_TRY(life.proposer()->wait_commit(report.lsn, kCommitPatience));
+    report.lsn = life.role().read_lsn();
+    HELIUM_TRY(life.primary()->proposer()->wait_commit(report.lsn, kCommitPatience));
     HELIUM_TRY(Round(life, catalog, report.lsn, report, progress).run());
     if (report.differences.empty() || round == kRoundsMax) return report;
     std::this_thread::sleep_for(kBetweenRounds);

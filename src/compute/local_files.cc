@@ -1,0 +1,91 @@
+#include "compute/local_files.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ctime>
+
+#include "compute/auxiliary_files.h"
+#include "io/durable_file.h"
+#include "vfs/disk_room.h"
+
+namespace helium::compute {
+namespace {
+
+// A few at a time: they may be more than fits into memory.
+Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn) {
+  BootstrapFiles files(kPgdata);
+  Bytes cursor;
+  do {
+    Result<wire::BootstrapFilesReply> some =
+        client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
+    if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
+    for (const wire::BootstrapPiece& piece : some->pieces) HELIUM_TRY(files.add(piece));
+    if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
+      return fail(ErrorCode::kCorrupt, "the pageserver does not get on with the timeline's files");
+    cursor = std::move(some->next);
+  } while (!cursor.empty());
+  return files.finish();
+}
+
+// Before the data directory: folders of databases are made through these links.
+Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer& cache) {
+  HELIUM_ASSIGN(const auto tablespaces, tablespaces_of(bootstrap));
+  for (const Tablespace& tablespace : tablespaces) {
+    HELIUM_TRY(cache.add_tablespace(tablespace.oid, tablespace.location));
+  }
+  for (const std::string& folder : bootstrap.folders) HELIUM_TRY(cache.add_folder(folder));
+  return {};
+}
+
+}  // namespace
+
+Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
+  SettingsInput input;
+  input.user = spec_.settings;
+  input.kept = kept_.settings;
+  input.pg_version = spec_.pg_version;
+  input.pg_address = spec_.pg_address;
+  input.is_branch = bootstrap.is_branch;
+  HELIUM_ASSIGN(const uint64_t free_bytes, free_disk_bytes("."));
+  input.max_wal_bytes = vfs::max_wal_size_for(free_bytes);
+  HELIUM_ASSIGN(input.floors.replication_origins, count_replication_origins(bootstrap));
+  input.floors.prepared_transactions = needs_.prepared_transactions;
+  input.floors.replication_slots = needs_.slots;
+  input.floors.logical_decoding = needs_.logical;
+  return input;
+}
+
+Status LocalFiles::write(const wire::BootstrapReply& bootstrap, PageClient& client, vfs::CacheServer& cache) {
+  const int64_t now = static_cast<int64_t>(::time(nullptr));
+  HELIUM_ASSIGN(kept_, load_kept_settings("."));
+  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn));
+  HELIUM_ASSIGN(const SettingsInput input, settings_input(bootstrap));
+  HELIUM_ASSIGN(settings_, make_settings(input));
+  checkpoint_ = make_start_checkpoint(bootstrap, settings_, now);
+  HELIUM_TRY(make_tablespaces(bootstrap, cache));
+  HELIUM_TRY(write_data_directory(kPgdata, {bootstrap, checkpoint_, settings_, now}));
+  for (const wire::SlruSize& slru : bootstrap.slru_segments) HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
+  HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, spec_.pg_version));
+  cache.set_auxiliary_key(auxiliary_key(control, spec_.timeline.timeline));
+  HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(hba_, write_endpoint_hba("."));
+  return {};
+}
+
+PostgresCommand LocalFiles::command(const std::string& program, const vfs::CacheServer& cache, int library_fd, int log_fd) const {
+  PostgresCommand command;
+  command.program = program;
+  command.arguments = settings_.command_line;
+  command.environment = cache.child_environment();
+  command.inherited_fds = cache.inherited_fds();
+  command.inherited_fds.push_back(hba_.get());
+  command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});
+  command.library_fd = library_fd;
+  command.pgdata_fd = pgdata_.get();
+  command.log_fd = log_fd;
+  return command;
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,46 @@
+// LocalFiles: the data directory and the settings of one life, made from the timeline as it is where the life starts.
+//
+// Ownership: keeps the descriptors open that PostgreSQL is given. Errors: those of data_directory.h, settings.h and the pageserver.
+// Threads: write() on one; afterwards the rest from any.
+
+#pragma once
+
+#include <string>
+
+#include "base/result.h"
+#include "compute/bootstrap_files.h"
+#include "compute/data_directory.h"
+#include "compute/endpoint_spec.h"
+#include "compute/kept_settings.h"
+#include "compute/page_client.h"
+#include "compute/postgres_process.h"
+#include "vfs/cache_server.h"
+
+namespace helium::compute {
+
+class LocalFiles {
+ public:
+  explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
+
+  // Fills pgdata, which is empty, and tells the cache which folders and SLRU segments there are.
+  Status write(const wire::BootstrapReply& bootstrap, PageClient& client, vfs::CacheServer& cache);
+
+  PostgresCommand command(const std::string& program, const vfs::CacheServer& cache, int library_fd, int log_fd) const;
+  const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
+  const FileNeeds& needs() const { return needs_; }
+  // What ALTER SYSTEM had set and this life runs with, or had to leave out.
+  const KeptSettings& kept_settings() const { return kept_; }
+
+ private:
+  Result<SettingsInput> settings_input(const wire::BootstrapReply& bootstrap) const;
+
+  const EndpointSpec& spec_;
+  KeptSettings kept_;
+  FileNeeds needs_;
+  PgSettings settings_;
+  pg::SyntheticCheckpoint checkpoint_;
+  Fd pgdata_;
+  Fd hba_;  // the endpoint's pg_hba.conf
+};
+
+}  // namespace helium::compute

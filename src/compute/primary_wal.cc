@@ -1,0 +1,271 @@
+#include "compute/primary_wal.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "compute/auxiliary_files.h"
+#include "compute/old_wal.h"
+#include "compute/sequences.h"
+
+namespace helium::compute {
+namespace {
+
+using std::chrono::milliseconds;
+
+constexpr milliseconds kElectionPatience{5000};  // of one attempt
+constexpr milliseconds kAbandonedPatience{10000};  // a member that starts anew, or whoever wants the timeline, takes less
+constexpr milliseconds kOldWalLogged{5000};
+constexpr milliseconds kWalWait{200};            // bounds how long stopping the shipper takes
+constexpr milliseconds kLastFilesPatience{5000};
+constexpr size_t kLastFilesBytesPerMs = 4096;  // and so much longer for each of them
+
+bool definite(ErrorCode code) {
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
+}
+
+}  // namespace
+
+PrimaryWal::PrimaryWal(const EndpointSpec& spec, Heritage heritage, Events events)
+    : spec_(spec), events_(std::move(events)), heritage_(std::move(heritage)) {
+  if (!heritage_.wal_service.empty()) return;
+  for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
+}
+
+// ---- start
+
+Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
+  while (true) {
+    if (fenced()) return fail(ErrorCode::kFenced, "another compute took the timeline over");
+    walclient::WalProposer::Options options;
+    options.timeline = spec_.timeline;
+    options.pg_version = spec_.pg_version;
+    const Heritage known = heritage();
+    options.safekeepers = known.wal_service;
+    options.earlier = known.terms;
+    options.on_fenced = events_.on_fenced;
+    options.on_commit = [this](Lsn commit_lsn) {
+      if (WalShipper* shipper = shipping_.load(std::memory_order_acquire)) shipper->on_commit(commit_lsn);
+    };
+    auto proposer = std::make_shared<walclient::WalProposer>(std::move(options));
+    std::shared_ptr<walclient::WalProposer> earlier;  // ends behind the lock
+    {
+      const std::lock_guard lock(mutex_);
+      if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+      heritage_ = known;
+      earlier = std::exchange(proposer_, proposer);
+    }
+    earlier.reset();
+    Result<walclient::WalProposer::Elected> elected = proposer->elect(kElectionPatience);
+    if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    if (elected) return elected;
+    proposer->stop();  // or else it may win yet, and nobody would know
+    const ErrorCode code = elected.error().code;
+    if (definite(code) || code == ErrorCode::kFenced) {
+      return fail(std::move(elected).error().context("win a term at the safekeepers"));
+    }
+    std::this_thread::sleep_for(milliseconds(50));
+  }
+}
+
+Status PrimaryWal::claim() {
+  electing_ = true;
+  HELIUM_ASSIGN(elected_, elect());
+  electing_ = false;
+  term_ = elected_.term;
+  start_lsn_ = elected_.start_lsn.bytes();
+  log::info("elected", {{"term", elected_.term}, {"lsn", elected_.start_lsn}, {"donor", to_string(elected_.donor)}});
+  return {};
+}
+
+Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
+  Result<wire::BootstrapReply> reply = client.call<wire::BootstrapReply>(
+      wire::BootstrapRequest{0, elected_.start_lsn, to_string(elected_.donor)});
+  if (!reply) return fail(std::move(reply).error().context(fmt::format("get the start of the timeline at {}",
+                                                                       to_string(elected_.start_lsn))));
+  if (reply->lsn != elected_.start_lsn || reply->pg_version != static_cast<uint32_t>(spec_.pg_version)) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the pageserver starts PostgreSQL {} at {}, wanted {} at {}", reply->pg_version,
+                            to_string(reply->lsn), spec_.pg_version, to_string(elected_.start_lsn)));
+  }
+  if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("system identifier {} at the pageserver, {} at the safekeepers: they do not belong together",
+                            reply->system_identifier, elected_.system_id));
+  }
+  return reply;
+}
+
+// Without it the compute serves all but these slots: PostgreSQL refuses to read a segment that is missing or zeros.
+void PrimaryWal::fetch_wal_for_slots(Lsn from, Lsn start) {
+  if (from >= start) return;
+  const auto began = std::chrono::steady_clock::now();
+  std::vector<walclient::Safekeeper> safekeepers = heritage().wal_service;
+  std::ranges::stable_partition(safekeepers, [this](const auto& each) { return each.address == elected_.donor; });
+  old_wal_logged_ = began;
+  const Result<Lsn> fetched = fetch_old_wal(safekeepers, spec_.timeline, from, start, {
+      .pg_wal = std::filesystem::path(kPgdata) / "pg_wal",
+      .canceled = [this] { return canceled() || fenced(); },
+      .on_progress = [this](uint64_t done, uint64_t all) { note_old_wal(done, all); },
+  });
+  old_wal_all_ = 0;
+  const auto ms = std::chrono::duration_cast<milliseconds>(std::chrono::steady_clock::now() - began).count();
+  if (fetched && *fetched > from) {
+    log::error("replication slots that need earlier WAL lack it until the next start: make room on the disk, or drop "
+               "those whose WAL has expired",
+               {{"needed_from", from}, {"from", *fetched}, {"kept_free_bytes", kKeptFreeBytes}});
+  } else if (fetched) {
+    log::info("replication slots have the WAL that they need", {{"from", from}, {"to", start}, {"ms", ms}});
+  } else {
+    log::error("replication slots lack WAL until the next start", {{"from", from}, {"error", fetched.error()}});
+  }
+}
+
+void PrimaryWal::note_old_wal(uint64_t done, uint64_t all) {
+  old_wal_done_ = done;
+  old_wal_all_ = all;
+  const auto now = std::chrono::steady_clock::now();
+  if (now - old_wal_logged_ < kOldWalLogged) return;
+  old_wal_logged_ = now;
+  log::info("fetching the WAL that replication slots need", {{"megabytes", done >> 20}, {"of", all >> 20}});
+}
+
+Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
+  cache_ = &cache;
+  if (files.needs().wal_from) fetch_wal_for_slots(*files.needs().wal_from, start_lsn());
+  proposer_->append(start_lsn(), files.checkpoint().wal);
+  throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, *proposer_);
+  shipper_ = std::make_unique<WalShipper>(WalShipper::Options{
+      .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
+      .start = files.checkpoint().end_lsn,
+      .pg_version = spec_.pg_version,
+      .wait =
+          [this](uint64_t after_seq) {
+            throttle_->look();
+            const vfs::CacheServer::WalSignal signal = cache_->wait_wal(after_seq, kWalWait);
+            return WalShipper::Written{signal.seq, signal.written_upto, signal.insert_upto};
+          },
+      .append =
+          [this](Lsn start, ByteView wal) {
+            throttle_->pace(wal.size());
+            proposer_->append(start, wal);
+          },
+      .commit_lsn = [this] { return proposer_->commit_lsn(); },
+      .publish_flushed = [this](uint64_t seq) { cache_->publish_flushed(seq); },
+      .publish_unclear = [this](uint64_t seq) { cache_->publish_unclear(seq); },
+      .on_damaged =
+          [this](const Error& error) {
+            if (canceled()) return;
+            log::error("PostgreSQL's WAL cannot be shipped", {{"error", error}});
+            events_.on_damaged();
+          },
+      .on_progress = {},
+  });
+  shipping_.store(shipper_.get(), std::memory_order_release);
+  shipper_->start();
+  started_ = true;
+  return {};
+}
+
+// ---- state
+
+Lsn PrimaryWal::shipped_lsn() const {
+  const WalShipper* shipper = shipping_.load(std::memory_order_acquire);
+  return shipper != nullptr ? shipper->shipped_lsn() : start_lsn();
+}
+
+Lsn PrimaryWal::commit_lsn() const {
+  const std::lock_guard lock(mutex_);
+  return proposer_ ? std::max(proposer_->commit_lsn(), start_lsn()) : start_lsn();
+}
+
+std::vector<walclient::WalProposer::SafekeeperState> PrimaryWal::safekeepers() const {
+  const std::lock_guard lock(mutex_);
+  if (!proposer_) return {};
+  return proposer_->safekeepers();
+}
+
+// Those that the election lacks; after it, of whom it is not known that they hold WAL up to `upto`.
+std::string PrimaryWal::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
+  std::string text;
+  for (const auto& each : safekeepers()) {
+    if (upto ? each.connected && each.flush_lsn >= *upto : each.error.empty()) continue;
+    const std::string why = each.error.empty() ? "it does not answer" : each.error;
+    text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), why);
+  }
+  return text;
+}
+
+std::vector<StorageWait> PrimaryWal::waits() const {
+  if (electing_) return {{"a majority of the safekeepers", whom_the_quorum_lacks(std::nullopt), 0}};
+  if (!started_) return {};
+  const Lsn committed = commit_lsn(), shipped = shipped_lsn();
+  if (shipped <= committed) return {};
+  return {{"a commit", whom_the_quorum_lacks(shipped), committed.bytes()}};
+}
+
+Heritage PrimaryWal::heritage() const {
+  const std::lock_guard lock(mutex_);
+  if (!proposer_) return heritage_;
+  Heritage present{.wal_service = {}, .terms = proposer_->terms()};
+  for (const auto& state : proposer_->safekeepers()) present.wal_service.push_back({state.id, state.address});
+  return present;
+}
+
+void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
+  const Lsn committed = proposer_->commit_lsn();
+  if (!proposer_->is_abandoned() || committed != abandoned_at_) {
+    abandoned_at_ = committed;
+    abandoned_since_ = now;
+  } else if (now - abandoned_since_ >= kAbandonedPatience) {
+    log::warn("safekeepers that commits need have promised a later term, which nobody won: starting anew to get them back",
+              {{"timeline", spec_.timeline.timeline}, {"term", term_.load()}, {"committed", committed}});
+    events_.on_damaged();
+  }
+}
+
+// ---- end
+
+void PrimaryWal::on_stopped() {
+  throttle_->lift();
+  cache_->wake_wal_waiter();
+  shipper_->stop();  // whatever PostgreSQL synced has been shipped
+  const Lsn end_of_wal = shipper_->shipped_lsn();
+  const Result<LastWal> last =
+      build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_));
+  if (!last) {
+    log::warn("the last state of statistics, slots and sequences is not kept", {{"error", last.error()}});
+    return;
+  }
+  if (last->wal.empty()) return;
+  const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
+  proposer_->append(end_of_wal, last->wal);
+  if (const Status committed = proposer_->wait_commit(last->end, patience); !committed) {
+    if (fenced()) return;  // whoever took the timeline over goes on from what was committed
+    log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
+    return;
+  }
+  log::info("statistics, slots and sequences are kept",
+            {{"files", last->files}, {"sequences", last->sequences}, {"lsn", last->end}});
+}
+
+void PrimaryWal::cancel() {
+  canceled_ = true;
+  std::shared_ptr<walclient::WalProposer> proposer;
+  {
+    const std::lock_guard lock(mutex_);
+    proposer = proposer_;
+  }
+  if (proposer) proposer->stop();  // not under the lock: it waits for its threads
+}
+
+void PrimaryWal::stop() {
+  if (!started_) return;
+  throttle_->lift();
+  cache_->wake_wal_waiter();
+  shipping_.store(nullptr, std::memory_order_release);
+  shipper_->stop();
+}
+
+}  // namespace helium::compute

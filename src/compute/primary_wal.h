@@ -1,0 +1,104 @@
+// PrimaryWal: the role of the compute that writes. It wins a term, starts at the agreed end of WAL (X), ships the synthetic
+// checkpoint as the first WAL of the term and then what PostgreSQL writes, and reads at what it has shipped.
+//
+// Ownership: owns the proposer, the shipper and the throttle. Errors, threads: as WalRole; the getters from any.
+
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+
+#include "compute/endpoint_spec.h"
+#include "compute/wal_role.h"
+#include "compute/wal_shipper.h"
+#include "compute/wal_throttle.h"
+#include "walclient/wal_proposer.h"
+
+namespace helium::compute {
+
+// What a primary's life leaves to the next one.
+struct Heritage {
+  std::vector<walclient::Safekeeper> wal_service;  // where the safekeepers are; empty: as the spec says
+  // A life after one that was elected never takes the timeline back from a compute that came meanwhile: claim() says kFenced.
+  walclient::EarlierTerms terms;
+};
+
+class PrimaryWal final : public WalRole {
+ public:
+  PrimaryWal(const EndpointSpec& spec, Heritage heritage, Events events);
+
+  Status claim() override;
+  Result<wire::BootstrapReply> bootstrap(PageClient& client) override;
+  Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) override;
+
+  void cancel() override;
+  uint64_t term() const override { return term_.load(); }
+  Lsn start_lsn() const override { return Lsn(start_lsn_.load()); }
+  Lsn read_lsn() const override { return shipped_lsn(); }
+  std::vector<StorageWait> waits() const override;
+
+  // Ends a life whose term is not followed any more, and nobody else's is.
+  void look_after(std::chrono::steady_clock::time_point now) override;
+  void on_stop_asked() override { throttle_->lift(); }
+  // What no SQL could carry any more (statistics, the last state of slots, where sequences really are) goes into WAL behind
+  // the shutdown checkpoint. Waits a few seconds for the quorum; what fails is logged.
+  void on_stopped() override;
+  // WAL that is not committed by then may or may not be.
+  void stop() override;
+
+  Lsn shipped_lsn() const;
+  Lsn commit_lsn() const;
+  std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
+  // As the members told last; before that, as it was inherited.
+  Heritage heritage() const;
+  // The WAL that start() fetches for replication slots at this moment; `all` 0: none.
+  struct OldWalProgress {
+    uint64_t done = 0;
+    uint64_t all = 0;
+  };
+  OldWalProgress old_wal_progress() const { return {old_wal_done_.load(), old_wal_all_.load()}; }
+
+  // Null before start() has succeeded.
+  WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
+  walclient::WalProposer* proposer() const { return started_ ? proposer_.get() : nullptr; }
+
+ private:
+  Result<walclient::WalProposer::Elected> elect();
+  void fetch_wal_for_slots(Lsn from, Lsn start);
+  void note_old_wal(uint64_t done, uint64_t all);
+  std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
+  bool canceled() const { return canceled_.load(); }
+  bool fenced() const { return events_.is_fenced(); }
+
+  const EndpointSpec& spec_;
+  const Events events_;
+
+  std::atomic<bool> canceled_{false};
+  std::atomic<bool> electing_{false};
+  std::atomic<bool> started_{false};
+  std::atomic<uint64_t> term_{0};
+  std::atomic<uint64_t> start_lsn_{0};
+  std::atomic<uint64_t> old_wal_done_{0}, old_wal_all_{0};
+
+  // The thread that prepares.
+  walclient::WalProposer::Elected elected_;
+  std::chrono::steady_clock::time_point old_wal_logged_;
+
+  // The main thread.
+  Lsn abandoned_at_;  // what was committed then
+  std::chrono::steady_clock::time_point abandoned_since_;
+
+  mutable std::mutex mutex_;  // guards the next two until the election is won
+  Heritage heritage_;         // before the present proposer
+  std::shared_ptr<walclient::WalProposer> proposer_;
+
+  vfs::CacheServer* cache_ = nullptr;
+  std::unique_ptr<WalThrottle> throttle_;
+  std::unique_ptr<WalShipper> shipper_;
+  std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_
+};
+
+}  // namespace helium::compute

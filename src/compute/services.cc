@@ -1,0 +1,118 @@
+#include "compute/services.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "compute/data_directory.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr uint32_t kTemplate1 = 1;  // its relations are the catalogs of databases that nobody changed
+
+// The databases whose catalogs a first connection reads: the shared ones, and "postgres". template1 is left out.
+std::vector<uint32_t> databases_to_prewarm(const wire::BootstrapReply& bootstrap) {
+  std::vector<uint32_t> databases = {0};
+  for (const std::string& folder : bootstrap.folders) {
+    constexpr std::string_view kBase = "base/";
+    if (!folder.starts_with(kBase)) continue;
+    const uint32_t database = static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10));
+    // initdb makes template1, template0 and postgres, in this order; others are for those who connect to them.
+    if (database > kTemplate1 && database < 16384) databases.push_back(database);
+  }
+  // Of template0 and postgres, postgres has the higher number.
+  if (databases.size() > 2) databases.erase(databases.begin() + 1, std::max_element(databases.begin() + 1, databases.end()));
+  databases.resize(std::min<size_t>(databases.size(), 2));
+  return databases;
+}
+
+// HELIUM_PREWARM=off, to measure what the warm start is worth.
+bool prewarm_wanted() {
+  const char* value = std::getenv("HELIUM_PREWARM");
+  return value == nullptr || std::string_view(value) != "off";
+}
+
+// HELIUM_ARENA_MB=4: a table of files and blocks that is soon full, to see that dropped ones make room in it.
+uint64_t arena_bytes() {
+  const char* value = std::getenv("HELIUM_ARENA_MB");
+  return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
+}
+
+}  // namespace
+
+Status Services::make_cache() {
+  vfs::CacheOptions options;
+  options.pgdata_dir = kPgdata;
+  options.cache_dir = kCache;
+  options.arena_bytes = arena_bytes();
+  HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
+  const std::lock_guard lock(mutex_);
+  cache_ = std::move(cache);
+  return {};
+}
+
+Status Services::connect(uint64_t term, std::function<void()> on_fenced) {
+  const std::lock_guard lock(mutex_);
+  if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  client_ = std::make_shared<PageClient>(PageClient::Options{
+      .pageservers = pageservers_,
+      .timeline = spec_.timeline,
+      .term = term,
+      .pg_version = spec_.pg_version,
+      .on_fenced = std::move(on_fenced),
+  });
+  return {};
+}
+
+Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& role) {
+  source_ = std::make_unique<PageserverSource>(PageserverSource::Options{
+      .client = client_.get(),
+      .start_lsn = bootstrap.lsn,
+      .shipped_lsn = [&role] { return role.read_lsn(); },
+  });
+  if (prewarm_wanted()) source_->prewarm(databases_to_prewarm(bootstrap));
+  return cache_->start(source_.get());
+}
+
+std::vector<StorageWait> Services::waits() const {
+  const PageClient::Metrics pages = client_->metrics();
+  if (pages.in_flight == 0) return {};
+  const char* why = client_->connected() ? "it does not answer" : "no connection";
+  return {{"a page", fmt::format("the pageserver at {}: {}", to_string(pageserver()), why), pages.answers}};
+}
+
+void Services::set_pageservers(const std::vector<HostPort>& pageservers) {
+  const std::lock_guard lock(mutex_);
+  pageservers_ = pageservers;
+  if (client_) client_->set_pageservers(pageservers);
+}
+
+HostPort Services::pageserver() const {
+  const std::lock_guard lock(mutex_);
+  return client_ ? client_->pageserver() : pageservers_.front();
+}
+
+void Services::kill_postgres() {
+  const std::lock_guard lock(mutex_);
+  if (!cache_) return;
+  cache_->fence();
+  cache_->kill_all();
+}
+
+void Services::cancel() {
+  std::shared_ptr<PageClient> client;
+  {
+    const std::lock_guard lock(mutex_);
+    canceled_ = true;
+    client = client_;
+  }
+  if (client) client->stop();  // not under the lock: its threads may be on the way to kill_postgres()
+}
+
+void Services::stop() {
+  if (cache_) cache_->stop();
+}
+
+}  // namespace helium::compute
