@@ -99,6 +99,7 @@ struct EndpointCreateOptions {
   std::optional<uint16_t> http_port;
   std::vector<std::string> settings;  // "name=value"
   std::vector<std::string> backpressure;  // "received=64MB:512MB"
+  std::string cache_size;                 // "1GB", "auto"
 };
 Status create_endpoint(const EndpointCreateOptions& options);
 struct EndpointSetOptions {
@@ -106,6 +107,7 @@ struct EndpointSetOptions {
   std::vector<std::string> settings;  // "name=value"
   std::vector<std::string> unset;     // names
   std::vector<std::string> backpressure;
+  std::string cache_size;
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
 };

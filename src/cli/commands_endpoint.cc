@@ -6,6 +6,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "base/quantity.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/names.h"
@@ -218,6 +219,16 @@ Status add_settings(Endpoint& endpoint, const std::vector<std::string>& texts) {
   return {};
 }
 
+Status set_cache_size(Endpoint& endpoint, const std::string& text) {
+  constexpr uint64_t kLeast = 4 << 20;
+  if (text.empty()) return {};
+  const Result<uint64_t> bytes = text == "auto" ? 0 : parse_size(text);
+  if (text != "auto" && (!bytes || *bytes < kLeast || *bytes > INT64_MAX))
+    return fail(ErrorCode::kInvalid, fmt::format("--cache-size {}: give a size of 4MB or more, like 1GB, or 'auto'", text));
+  endpoint.cache_bytes = *bytes;
+  return {};
+}
+
 // Names and values are the agent's to judge: try_endpoint().
 Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts) {
   for (const std::string& text : texts) {
@@ -256,6 +267,7 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   endpoint.pg_version = timeline->pg_version;
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
+  HELIUM_TRY(set_cache_size(endpoint, options.cache_size));
   endpoint.ports_are_chosen = options.pg_port || options.http_port;
   if (options.pg_port && options.http_port) {
     endpoint.pg_port = *options.pg_port;
@@ -280,8 +292,10 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const Endpoint before, load_endpoint(cluster, options.name));
   Endpoint endpoint = before;
-  if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && !options.pg_port && !options.http_port) {
-    return fail(ErrorCode::kInvalid, "nothing to change: pass -c name=value, --unset name, --backpressure, --pg-port or --http-port");
+  if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
+      !options.pg_port && !options.http_port) {
+    return fail(ErrorCode::kInvalid,
+                "nothing to change: pass -c name=value, --unset name, --cache-size, --backpressure, --pg-port or --http-port");
   }
   for (const std::string& name : options.unset) {
     if (endpoint.settings.erase(name) == 0) {
@@ -292,6 +306,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
   }
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
+  HELIUM_TRY(set_cache_size(endpoint, options.cache_size));
   endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
   endpoint.http_port = options.http_port.value_or(endpoint.http_port);
   endpoint.ports_are_chosen |= options.pg_port || options.http_port;

@@ -98,6 +98,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
   out.update(pageserver_fields(config, endpoint.tenant));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
+  if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
   if (storage.is_known()) {
     out["cluster_id"] = storage.id;
     out["cluster_folder"] = storage.folder;
@@ -119,6 +120,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.http_port = in.at("http_port").get<uint16_t>();
     endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
     endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
+    endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
     endpoint.wanted = in.value("wanted", "stopped") == "running";
     endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";
     return endpoint;

@@ -29,6 +29,7 @@ struct Endpoint {
   bool wanted = false;          // it was started and not stopped: 'helium start' starts it
   bool ports_are_chosen = true; // by the user; others may be exchanged when somebody has them
   std::map<std::string, std::string> backpressure;  // limits by lag, as typed, where they are not the usual ones
+  uint64_t cache_bytes = 0;                         // the cache's budget; 0: by the free disk
 
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };

@@ -314,6 +314,11 @@ void add_layer_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return dump_layers(files, with_entries); }; });
 }
 
+void add_cache_size(CLI::App* command, std::string& size) {
+  command->add_option("--cache-size", size,
+                      "disk for its cache of pages, like 1GB; 'auto' (the default): a quarter of what is free");
+}
+
 void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
   command
       ->add_option("--backpressure", limits,
@@ -339,6 +344,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("-c", create.settings, "a PostgreSQL setting that stays with the endpoint, name=value (may be repeated)")
       ->allow_extra_args(false);
   add_backpressure(command, create.backpressure);
+  add_cache_size(command, create.cache_size);
   command->callback([&line] { line.action = [] { return create_endpoint(create); }; });
 
   static EndpointSetOptions set;
@@ -349,6 +355,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("--pg-port,--port", set.pg_port, "port for clients")->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("--http-port", set.http_port, "port for status and metrics")->check(CLI::Range(1, 65535).description("PORT"));
   add_backpressure(command, set.backpressure);
+  add_cache_size(command, set.cache_size);
   command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
 
   static bool all = false;

@@ -132,6 +132,9 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   spec.http_address = HostPort{host, http_port};
   HELIUM_ASSIGN(spec.pageservers, pageserver_fields(object));
   HELIUM_TRY(read_lag_limits(object, spec.lag_limits));
+  if (object.contains("cache_bytes")) {
+    HELIUM_ASSIGN(spec.cache_bytes, number_field(object, "cache_bytes", 1 << 20, INT64_MAX));
+  }
   HELIUM_ASSIGN(spec.safekeepers, parse_safekeepers(object));
   if (object.contains("generation")) {
     HELIUM_ASSIGN(const uint64_t generation, number_field(object, "generation", 0, UINT32_MAX));

@@ -37,6 +37,7 @@ struct EndpointSpec {
   HostPort http_address;   // where compute_ctl listens
   std::vector<HostPort> pageservers;  // the tenant's; then the one that it is moving to, if any
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
+  uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
   std::vector<SafekeeperAddress> safekeepers;
   uint32_t generation = 1;  // of the timeline's membership
   std::string pg_bin_dir;   // holds postgres

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "compute/verify.h"
+#include "vfs/eviction.h"
 
 namespace helium::compute {
 namespace {
@@ -66,6 +67,24 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
     counter("helium_compute_cache_wait_microseconds_total", "From taking a question to answering it", cache.wait_micros);
     gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
+    gauge("helium_compute_cache_budget_bytes", "What the cache may take of the disk", static_cast<double>(cache.budget_bytes));
+    gauge("helium_compute_cache_size_bytes", "What it takes", static_cast<double>(cache.size_bytes));
+    gauge("helium_compute_cache_present_bytes", "Blocks that are in it", static_cast<double>(cache.present_bytes));
+    for (size_t i = 0; i < cache.staying_bytes.size(); ++i)
+      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kReasonsToStay[i]).c_str(), "Blocks that cannot leave",
+            static_cast<double>(cache.staying_bytes[i]));
+    gauge("helium_compute_cache_unstored_bytes", "Written blocks that wait for storage", static_cast<double>(cache.unstored_bytes));
+    gauge("helium_compute_cache_residue_bytes", "Memory for what redo would lose", static_cast<double>(cache.residue_bytes));
+    counter("helium_compute_cache_blocks_evicted_total", "Blocks that left the cache", cache.blocks_evicted);
+    counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks that left while their transactions ran",
+            cache.blocks_evicted_unsettled);
+    counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
+    counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
+    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
+    if (cache.stress_compared != 0) {
+      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage's as they left", cache.stress_compared);
+      counter("helium_compute_cache_stress_differences_total", "Of those, different ones", cache.stress_differences);
+    }
     counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
     counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", cache.wal_syncs);
 

@@ -1,5 +1,7 @@
 #include "compute/page_compare.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "pg/page.h"
@@ -153,6 +155,20 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
   const std::optional<uint32_t> offset = redo::compare_pages(local, remote);
   if (!offset) return {};
   return PageDifference{"slru", *offset};
+}
+
+std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored) {
+  if (!redo::compare_pages(local, stored)) return "";
+  // Pages of maps and SLRUs leave only as they came, and change without an LSN.
+  const auto* rel = std::get_if<pg::RelTag>(&file);
+  if (rel == nullptr || rel->forknum == pg::Fork::kVm || rel->forknum == pg::Fork::kFsm) return {};
+  const bool became_visible = pg::page_flags(stored) & ~pg::page_flags(local) & pg::kPdAllVisible;
+  if (became_visible || pg::page_lsn(stored) > pg::page_lsn(local)) return {};
+  const auto difference = compare_relation_pages(*rel, blkno, pg::page_kind(local, blkno), local, stored);
+  if (!difference) return "";
+  return fmt::format("{}: byte {} is {:02x} at {} here, {:02x} at {} there", difference->kind, difference->offset,
+                     static_cast<unsigned>(local[difference->offset]), to_string(pg::page_lsn(local)),
+                     static_cast<unsigned>(stored[difference->offset]), to_string(pg::page_lsn(stored)));
 }
 
 }  // namespace helium::compute

@@ -15,13 +15,13 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "pg/constants.h"
+#include "pg/page_class.h"
 #include "pg/rel.h"
+#include "vfs/page_source.h"
 
 namespace helium::compute {
 
-// Whose pages a relation's file holds.
-enum class PageKind : uint8_t { kHeap, kBtree, kHash, kGin, kGist, kSpgist, kBrin, kSequence, kOther };
+using pg::PageKind;
 // From pg_class.relkind and the name of the built-in access method.
 PageKind page_kind(char relkind, const std::string& access_method);
 
@@ -35,6 +35,9 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
 // bits are a subset of ours, its entries are ours or empty.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote);
 std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote);
+
+// vfs::ComparePages: while PostgreSQL runs, and without a catalog. Storage's page may have changes that are in buffers only.
+std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored);
 
 // A page that was added to a relation and never written to by WAL: zeros, or an empty page with no LSN. Storage need
 // not have it, or has zeros.

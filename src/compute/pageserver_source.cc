@@ -86,6 +86,13 @@ void PageserverSource::get_pages(const vfs::BlockFile& file, std::vector<uint32_
   }
 }
 
+// A pageserver takes committed WAL only.
+bool PageserverSource::serves(Lsn lsn) {
+  if (lsn <= options_.start_lsn || lsn <= options_.client->progress().received_lsn) return true;
+  options_.client->ask_progress({});
+  return false;
+}
+
 void PageserverSource::fetch(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                              PageDone done, std::chrono::milliseconds delay) {
   wire::GetPagesRequest request{0, file, read_at(not_modified_since), blknos};

@@ -48,6 +48,7 @@ class PageserverSource : public vfs::PageSource {
   Result<std::vector<std::pair<pg::RelTag, uint32_t>>> list_rels(uint32_t spcnode, uint32_t dbnode) override;
   void get_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                  PageDone done) override;
+  bool serves(Lsn lsn) override;
 
   // Starts fetching sizes and pages of the catalogs of these databases (0: the shared ones). Returns at once.
   void prewarm(const std::vector<uint32_t>& databases);

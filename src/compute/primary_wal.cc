@@ -143,7 +143,7 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       .wait =
           [this](uint64_t after_seq) {
             throttle_->look();
-            const vfs::CacheServer::WalSignal signal = cache_->wait_wal(after_seq, kWalWait);
+            const vfs::WalWords::Signal signal = cache_->wal().wait(after_seq, kWalWait);
             return WalShipper::Written{signal.seq, signal.written_upto, signal.insert_upto};
           },
       .append =
@@ -152,8 +152,8 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
             proposer_->append(start, wal);
           },
       .commit_lsn = [this] { return proposer_->commit_lsn(); },
-      .publish_flushed = [this](uint64_t seq) { cache_->publish_flushed(seq); },
-      .publish_unclear = [this](uint64_t seq) { cache_->publish_unclear(seq); },
+      .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
+      .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_unclear(seq); },
       .on_damaged =
           [this](const Error& error) {
             if (canceled()) return;
@@ -229,7 +229,7 @@ void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
 
 void PrimaryWal::on_stopped() {
   throttle_->lift();
-  cache_->wake_wal_waiter();
+  cache_->wal().wake_waiter();
   shipper_->stop();  // whatever PostgreSQL synced has been shipped
   const Lsn end_of_wal = shipper_->shipped_lsn();
   const Result<LastWal> last =
@@ -263,7 +263,7 @@ void PrimaryWal::cancel() {
 void PrimaryWal::stop() {
   if (!started_) return;
   throttle_->lift();
-  cache_->wake_wal_waiter();
+  cache_->wal().wake_waiter();
   shipping_.store(nullptr, std::memory_order_release);
   shipper_->stop();
 }

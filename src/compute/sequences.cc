@@ -30,16 +30,16 @@ std::optional<Bytes> sequence_behind_its_log(ByteView page) {
 
 std::vector<SequenceState> read_sequences(vfs::CacheServer& cache) {
   std::vector<SequenceState> sequences;
-  cache.visit_files([&](const vfs::CachedFile& file) {
+  cache.inspector().visit_files([&](const vfs::CachedFile& file) {
     const auto* rel = std::get_if<pg::RelTag>(&file.what);
     if (rel == nullptr || rel->forknum != pg::Fork::kMain || file.segno != 0 || file.nblocks != 1 || file.unlogged) return;
     bool written = false;
-    cache.visit_blocks(file.what, [&](const vfs::CachedBlock& block) { written |= block.written; });
+    cache.inspector().visit_blocks(file.what, [&](const vfs::CachedBlock& block) { written |= block.written; });
     if (!written) return;
     pg::RelTag init = *rel;
     init.forknum = pg::Fork::kInit;
-    if (cache.nblocks(init)) return;  // unlogged, and made in this life
-    const Result<Bytes> page = cache.read_block(file.what, 0);
+    if (cache.inspector().nblocks(init)) return;  // unlogged, and made in this life
+    const Result<Bytes> page = cache.inspector().read_block(file.what, 0);
     if (!page) return;
     if (std::optional<Bytes> tuple = sequence_behind_its_log(*page)) sequences.push_back({*rel, std::move(*tuple)});
   });

@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "compute/data_directory.h"
+#include "compute/page_compare.h"
 
 namespace helium::compute {
 namespace {
@@ -47,6 +48,8 @@ Status Services::make_cache() {
   options.pgdata_dir = kPgdata;
   options.cache_dir = kCache;
   options.arena_bytes = arena_bytes();
+  options.budget_bytes = spec_.cache_bytes;
+  if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_leaving_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
   const std::lock_guard lock(mutex_);
   cache_ = std::move(cache);

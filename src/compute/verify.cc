@@ -4,9 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
-#include <condition_variable>
 #include <map>
-#include <mutex>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <thread>
@@ -92,7 +90,7 @@ class Round {
     HELIUM_TRY(compare_slru_sizes());
     std::set<vfs::BlockFile> files;
     uint64_t blocks = 0;
-    life_.cache()->visit_files([&](const vfs::CachedFile& file) {
+    life_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
       files.insert(file.what);
       blocks += file.nblocks;
     });
@@ -110,7 +108,7 @@ class Round {
   // Blocks behind storage's end must be empty pages that WAL never named.
   void check_tail(const pg::RelTag& rel, const std::string& name, uint32_t remote, uint32_t local) {
     for (uint32_t blkno = remote; blkno < local; ++blkno) {
-      const Result<Bytes> page = life_.cache()->read_block(rel, blkno);
+      const Result<Bytes> page = life_.cache()->inspector().read_block(rel, blkno);
       if (page && is_unlogged_empty_page(*page)) {
         report_.unlogged_tail_blocks++;
       } else {
@@ -152,7 +150,7 @@ class Round {
                                         wire::ListSlruRequest{0, {std::max(lsn_, life_.role().read_lsn()), lsn_}}));
     std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // here, there
     for (const wire::SlruSize& size : reply.segments) sizes[size.segment].second = size.npages;
-    life_.cache()->visit_files([&](const vfs::CachedFile& file) {
+    life_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
       if (const auto* segment = std::get_if<pg::SlruSegment>(&file.what)) sizes[*segment].first = file.nblocks;
     });
     for (const auto& [segment, size] : sizes) {
@@ -187,7 +185,7 @@ class Round {
     }
 
     std::vector<uint32_t> blknos;
-    life_.cache()->visit_blocks(file, [&](const vfs::CachedBlock& block) {
+    life_.cache()->inspector().visit_blocks(file, [&](const vfs::CachedBlock& block) {
       const bool here = block.state == vfs::BlockState::kPresent || block.state == vfs::BlockState::kZero;
       if (!here || block.blkno >= remote_nblocks) return;  // the tail was looked at with the sizes
       if (!known && block.written) {
@@ -204,24 +202,7 @@ class Round {
   }
 
   void compare_blocks(const vfs::BlockFile& file, PageKind kind, const std::string& name, std::vector<uint32_t> blknos) {
-    std::mutex mutex;
-    std::condition_variable all_there;
-    std::map<uint32_t, Result<Bytes>> remote;
-    const size_t wanted = blknos.size();
-    life_.source()->get_pages(file, blknos, lsn_, [&](uint32_t blkno, Result<ByteView> page) {
-      const std::lock_guard lock(mutex);
-      if (page) {
-        remote.emplace(blkno, Bytes(page->begin(), page->end()));
-      } else {
-        remote.emplace(blkno, fail(std::move(page).error()));
-      }
-      if (remote.size() == wanted) all_there.notify_all();
-    });
-    {
-      std::unique_lock lock(mutex);
-      all_there.wait(lock, [&] { return remote.size() == wanted; });
-    }
-    for (const auto& [blkno, page] : remote) {
+    for (const auto& [blkno, page] : vfs::wait_for_pages(*life_.source(), file, blknos, lsn_)) {
       const auto* rel = std::get_if<pg::RelTag>(&file);
       const auto what = [&] {
         return rel != nullptr ? block_name(*rel, name, blkno)
@@ -234,7 +215,7 @@ class Round {
         differ(what(), "error", page.error().message);
         continue;
       }
-      const Result<Bytes> local = life_.cache()->read_block(file, blkno);
+      const Result<Bytes> local = life_.cache()->inspector().read_block(file, blkno);
       if (!local) continue;  // truncated or removed meanwhile
       const auto difference = rel != nullptr ? compare_relation_pages(*rel, blkno, kind, *local, *page)
                                              : compare_slru_pages(*local, *page);

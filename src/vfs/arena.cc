@@ -1,14 +1,12 @@
 #include "vfs/arena.h"
 
 #include <errno.h>
-#include <linux/futex.h>
 #include <sched.h>
 #include <signal.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-#include <climits>
+#include "pg/rel.h"
 
 namespace helium::vfs {
 namespace {
@@ -67,7 +65,11 @@ class ArenaLock {
 
 }  // namespace
 
-void Arena::format(void* base, uint64_t bytes, uint32_t wal_segment_bytes) {
+uint64_t Arena::mapping_bytes(uint64_t bytes, uint32_t block_slots) {
+  return align_up(bytes, 4096) + align_up(sizeof(Sample), 4096) + BlockSlots::bytes_for(block_slots);
+}
+
+void Arena::format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wal_segment_bytes) {
   auto& header = *static_cast<ArenaHeader*>(base);
   // An eighth of the space for entries, an eighth of those in buckets; the rest are block cells.
   uint64_t entries = bytes / 8 / sizeof(Entry);
@@ -82,6 +84,9 @@ void Arena::format(void* base, uint64_t bytes, uint32_t wal_segment_bytes) {
   header.entries_offset = align_up(header.heads_offset + uint64_t{buckets} * 4, 4096);
   header.units_offset = align_up(header.entries_offset + entries * sizeof(Entry), 4096);
   header.unit_count = static_cast<uint32_t>((bytes - header.units_offset) / kUnitSize);
+  header.sample_offset = align_up(bytes, 4096);
+  header.block_slots_offset = header.sample_offset + align_up(sizeof(Sample), 4096);
+  header.block_slot_count = block_slots;
   header.wal_segment_bytes = wal_segment_bytes;
   header.entries_used.store(1);
   header.units_used.store(1);
@@ -127,7 +132,7 @@ EntryRef Arena::find_or_add(const EntryKey& key) const {
   mine.key.store(key);
   mine.flags.store(0);
   mine.limit.store(0);
-  mine.size_lsn.store(0);
+  set_size({index, life}, 0);
   mine.life.store(life);
   std::atomic<uint32_t>& first = head(key);
   mine.next.store(first.load());
@@ -156,6 +161,22 @@ bool Arena::is_database_known(const EntryKey& of) const {
   const EntryRef database = find(database_key(of.spcnode, of.dbnode));
   if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;  // made here, or gone
   return (entry(database.index).flags.load(std::memory_order_acquire) & (kFlagResolved | kFlagLocal)) != 0;
+}
+
+bool Arena::is_unlogged(EntryKey file) const {
+  constexpr auto kInit = static_cast<uint8_t>(pg::Fork::kInit);
+  if (file.kind != EntryKind::kRelFile || file.sub == kInit) return false;
+  file.sub = kInit;
+  file.segno = 0;
+  return static_cast<bool>(find(file));
+}
+
+void Arena::raise_size(EntryRef file, uint32_t bytes) const {
+  std::atomic<uint64_t>& size = entry(file.index).size;
+  const uint64_t wanted = uint64_t{file.life} << 32 | bytes;
+  uint64_t known = size.load();
+  while (known >> 32 == file.life && known < wanted && !size.compare_exchange_weak(known, wanted)) {
+  }
 }
 
 uint32_t Arena::take_entry() const {
@@ -209,9 +230,7 @@ uint32_t Arena::take_chunk() const {
   ArenaHeader& all = header();
   const uint32_t unit = all.free_chunk.load();
   if (unit == 0) return take_new_units(1);
-  std::atomic<uint64_t>& next = chunk_cells(unit)->required_lsn;
-  all.free_chunk.store(static_cast<uint32_t>(next.load()));
-  next.store(0);
+  all.free_chunk.store(chunk_cells(unit)->slot.exchange(0));
   all.units_free.fetch_sub(1);
   return unit;
 }
@@ -225,16 +244,18 @@ uint32_t Arena::take_directory() const {
   return unit;
 }
 
-void Arena::free_chunk(std::atomic<uint32_t>& slot) const {
+void Arena::free_chunk(std::atomic<uint32_t>& slot, uint32_t instead) const {
   if (slot.load() == 0) return;
   const ArenaLock lock(header().lock);
-  const uint32_t unit = slot.exchange(0);
+  const uint32_t unit = slot.exchange(instead);
+  if (unit == kFoldedChunk) return;
   BlockCell* cells = chunk_cells(unit);
   for (uint32_t i = 0; i < kChunkBlocks; ++i) {
     cells[i].word.store(forget(BlockWord{cells[i].word.load()}).raw);
-    cells[i].required_lsn.store(0);
+    cells[i].slot.store(0);
+    cells[i].stamp.store(0);
   }
-  cells->required_lsn.store(header().free_chunk.load());
+  cells->slot.store(header().free_chunk.load());
   header().free_chunk.store(unit);
   header().units_free.fetch_add(1);
 }
@@ -251,12 +272,30 @@ BlockCell* Arena::add_cell(Entry& entry, uint32_t blkno) const {
   }
   std::atomic<uint32_t>& slot = chunk == 0 ? entry.first_chunk : directory_slot(directory, chunk);
   uint32_t unit = slot.load();
-  if (unit == 0) {
+  if (const bool is_folded = unit == kFoldedChunk; is_folded || unit == 0) {
     unit = take_chunk();
     if (unit == 0) return nullptr;
+    for (uint32_t i = 0; is_folded && i < kChunkBlocks; ++i) {
+      std::atomic<uint64_t>& word = chunk_cells(unit)[i].word;
+      word.store(end_evict({word.load()}).raw);
+    }
     slot.store(unit);
   }
   return chunk_cells(unit) + blkno % kChunkBlocks;
+}
+
+SeenBlock Arena::touch(Entry& entry, uint32_t blkno) const {
+  for (;;) {
+    const SeenBlock seen = look(entry, blkno);
+    if (seen.cell != nullptr || add_cell(entry, blkno) == nullptr) return seen;
+  }
+}
+
+bool Arena::forget_folded(Entry& entry, uint32_t chunk) const {
+  if (unit_of(entry, chunk * kChunkBlocks) == 0) return true;
+  const ArenaLock lock(header().lock);
+  uint32_t folded = kFoldedChunk;
+  return place(entry, chunk)->compare_exchange_strong(folded, 0);
 }
 
 uint32_t Arena::percent_used() const {
@@ -286,15 +325,6 @@ MappedPath path_of(const EntryKey& key) {
     default: path.kind = PathKind::kRelDir; break;
   }
   return path;
-}
-
-void futex_wait(const std::atomic<uint32_t>& word, uint32_t expected, uint32_t micros) {
-  const timespec timeout{micros / 1000000, static_cast<long>(micros % 1000000) * 1000};
-  syscall(SYS_futex, reinterpret_cast<const uint32_t*>(&word), FUTEX_WAIT, expected, &timeout, nullptr, 0);
-}
-
-void futex_wake(const std::atomic<uint32_t>& word, int count) {
-  syscall(SYS_futex, reinterpret_cast<const uint32_t*>(&word), FUTEX_WAKE, count, nullptr, nullptr, 0);
 }
 
 }  // namespace helium::vfs

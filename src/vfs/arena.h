@@ -7,6 +7,8 @@
 //   hash heads        u32 per bucket: first entry of the chain
 //   entries           64 bytes each: files, relations, databases; entry 0 unused
 //   units             1 KiB each: chunks of 64 block cells, and chunk directories (8 units); unit 0 unused
+//   sample            what an errand has found (Sample)
+//   block slots       owners, heat and free bits of the slots of cache/blocks (block_slots.h)
 // Positions inside are indexes, never pointers: processes map the arena where they like.
 //
 // What a removed file had serves others at once; nobody is waited for. Memory keeps its type (an entry, a cell, a
@@ -30,6 +32,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "vfs/block_slots.h"
 #include "vfs/block_state.h"
 #include "vfs/path_map.h"
 
@@ -51,7 +54,8 @@ enum class MailKind : uint32_t {
   kResolve = 1,  // entry: a relation; make all of its forks known
   kFetch = 2,    // entry: a file; make block `blkno` present
   kList = 3,     // entry: a database; make all of its relations known
-  kRoom = 4,     // make room on the disk for `blkno` blocks more; 0: for blocks that have their place in a file
+  kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
+  kSlot = 16,    // free a slot for the Need `blkno`; EAGAIN: soon
 };
 struct MailWord {
   uint32_t raw = 0;
@@ -115,6 +119,11 @@ struct EntryRef {
 inline constexpr uint32_t kFlagResolved = 1;   // relation: every fork is known; database: all relations are
 inline constexpr uint32_t kFlagLocal = 2;      // file: created here; database: made here, storage has nothing
 inline constexpr uint32_t kFlagUnlogged = 4;   // main fork that was made from the init fork
+inline constexpr uint32_t kFlagNamed = 8;      // file: its name is in the cache folder
+inline constexpr uint32_t kFlagStored = 16;    // local file: storage was seen to have blocks of it
+
+// In the place of a chunk's unit: all of its blocks are absent.
+inline constexpr uint32_t kFoldedChunk = UINT32_MAX;
 
 struct alignas(64) Entry {
   SharedKey key;                        // constant during a life; of kind none: free
@@ -126,15 +135,40 @@ struct alignas(64) Entry {
   std::atomic<uint32_t> limit;          // leading blocks of this file that storage provides; only ever falls
   std::atomic<uint32_t> first_chunk;    // unit of the chunk of blocks 0..63
   std::atomic<uint32_t> directory;      // first unit of the directory: u32 per chunk, for all others
-  std::atomic<uint64_t> size_lsn;       // insert position at the last change of size
+  std::atomic<uint64_t> size;           // life << 32 | bytes: who comes late changes nothing
 };
 static_assert(sizeof(Entry) == 64);
 
 struct BlockCell {
-  std::atomic<uint64_t> word;          // BlockWord
-  std::atomic<uint64_t> required_lsn;  // insert position at the last write
+  std::atomic<uint64_t> word;   // BlockWord
+  std::atomic<uint32_t> slot;   // present: where its bytes are. Absent: the number of its eviction
+  std::atomic<uint32_t> stamp;  // written: the epoch of the last write (write_clock.h). Else its residue, 0: none
 };
 static_assert(sizeof(BlockCell) * kChunkBlocks == kUnitSize);
+
+// A block as it was at one moment.
+struct SeenBlock {
+  BlockCell* cell = nullptr;  // null: its chunk is untouched, or folded
+  BlockWord word;
+  uint32_t slot = 0;
+  Side side{};
+
+  ReadPlan plan() const { return plan_read(word, side); }
+  bool swap_in(BlockWord next) const {
+    uint64_t raw = word.raw;
+    return cell->word.compare_exchange_strong(raw, next.raw);
+  }
+};
+
+// PostgreSQL's state at a moment after the epoch rose (write_clock.h). Whole while `epoch` is the header's.
+struct Sample {
+  std::atomic<uint32_t> epoch;
+  std::atomic<uint32_t> claimed;  // the epoch for which somebody writes here
+  std::atomic<uint64_t> lsn;
+  std::atomic<uint32_t> oldest_xid;  // 0: in recovery
+  std::atomic<uint32_t> count;
+  std::atomic<uint64_t> running[kProcessSlots];
+};
 
 struct ArenaHeader {
   uint64_t magic;
@@ -145,10 +179,14 @@ struct ArenaHeader {
   uint32_t bucket_count, entry_count, unit_count;  // capacities
   uint32_t wal_segment_bytes;
   uint32_t expect_parent;
+  uint32_t block_slot_count;  // capacity
+  uint64_t sample_offset, block_slots_offset;
 
   alignas(64) std::atomic<uint32_t> fence;  // not zero: end yourself
   std::atomic<uint32_t> interception;       // not zero: a postgres saw that its calls come to us
-  std::atomic<uint32_t> disk_full;          // not zero: the reserve for WAL is not whole, no file of blocks may grow
+  std::atomic<uint32_t> disk_full;          // not zero: the reserve for WAL is not whole, the cache does not grow
+  std::atomic<uint32_t> epoch;              // what writes are stamped with; a rise asks for a sample
+  std::atomic<uint32_t> errand_pids[2];     // WAL writer, background writer: SIGURG makes them look
 
   alignas(64) std::atomic<uint32_t> doorbell;  // raised with every post; futex of the agent's workers
   std::atomic<uint32_t> workers_asleep;
@@ -202,7 +240,8 @@ constexpr uint32_t arena_fingerprint() {
       offsetof(ArenaHeader, mail_bits), offsetof(ArenaHeader, hint_head), offsetof(ArenaHeader, hints), offsetof(ArenaHeader, auxiliary_key), offsetof(ArenaHeader, auxiliary_ready),
       offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, life), offsetof(Entry, next),
       offsetof(Entry, lock), offsetof(Entry, life), offsetof(Entry, shape), offsetof(Entry, limit),
-      offsetof(Entry, first_chunk), offsetof(Entry, directory), offsetof(Entry, size_lsn)};
+      offsetof(Entry, first_chunk), offsetof(Entry, directory), offsetof(Entry, size), sizeof(Sample),
+      sizeof(BlockSlots::Head), offsetof(ArenaHeader, epoch), offsetof(ArenaHeader, sample_offset)};
   uint32_t hash = 2166136261u;
   for (const size_t fact : facts) hash = (hash ^ static_cast<uint32_t>(fact)) * 16777619u;
   return hash;
@@ -215,13 +254,16 @@ class Arena {
   Arena() = default;
   explicit Arena(void* base) : base_(static_cast<char*>(base)) {}
 
-  // Fills in the header of a zeroed mapping of `bytes`.
-  static void format(void* base, uint64_t bytes, uint32_t wal_segment_bytes);
+  // Fills in the header of a zeroed mapping of mapping_bytes(): `bytes` are for files and cells.
+  static void format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wal_segment_bytes);
+  static uint64_t mapping_bytes(uint64_t bytes, uint32_t block_slots);
 
   explicit operator bool() const { return base_ != nullptr; }
   ArenaHeader& header() const { return *reinterpret_cast<ArenaHeader*>(base_); }
   ProcessSlot& slot(uint32_t index) const { return at<ProcessSlot>(header().slots_offset, index); }
   Entry& entry(uint32_t index) const { return at<Entry>(header().entries_offset, index); }
+  Sample& sample() const { return at<Sample>(header().sample_offset, 0); }
+  BlockSlots block_slots() const { return {base_ + header().block_slots_offset, header().block_slot_count}; }
 
   // Of an odd life when the file is being removed, or was not there: look again. find_or_add: none only when the arena is full.
   EntryRef find(const EntryKey& key) const;
@@ -240,15 +282,33 @@ class Arena {
   uint32_t flags_of(const EntryKey& key) const;  // 0 if there is no such entry
   // Whether all files of its database have entries, so that what has none does not exist. Entries of databases stay.
   bool is_database_known(const EntryKey& of) const;
+  // A fork of an unlogged relation, but not its init fork.
+  bool is_unlogged(EntryKey file) const;
+
+  // In bytes. A file that was removed has none, and gets none.
+  uint32_t size(EntryRef file) const {
+    const uint64_t both = entry(file.index).size.load(std::memory_order_acquire);
+    return both >> 32 == file.life ? static_cast<uint32_t>(both) : 0;
+  }
+  void raise_size(EntryRef file, uint32_t bytes) const;
+  // Under the entry's lock, or before anybody knows the file.
+  void set_size(EntryRef file, uint32_t bytes) const { entry(file.index).size.store(uint64_t{file.life} << 32 | bytes); }
 
   // Gives the entry to other names, and its chunks and directory to other files. Its life is odd, every cell was discarded
   // since, and nobody else frees it.
   void free(uint32_t index) const;
 
-  // The cell of a block; null if its chunk was never touched. touch: null only when the arena is full, or
+  // The cell of a block; null if its chunk is untouched or folded. touch: null only when the arena is full, or
   // blkno lies beyond a segment.
   BlockCell* cell(const Entry& entry, uint32_t blkno) const;
   BlockCell* touch_cell(Entry& entry, uint32_t blkno) const;
+  // The word was this block's, if the entry's life is the same afterwards. touch: with a cell, as touch_cell.
+  SeenBlock look(const Entry& entry, uint32_t blkno) const;
+  SeenBlock touch(Entry& entry, uint32_t blkno) const;
+  // Under the entry's lock, both. fold: gives a chunk away, all of whose cells the caller holds; its blocks are absent.
+  // forget_folded: they are untouched instead. False: the chunk has cells.
+  void fold(Entry& entry, uint32_t chunk) const { free_chunk(*place(entry, chunk), kFoldedChunk); }
+  bool forget_folded(Entry& entry, uint32_t chunk) const;
   BlockCell* chunk_cells(uint32_t unit) const { return &at<BlockCell>(header().units_offset, uint64_t{unit} * kChunkBlocks); }
 
   uint64_t bytes_used() const;
@@ -262,28 +322,73 @@ class Arena {
   }
   std::atomic<uint32_t>& head(const EntryKey& key) const;
   std::atomic<uint32_t>& directory_slot(uint32_t unit, uint32_t chunk) const;
+  std::atomic<uint32_t>* place(const Entry& entry, uint32_t chunk) const;  // of a chunk's unit; null: there is none yet
+  uint32_t unit_of(const Entry& entry, uint32_t blkno) const;
   BlockCell* add_cell(Entry& entry, uint32_t blkno) const;
   // Under the lock.
   uint32_t take_entry() const;
   uint32_t take_new_units(uint32_t count) const;
   uint32_t take_chunk() const;
   uint32_t take_directory() const;
-  void free_chunk(std::atomic<uint32_t>& slot) const;
+  void free_chunk(std::atomic<uint32_t>& slot, uint32_t instead = 0) const;
 
   char* base_ = nullptr;
 };
 
-inline BlockCell* Arena::cell(const Entry& entry, uint32_t blkno) const {
-  const uint32_t chunk = blkno / kChunkBlocks;
-  uint32_t unit = 0;
-  if (chunk == 0) {
-    unit = entry.first_chunk.load(std::memory_order_acquire);
-  } else if (chunk < kChunksPerFile) {
-    const uint32_t directory = entry.directory.load(std::memory_order_acquire);
-    if (directory != 0) unit = directory_slot(directory, chunk).load(std::memory_order_acquire);
+// The agent's hold on a file's shape. False: somebody is changing it, or the file is gone.
+class TriedShapeLock {
+ public:
+  TriedShapeLock(const Arena& arena, EntryRef file) : lock_(arena.entry(file.index).lock) {
+    uint32_t nobody = 0;
+    is_held_ = lock_.compare_exchange_strong(nobody, arena.header().agent_pid);
+    is_alive_ = is_held_ && arena.is_alive(file);
   }
-  return unit == 0 ? nullptr : chunk_cells(unit) + blkno % kChunkBlocks;
+  ~TriedShapeLock() {
+    if (is_held_) lock_.store(0);
+  }
+  TriedShapeLock(const TriedShapeLock&) = delete;
+  TriedShapeLock& operator=(const TriedShapeLock&) = delete;
+  explicit operator bool() const { return is_alive_; }
+
+ private:
+  std::atomic<uint32_t>& lock_;
+  bool is_held_, is_alive_;
+};
+
+inline std::atomic<uint32_t>* Arena::place(const Entry& entry, uint32_t chunk) const {
+  if (chunk == 0) return const_cast<std::atomic<uint32_t>*>(&entry.first_chunk);
+  const uint32_t directory = entry.directory.load(std::memory_order_acquire);
+  return directory == 0 || chunk >= kChunksPerFile ? nullptr : &directory_slot(directory, chunk);
 }
+
+inline uint32_t Arena::unit_of(const Entry& entry, uint32_t blkno) const {
+  const std::atomic<uint32_t>* unit = place(entry, blkno / kChunkBlocks);
+  return unit == nullptr ? 0 : unit->load();
+}
+
+inline BlockCell* Arena::cell(const Entry& entry, uint32_t blkno) const {
+  const uint32_t unit = unit_of(entry, blkno);
+  return unit == 0 || unit == kFoldedChunk ? nullptr : chunk_cells(unit) + blkno % kChunkBlocks;
+}
+
+inline SeenBlock Arena::look(const Entry& entry, uint32_t blkno) const {
+  for (;;) {
+    SeenBlock seen;
+    const uint32_t unit = unit_of(entry, blkno);
+    if (unit == kFoldedChunk) {
+      seen.word = BlockWord().with(BlockState::kAbsent);
+    } else if (unit != 0) {
+      seen.cell = chunk_cells(unit) + blkno % kChunkBlocks;
+      seen.word = {seen.cell->word.load()};
+      seen.slot = seen.cell->slot.load();
+      // The chunk may have been folded, and serve other blocks by now.
+      if (unit_of(entry, blkno) != unit || seen.cell->word.load() != seen.word.raw) continue;
+    }
+    seen.side = side_of(blkno, entry.limit.load());
+    return seen;
+  }
+}
+
 inline BlockCell* Arena::touch_cell(Entry& entry, uint32_t blkno) const {
   BlockCell* known = cell(entry, blkno);
   return known != nullptr ? known : add_cell(entry, blkno);
@@ -300,15 +405,8 @@ inline EntryKey relation_key(uint32_t spcnode, uint32_t dbnode, uint32_t relnode
   return {EntryKind::kRelation, 0, spcnode, dbnode, relnode, 0};
 }
 inline EntryKey database_key(uint32_t spcnode, uint32_t dbnode) { return {EntryKind::kDatabase, 0, spcnode, dbnode, 0, 0}; }
+// Block numbers of a fork count over its segments.
+inline uint32_t first_blkno(const EntryKey& file) { return file.kind == EntryKind::kSlruFile ? 0 : file.segno * kSegmentBlocks; }
 MappedPath path_of(const EntryKey& key);
-
-// --- futexes on shared memory ---
-// Sleeps while the word holds `expected`, at most `micros`. Spurious returns are normal.
-void futex_wait(const std::atomic<uint32_t>& word, uint32_t expected, uint32_t micros);
-void futex_wake(const std::atomic<uint32_t>& word, int count);
-// The low half of a 64-bit counter.
-inline const std::atomic<uint32_t>& low_half(const std::atomic<uint64_t>& counter) {
-  return *reinterpret_cast<const std::atomic<uint32_t>*>(&counter);
-}
 
 }  // namespace helium::vfs

@@ -147,8 +147,8 @@ class ReuseExplorer {
       case 8: s.name = kNobody, c.pc = scenario_.another_file ? 9 : 10; break;
       case 9: {  // C is made and written
         s.chunk_of_c = take_chunk(s);
-        const WriteStep step = begin_write({s.word[s.chunk_of_c]}, Side::kLocal, WriteKind::kWholeBlock);
-        s.word_of_c = s.word[s.chunk_of_c] = end_write(step.next, step.next).raw;
+        const WriteStep step = begin_write({s.word[s.chunk_of_c]}, Side::kLocal, pg::PageClass::kLogged);
+        s.word_of_c = s.word[s.chunk_of_c] = end_write(step.next).raw;
         c.pc = 10;
         break;
       }
@@ -167,21 +167,21 @@ class ReuseExplorer {
   void step_writer(ReuseState s) {
     Client& w = s.writer;
     switch (w.pc) {
-      case 0: w.pc = s.life != w.life ? 9 : 1; break;  // a removed file's inode is written without asking
+      case 0: w.pc = s.life != w.life ? 9 : 1; break;  // a write to a removed file is dropped
       case 1: w.chunk = touch(s), w.pc = 2; break;
       case 2: w.word = s.word[w.chunk], w.pc = 3; break;
       case 3: w.limit = s.limit, w.pc = 4; break;
       case 4: w.pc = is_alive(s, w) ? 5 : 0; break;
       case 5: {
-        const WriteStep step = begin_write({w.word}, side_of(0, w.limit), WriteKind::kWholeBlock);
-        if (step.plan == WritePlan::kStart && s.word[w.chunk] == w.word) s.word[w.chunk] = w.held = step.next.raw, w.pc = 6;
+        const WriteStep step = begin_write({w.word}, side_of(0, w.limit), pg::PageClass::kLogged);
+        if (step.plan != WritePlan::kWait && s.word[w.chunk] == w.word) s.word[w.chunk] = w.held = step.next.raw, w.pc = 6;
         else w.pc = 2;
         break;
       }
       case 6: s.content[kA] = kWrittenByte, w.pc = 7; break;
       case 7:
         if (s.chunk != w.chunk) return fail("a block was given back while it was written");
-        s.word[w.chunk] = end_write({w.held}, {s.word[w.chunk]}).raw, w.pc = 9;
+        s.word[w.chunk] = end_write({s.word[w.chunk]}).raw, w.pc = 9;
         break;
       default: return;
     }
@@ -223,15 +223,8 @@ class ReuseExplorer {
       case 5: r.limit = s.limit, r.pc = 6; break;
       case 6: r.pc = plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kRead ? 8 : 7; break;
       case 7:
-        if (!is_alive(s, r)) {
-          finish(kError);
-          break;
-        }
-        r.pc = plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kMarkZero ? 11 : 4;  // else somebody fetches it
-        break;
-      case 11:
-        if (s.word[r.chunk] == r.word) s.word[r.chunk] = mark_zero({r.word}).raw;
-        r.pc = 4;
+        if (plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kZeros && s.shape == r.shape) finish(kHoleByte);
+        else r.pc = 1;  // somebody fetches it
         break;
       case 8: r.held = s.content[r.file], r.pc = 9; break;
       case 9:

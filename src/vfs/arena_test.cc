@@ -17,12 +17,12 @@ class ArenaTest : public ::testing::Test {
  protected:
   static constexpr uint64_t kBytes = uint64_t{16} << 20;
   void SetUp() override {
-    base_ = mmap(nullptr, kBytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    base_ = mmap(nullptr, Arena::mapping_bytes(kBytes, 64), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ASSERT_NE(base_, MAP_FAILED);
-    Arena::format(base_, kBytes, 16 << 20);
+    Arena::format(base_, kBytes, 64, 16 << 20);
     arena_ = Arena(base_);
   }
-  void TearDown() override { munmap(base_, kBytes); }
+  void TearDown() override { munmap(base_, Arena::mapping_bytes(kBytes, 64)); }
 
   void* base_ = nullptr;
   Arena arena_;
@@ -123,10 +123,10 @@ void remove(const Arena& arena, EntryRef ref) {
 TEST_F(ArenaTest, WhatARemovedFileHadServesTheNextOne) {
   const EntryRef old = arena_.find_or_add(file(1));
   Entry& entry = arena_.entry(old.index);
-  entry.limit.store(7), entry.flags.store(kFlagLocal), entry.size_lsn.store(9);
+  entry.limit.store(7), entry.flags.store(kFlagLocal), arena_.set_size(old, 9);
   BlockCell* cells[] = {arena_.touch_cell(entry, 1), arena_.touch_cell(entry, 961)};
-  const BlockWord last = begin_write({}, Side::kLocal, WriteKind::kWholeBlock).next;
-  for (BlockCell* cell : cells) cell->word.store(last.raw), cell->required_lsn.store(4711);
+  const BlockWord last = begin_write({}, Side::kLocal, pg::PageClass::kLogged).next;
+  for (BlockCell* cell : cells) cell->word.store(last.raw), cell->stamp.store(4711);
   const uint64_t used = arena_.bytes_used();
   remove(arena_, old);
   EXPECT_FALSE(arena_.find(file(1)));
@@ -138,14 +138,14 @@ TEST_F(ArenaTest, WhatARemovedFileHadServesTheNextOne) {
   EXPECT_EQ(next.index, old.index);
   EXPECT_GT(next.life, old.life);
   EXPECT_EQ(next.life % 2, 0u);
-  EXPECT_EQ(entry.limit.load() + entry.flags.load() + entry.size_lsn.load(), 0u);
+  EXPECT_EQ(entry.limit.load() + entry.flags.load() + static_cast<uint32_t>(entry.size.load()), 0u);
   EXPECT_EQ(arena_.cell(entry, 1), nullptr);
   EXPECT_EQ(arena_.cell(entry, 961), nullptr);
   for (const uint32_t blkno : {1u, 961u}) {
     const BlockCell* cell = arena_.touch_cell(entry, blkno);
     EXPECT_EQ(BlockWord{cell->word.load()}.state(), BlockState::kUntouched);
     EXPECT_GT(BlockWord{cell->word.load()}.generation(), last.generation()) << "no word comes twice";
-    EXPECT_EQ(cell->required_lsn.load(), 0u);
+    EXPECT_EQ(cell->stamp.load(), 0u);
   }
   EXPECT_EQ(arena_.bytes_used(), used);
 }
@@ -204,7 +204,7 @@ static_assert(offsetof(ArenaHeader, mail_bits) == 448);
 static_assert(offsetof(ArenaHeader, hint_head) == 960 && offsetof(ArenaHeader, hints) == 968);
 static_assert(offsetof(ArenaHeader, auxiliary_key) == 3072 && offsetof(ArenaHeader, auxiliary_ready) == 3104);
 static_assert(offsetof(ProcessSlot, mail) == 4 && offsetof(ProcessSlot, blkno) == 16 && offsetof(ProcessSlot, life) == 20);
-static_assert(offsetof(Entry, flags) == 24 && offsetof(Entry, shape) == 36 && offsetof(Entry, size_lsn) == 56);
+static_assert(offsetof(Entry, flags) == 24 && offsetof(Entry, shape) == 36 && offsetof(Entry, size) == 56);
 
 TEST(BlockWord, TheWorkedExampleOfTheDocument) {
   const BlockWord word{0x18000B};

@@ -1,14 +1,16 @@
-// Goal: whatever the interleaving of PostgreSQL's reads, writes, truncations, extensions and re-creations with
+// Goal: whatever the interleaving of PostgreSQL's reads, writes, truncations and extensions with
 //   the agent's fills and evictions, a read gives the block as some operation between the last one completed when
-//   the read began and the last one started when it ended left it; and a fill never makes a file longer.
+//   the read began and the last one started when it ended left it; and no slot is lost, or has two owners.
 // Method: an explicit-state search. Each actor is a little program whose steps are single atomic actions (a load,
 //   a compare-and-swap, a system call), written as the production code does them, over the pure functions
 //   of block_state.h. Every reachable state is visited once. Planted bugs must be found by the same search.
+//   Files that are removed and made again: arena_model_test.cc.
 
 #include "vfs/block_state.h"
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cstring>
 #include <string>
 #include <vector>
@@ -18,7 +20,7 @@
 namespace helium::vfs {
 namespace {
 
-enum class Op : uint8_t { kWrite, kTruncate, kExtend, kRecreate };
+enum class Op : uint8_t { kWrite, kWriteZeros, kFailedWrite, kTruncate, kExtend };
 
 enum class Bug {
   kNone,
@@ -27,16 +29,20 @@ enum class Bug {
   kEvictIgnoresPins,
   kTruncateLimitLast,      // the truncation lowers the limit after it has visited the blocks
   kNoGenerations,          // the second look compares states only
-  kWriterShowsHole,        // a write into an absent block makes it present at once
+  kWriterShowsSlot,        // a write into an absent block makes it present at once
   kTruncateIgnoresFill,    // the truncation does not wait for a block that is being filled
-  kAbsentIsZeroPage,       // reading an absent block gives the hole
+  kAbsentIsZeroPage,       // reading an absent block gives zeros
   kReaderIgnoresShape,     // a truncation that is under way goes unnoticed
-  kReaderIgnoresLife,      // an fd of a removed file is used with the new file's states
+  kSlotFreedEarly,         // before the generation has risen
+  kJudgedBeforeEvicting,   // a write in place may come between
+  kFailedWriteIsAbsent,    // whatever the block was before
+  kZerosMayLeave,          // written over a present block
 };
 
-constexpr uint8_t kHole = 0xFE;  // content of a place in a file that nobody wrote: reads as zeros
+constexpr uint8_t kZeroPage = 0xFE;
+constexpr uint8_t kStranger = 0xFB;  // what is in a free slot: another block may have it at once
 constexpr uint8_t kEof = 0xFD;
-constexpr uint8_t kEio = 0xFC;
+constexpr int kSlots = 4;
 constexpr int kFillers = 2;
 constexpr size_t kStatesMax = 3'000'000;  // of one scenario
 
@@ -52,28 +58,30 @@ struct Scenario {
 struct State {
   // shared memory and disk
   uint64_t word;
-  uint8_t limit, life, shape, required;
-  bool chunk;   // the block's cell exists; a truncation skips those that do not
-  int8_t path;  // inode that the name leads to, -1 none
-  uint8_t size[3], content[3];
+  uint8_t slot, stamp;  // the stamp is the version
+  uint8_t limit, shape, size;
+  bool chunk;  // the block's cell exists; a truncation skips those that do not
+  bool is_taken[kSlots];
+  uint8_t content[kSlots];
+  uint8_t stored;  // the oldest version that storage may give: what the evictor has made sure of
   // ghosts
   uint8_t started, completed;
   // PostgreSQL writing: one process after another, as its locks make it
   struct Writer {
     uint64_t word, held;
-    uint8_t pc, op, limit, fd;
+    uint8_t pc, op, limit, slot;
   } writer;
   struct Reader {
     uint64_t word;
-    uint8_t pc, reads, limit, value, floor, fd, life, shape;
+    uint8_t pc, reads, slot, value, floor, shape;
   } reader;
   struct Filler {
     uint64_t ticket, mine;
-    uint8_t pc, limit, page;
+    uint8_t pc, slot, page;
   } filler[kFillers];
   struct Evicter {
     uint64_t word;
-    uint8_t pc;
+    uint8_t pc, slot, stamp;
   } evicter;
   uint8_t fills_left, evictions_left;
 };
@@ -89,9 +97,9 @@ class Explorer {
     std::memset(&first, 0, sizeof first);
     if (scenario_.storage_has_it) {
       first.limit = 1;
-      first.size[0] = 1;
+      first.size = 1;
     }
-    for (uint8_t& content : first.content) content = kHole;
+    for (uint8_t& content : first.content) content = kStranger;
     first.reader.reads = 1;
     first.fills_left = 2;
     first.evictions_left = static_cast<uint8_t>(scenario_.evictions);
@@ -110,7 +118,25 @@ class Explorer {
   size_t reads_checked() const { return reads_checked_; }
 
  private:
-  void visit(const State& state) { search_.visit(state); }
+  void visit(const State& s) {
+    const bool is_at_rest = s.writer.pc + s.filler[0].pc + s.filler[1].pc + s.evicter.pc == 0;
+    const bool is_present = BlockWord{s.word}.state() == BlockState::kPresent;
+    if (is_at_rest && std::count(s.is_taken, s.is_taken + kSlots, true) != is_present) fail("a slot is lost");
+    search_.visit(s);
+  }
+  static uint8_t take(State& s) {
+    bool* slot = std::find(s.is_taken, s.is_taken + kSlots - 1, false);
+    *slot = true;
+    return static_cast<uint8_t>(slot - s.is_taken);
+  }
+  void give(State& s, uint8_t slot) {
+    if (!s.is_taken[slot]) fail("a slot is freed twice");
+    s.is_taken[slot] = false, s.content[slot] = kStranger;
+  }
+  void put(State& s, uint8_t slot, uint8_t content) {
+    if (!s.is_taken[slot]) fail("another block's slot is written");
+    s.content[slot] = content;
+  }
   void fail(const std::string& what) {
     if (failure_.empty()) failure_ = scenario_.name + ": " + what;
   }
@@ -122,8 +148,9 @@ class Explorer {
     switch (scenario_.ops[static_cast<size_t>(version - 1)]) {
       case Op::kWrite: return value == version;
       case Op::kTruncate: return value == kEof;
-      case Op::kExtend: return value == kHole;
-      case Op::kRecreate: return value == kEof || value == kEio;
+      case Op::kWriteZeros:
+      case Op::kExtend: return value == kZeroPage;
+      case Op::kFailedWrite: return looks_like(version - 1, value);
     }
     return false;
   }
@@ -137,229 +164,150 @@ class Explorer {
 
   // --- actors ---
   void step_writer(State s) {
-    auto& w = s.writer;
-    if (w.op >= scenario_.ops.size()) return;
-    const auto version = static_cast<uint8_t>(w.op + 1);
-    const auto done = [&] {
-      s.completed = version;
-      const uint8_t fd = w.fd;
-      w = {};
-      w.op = version;
-      w.fd = fd;
-    };
-    s.started = version;
-    switch (scenario_.ops[w.op]) {
-      case Op::kWrite:
-        switch (w.pc) {
-          case 0: s.chunk = true, w.word = s.word, w.pc = 1; break;
-          case 1: w.limit = s.limit, w.pc = 2; break;
-          case 2: {
-            WriteStep step = begin_write({w.word}, side(w.limit), WriteKind::kWholeBlock);
-            if (step.plan != WritePlan::kStart || s.word != w.word) {
-              w.pc = 0;
-              break;
-            }
-            if (bug_ == Bug::kWriterShowsHole && step.next.state() == BlockState::kFilling)
-              step.next = {step.next.with(BlockState::kPresent).raw + BlockWord::kPinOne};
-            s.word = w.held = step.next.raw;
-            s.required = version;  // nobody looks at it while we hold the block
-            w.pc = 4;
-            break;
-          }
-          case 4: s.content[w.fd] = version, s.size[w.fd] = 1, w.pc = 5; break;
-          case 5:
-            if (BlockWord now{s.word}; now.state() != BlockWord{w.held}.state() ||
-                                       (now.state() == BlockState::kPresent && now.pins() == 0))
-              fail("a block was taken from the process that writes it");
-            s.word = end_write({w.held}, {s.word}).raw, done();
-            break;
-        }
-        break;
-      case Op::kTruncate:
-      case Op::kRecreate: {
-        const bool recreate = scenario_.ops[w.op] == Op::kRecreate;
-        switch (w.pc) {
-          case 0: s.life = static_cast<uint8_t>(s.life + recreate), w.pc = 7; break;
-          case 7: ++s.shape, w.pc = 1; break;
-          case 1: if (bug_ != Bug::kTruncateLimitLast) s.limit = 0; w.pc = 2; break;
-          case 2: w.word = s.word, w.pc = s.chunk ? 3 : 4; break;
-          case 3: {
-            auto next = discard({w.word});
-            if (!next && bug_ == Bug::kTruncateIgnoresFill) next = BlockWord{w.word}.with(BlockState::kZero).next_generation();
-            if (!next || s.word != w.word) {
-              w.pc = 2;
-              break;
-            }
-            s.word = next->raw;
-            w.pc = 4;
-            break;
-          }
-          case 4:
-            s.limit = 0;
-            if (recreate) {
-              s.path = -1;
-            } else {
-              s.size[w.fd] = 0;
-              s.content[w.fd] = kHole;
-            }
-            w.pc = 8;
-            break;
-          case 8: ++s.shape, w.pc = 5; break;
-          case 5: s.life = static_cast<uint8_t>(s.life + recreate), w.pc = 6; break;
-          case 6:
-            if (recreate) s.path = static_cast<int8_t>(++w.fd);  // a new, empty inode
-            done();
-            break;
-        }
-        break;
-      }
-      case Op::kExtend: s.size[w.fd] = 1, done(); break;
+    if (s.writer.op >= scenario_.ops.size()) return;
+    const Op op = scenario_.ops[s.writer.op];
+    s.started = static_cast<uint8_t>(s.writer.op + 1);
+    if (op == Op::kExtend) s.size = 1;
+    if (op == Op::kExtend || (op == Op::kTruncate ? step_truncation(s) : step_write(s, op))) {
+      s.writer = {};
+      s.writer.op = s.completed = s.started;
     }
     visit(s);
   }
 
-  void step_reader(State s) {
-    auto& r = s.reader;
-    const auto finish = [&](uint8_t value) {
-      r.value = value;
-      check_read(s);
-      const auto reads = static_cast<uint8_t>(r.reads - 1);
-      r = {};
-      r.reads = reads;
-    };
-    if (r.reads == 0) return;
-    switch (r.pc) {
-      case 0:  // open: the life, the inode, the life again
-        r.floor = s.completed;
-        r.life = s.life;
-        if (s.life % 2 == 0) r.pc = 1;
-        break;
-      case 1:
-        if (s.path < 0) finish(kEof);  // no such file
-        else r.fd = static_cast<uint8_t>(s.path), r.pc = 2;
-        break;
-      case 2: r.pc = s.life == r.life ? 3 : 0; break;
-      case 3:
-        r.shape = s.shape;
-        if (s.shape % 2 == 0) r.pc = 9;
-        break;
-      case 9:
-        if (s.life != r.life && bug_ != Bug::kReaderIgnoresLife) finish(kEio);
-        else r.pc = 4;
-        break;
-      case 4: s.chunk = true, r.word = s.word, r.pc = 5; break;
-      case 5: r.limit = s.limit, r.pc = 6; break;
-      case 6:
-        switch (plan_read({r.word}, side(r.limit))) {
-          case ReadPlan::kRead: r.pc = 7; break;
-          case ReadPlan::kMarkZero:
-            if (s.word == r.word) s.word = mark_zero({r.word}).raw;
-            r.pc = 4;
-            break;
-          case ReadPlan::kFetch:
-            if (bug_ == Bug::kAbsentIsZeroPage) r.pc = 7;
-            else r.pc = 4;  // somebody fetches it sooner or later
-            break;
-          case ReadPlan::kWait: r.pc = 4; break;
-        }
-        break;
-      case 7: r.value = s.size[r.fd] == 0 ? kEof : s.content[r.fd], r.pc = 8; break;
-      case 8: {
-        bool valid = still_valid({r.word}, {s.word});
-        if (bug_ == Bug::kNoLookAfterRead || bug_ == Bug::kAbsentIsZeroPage) valid = true;
-        if (s.shape != r.shape && bug_ != Bug::kReaderIgnoresShape) valid = false;
-        if (bug_ == Bug::kNoGenerations) valid = still_valid({s.word}, {s.word});
-        if (valid) finish(r.value);
-        else r.pc = 3;
+  // True: it is done.
+  bool step_write(State& s, Op op) {
+    auto& w = s.writer;
+    const bool is_new = BlockWord{w.word}.state() != BlockState::kPresent;
+    switch (w.pc++) {
+      case 0: s.chunk = true, w.word = s.word, w.slot = s.slot; break;
+      case 1: w.limit = s.limit; break;
+      case 2: {
+        WriteStep step =
+            begin_write({w.word}, side(w.limit), op == Op::kWriteZeros ? pg::PageClass::kZeros : pg::PageClass::kLogged);
+        if (step.plan == WritePlan::kWait || s.word != w.word) return w.pc = 0, false;
+        if (step.plan == WritePlan::kZeros) w.pc = 6;
+        if (step.plan == WritePlan::kNewSlot) w.slot = take(s);
+        if (bug_ == Bug::kWriterShowsSlot && step.plan == WritePlan::kNewSlot)
+          s.slot = w.slot, step.next = {step.next.with(BlockState::kPresent).raw + BlockWord::kPinOne};
+        s.word = w.held = step.next.raw;
         break;
       }
+      case 3:
+        if (op != Op::kFailedWrite) put(s, w.slot, op == Op::kWrite ? s.started : kZeroPage);
+        if (op != Op::kFailedWrite || !is_new) break;
+        s.word = bug_ == Bug::kFailedWriteIsAbsent ? end_evict({s.word}).raw : abort_write({w.word}).raw;
+        return give(s, w.slot), true;
+      case 4: s.slot = w.slot, s.size = 1, s.stamp = op == Op::kWrite ? s.started : s.stamp; break;
+      case 5:
+        if (s.word != w.held) fail("a block was taken from the process that writes it");
+        return s.word = end_write({s.word}).raw, true;
+      case 6: return s.size = 1, true;
+    }
+    return false;
+  }
+
+  bool step_truncation(State& s) {
+    auto& w = s.writer;
+    switch (w.pc++) {
+      case 0: ++s.shape; break;
+      case 1: if (bug_ != Bug::kTruncateLimitLast) s.limit = 0; break;
+      case 2: w.word = s.word, w.slot = s.slot, w.pc = s.chunk ? 3 : 5; break;
+      case 3: {
+        auto next = discard({w.word});
+        if (!next && bug_ == Bug::kTruncateIgnoresFill) next = BlockWord{w.word}.with(BlockState::kZero).next_generation();
+        if (!next || s.word != w.word) w.pc = 2;
+        else s.word = next->raw;
+        break;
+      }
+      case 4: if (BlockWord{w.word}.state() == BlockState::kPresent) give(s, w.slot); break;
+      case 5: s.limit = s.size = 0; break;
+      case 6: return ++s.shape, true;
+    }
+    return false;
+  }
+
+  void step_reader(State s) {
+    auto& r = s.reader;
+    if (r.reads == 0) return;
+    const auto again = [&] { r = {.word = 0, .pc = 1, .reads = r.reads, .slot = 0, .value = 0, .floor = r.floor, .shape = 0}; };
+    switch (r.pc++) {
+      case 0: r.floor = s.completed; break;
+      case 1:
+        if (s.shape % 2 != 0) return;
+        r.shape = s.shape;
+        break;
+      case 2: if (s.size == 0) r.value = kEof, r.pc = 7; break;
+      case 3: r.word = s.word, r.slot = s.slot; break;  // Arena::look
+      case 4: {
+        const ReadPlan plan = plan_read({r.word}, side(s.limit));
+        if (plan == ReadPlan::kZeros || (plan == ReadPlan::kFetch && bug_ == Bug::kAbsentIsZeroPage)) r.value = kZeroPage, r.pc = 7;
+        else if (plan != ReadPlan::kRead) again();  // somebody fetches it sooner or later
+        break;
+      }
+      case 5: r.value = s.content[r.slot]; break;
+      case 6:
+        if (bug_ != Bug::kNoLookAfterRead && !still_valid({bug_ == Bug::kNoGenerations ? s.word : r.word}, {s.word})) again();
+        break;
+      case 7:
+        if (s.shape != r.shape && bug_ != Bug::kReaderIgnoresShape) again();
+        else check_read(s), r = {};
+        break;
     }
     visit(s);
   }
 
   void step_filler(State s, int which) {
     auto& f = s.filler[which];
-    switch (f.pc) {
+    switch (f.pc++) {
       case 0:  // asked for, or read ahead for nobody
         if (s.fills_left == 0) return;
-        s.chunk = true, f.ticket = s.word, f.pc = 1;
+        s.chunk = true, f.ticket = s.word;
         break;
-      case 1:
-        f.limit = s.limit;
-        if (!fetchable({f.ticket}, side(f.limit))) {
-          f = {};
-          break;
-        }
-        --s.fills_left;
-        f.page = s.required;  // the oldest answer that storage may give; it may come at any later time
-        f.pc = 3;
+      case 1:  // the answer may come at any later time
+        if (fetchable({f.ticket}, side(s.limit))) --s.fills_left, f.page = s.stored;
+        else f = {};
+        break;
+      case 2:
+        if (bug_ == Bug::kFillTakesAnyWord && fetchable({s.word}, side(s.limit))) f.ticket = s.word;
+        if (s.word != f.ticket) f = {};
+        else s.word = f.mine = begin_fill({f.ticket}).raw, f.slot = take(s);
         break;
       case 3:
-        if (bug_ == Bug::kFillTakesAnyWord) {
-          f.ticket = s.word;
-          if (BlockWord{s.word}.pins() != 0) return;
-        }
-        if (s.word != f.ticket) f = {};
-        else s.word = f.mine = begin_fill({f.ticket}).raw, f.pc = 4;
+        if (!fetchable({f.ticket}, side(s.limit))) s.word = abort_fill({f.mine}, Side::kLocal).raw, give(s, f.slot), f = {};
         break;
-      case 4:
-        f.limit = s.limit;
-        if (BlockWord{f.ticket}.state() == BlockState::kUntouched && side(f.limit) == Side::kLocal) {
-          s.word = abort_fill({f.mine}, Side::kLocal).raw;
-          f = {};
-        } else {
-          f.pc = 5;
-        }
-        break;
-      case 5: {
-        if (s.path < 0) {
-          fail("a fill found no file");
-          return;
-        }
-        const auto inode = static_cast<size_t>(s.path);
-        if (s.size[inode] == 0) {
-          fail("a fill made the file longer");
-          return;
-        }
-        s.content[inode] = f.page, f.pc = 6;
-        break;
-      }
-      case 6: s.word = end_fill({f.mine}).raw, f = {}; break;
+      case 4: put(s, f.slot, f.page), s.slot = f.slot; break;
+      case 5: s.word = end_fill({f.mine}).raw, f = {}; break;
     }
     visit(s);
   }
 
   void step_evicter(State s) {
     auto& e = s.evicter;
-    switch (e.pc) {
+    switch (e.pc++) {
       case 0:
-        if (s.evictions_left == 0) return;
-        e.word = s.word, e.pc = 1;
+        if (s.evictions_left == 0 || BlockWord{s.word}.state() != BlockState::kPresent) return;
+        e.word = s.word, e.slot = s.slot, e.stamp = s.stamp;
+        if (bug_ == Bug::kSlotFreedEarly) s.content[e.slot] = kStranger;
         break;
       case 1: {
         auto next = begin_evict({e.word});
-        if (!next && bug_ == Bug::kEvictIgnoresPins && BlockWord{e.word}.state() == BlockState::kPresent)
-          next = BlockWord{e.word}.with(BlockState::kEvicting).next_generation();
+        if (!next && bug_ == Bug::kEvictIgnoresPins) next = BlockWord{e.word}.with(BlockState::kEvicting).next_generation();
         if (!next || s.word != e.word) e = {};
-        else s.word = e.word = next->raw, --s.evictions_left, e.pc = 2;
+        else s.word = e.word = next->raw, --s.evictions_left;
         break;
       }
-      case 2:
-        // The required LSN may be committed or not; WAL goes before data, so storage may have a version that is
-        // being written.
-        {
-          State canceled = s;
-          canceled.word = cancel_evict({s.word}).raw;
-          canceled.evicter = {};
-          visit(canceled);
-        }
-        e.pc = 3;
+      case 2: {  // storage may have what was stamped, or not
+        State canceled = s;
+        canceled.word = cancel_evict({e.word}).raw;
+        canceled.evicter = {};
+        visit(canceled);
+        if (BlockWord{e.word}.kept() && bug_ != Bug::kZerosMayLeave) return;
+        s.stored = bug_ == Bug::kJudgedBeforeEvicting ? e.stamp : s.stamp;
         break;
-      case 3:
-        if (s.path >= 0) s.content[static_cast<size_t>(s.path)] = kHole;
-        e.pc = 4;
-        break;
-      case 4: s.word = end_evict({s.word}).raw, e = {}; break;
+      }
+      case 3: s.word = end_evict({e.word}).raw; break;
+      case 4: give(s, e.slot), e = {}; break;
     }
     visit(s);
   }
@@ -377,8 +325,9 @@ const std::vector<Scenario>& scenarios() {
       {"truncate and extend", true, 1, 1, {kTruncate, kExtend}},
       {"write, truncate, extend", true, 1, 0, {kWrite, kTruncate, kExtend}},
       {"truncate and write", true, 1, 0, {kTruncate, kWrite}},
-      {"remove, create, write", true, 1, 0, {kRecreate, kWrite}},
-      {"remove, create, extend", true, 1, 1, {kRecreate, kExtend}},
+      {"zeros, write", true, 1, 1, {kWriteZeros, kWrite}},
+      {"a write over zeros fails", true, 1, 1, {kTruncate, kExtend, kFailedWrite}},
+      {"a write fails, and is made again", true, 1, 1, {kFailedWrite, kWrite}},
       {"new file: write, write", false, 1, 1, {kWrite, kWrite}},
       {"new file: extend, write, truncate", false, 1, 1, {kExtend, kWrite, kTruncate}},
       // The large ones last: planted bugs are mostly found before.
@@ -406,38 +355,31 @@ TEST(BlockState, EveryInterleavingGivesEveryReaderTheBlock) {
     std::printf("%s: %zu states\n", scenario.name.c_str(), explorer.states());
   }
   RecordProperty("states", static_cast<int>(states));
-  EXPECT_GT(states, 100'000u);
+  EXPECT_GT(states, 50'000u);
 }
 
 TEST(BlockState, TheSearchFindsPlantedBugs) {
   for (const Bug bug : {Bug::kNoLookAfterRead, Bug::kFillTakesAnyWord, Bug::kEvictIgnoresPins,
-                        Bug::kTruncateLimitLast, Bug::kNoGenerations, Bug::kWriterShowsHole, Bug::kTruncateIgnoresFill,
-                        Bug::kAbsentIsZeroPage, Bug::kReaderIgnoresShape, Bug::kReaderIgnoresLife})
+                        Bug::kTruncateLimitLast, Bug::kNoGenerations, Bug::kWriterShowsSlot, Bug::kTruncateIgnoresFill,
+                        Bug::kAbsentIsZeroPage, Bug::kReaderIgnoresShape, Bug::kSlotFreedEarly, Bug::kJudgedBeforeEvicting,
+                        Bug::kFailedWriteIsAbsent, Bug::kZerosMayLeave})
     EXPECT_NE(first_failure(bug), "") << "bug " << static_cast<int>(bug);
 }
 
 TEST(BlockState, AWordKeepsItsFieldsApart) {
   BlockWord word = BlockWord{}.with(BlockState::kPresent);
-  for (int i = 0; i < 0xFFFF; ++i) {
-    const WriteStep step = begin_write(word, Side::kLocal, WriteKind::kWholeBlock);
-    ASSERT_EQ(step.plan, WritePlan::kStart);
+  for (uint32_t i = 0; i < BlockWord::kPinsMax; ++i) {
+    const WriteStep step = begin_write(word, Side::kLocal, pg::PageClass::kLogged);
+    ASSERT_EQ(step.plan, WritePlan::kInPlace);
     word = step.next;
   }
-  EXPECT_EQ(word.pins(), 0xFFFFu);
-  EXPECT_EQ(begin_write(word, Side::kLocal, WriteKind::kWholeBlock).plan, WritePlan::kWait);
+  EXPECT_EQ(word.pins(), BlockWord::kPinsMax);
+  EXPECT_EQ(begin_write(word, Side::kLocal, pg::PageClass::kLogged).plan, WritePlan::kWait);
   EXPECT_EQ(word.state(), BlockState::kPresent);
   EXPECT_EQ(word.generation(), 0u);
   EXPECT_TRUE(word.written());
-  EXPECT_EQ(word.next_generation().pins(), 0xFFFFu);
-}
-
-TEST(BlockState, APartOfAnAbsentBlockIsFetchedBeforeItIsWritten) {
-  const BlockWord untouched;
-  EXPECT_EQ(begin_write(untouched, Side::kStorageProvides, WriteKind::kPartOfBlock).plan, WritePlan::kFetch);
-  EXPECT_EQ(begin_write(untouched, Side::kLocal, WriteKind::kPartOfBlock).plan, WritePlan::kStart);
-  const BlockWord absent = untouched.with(BlockState::kAbsent);
-  EXPECT_EQ(begin_write(absent, Side::kStorageProvides, WriteKind::kPartOfBlock).plan, WritePlan::kFetch);
-  EXPECT_EQ(begin_write(absent, Side::kLocal, WriteKind::kPartOfBlock).plan, WritePlan::kFetch);
+  EXPECT_FALSE(word.kept());
+  EXPECT_EQ(word.next_generation().pins(), BlockWord::kPinsMax);
 }
 
 }  // namespace

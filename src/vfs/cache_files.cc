@@ -2,25 +2,18 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/falloc.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <fmt/format.h>
 
 #include "base/check.h"
+#include "vfs/file_names.h"
 #include "vfs/tablespace_files.h"
 #include "vfs/wal_reserve.h"
 
 namespace helium::vfs {
 namespace {
-
-struct Name {
-  explicit Name(const EntryKey& key) { format_cache_path(path_of(key), text); }
-  char text[kCachePathMax];
-};
-
-constexpr int kAttempts = 8;  // on a full disk
 
 EntryKey fork_key(const EntryKey& relation, int fork, uint32_t segno) {
   return {EntryKind::kRelFile, static_cast<uint8_t>(fork), relation.spcnode, relation.dbnode, relation.relnode, segno};
@@ -31,82 +24,78 @@ EntryKey fork_key(const EntryKey& relation, int fork, uint32_t segno) {
 Status CacheFiles::make_folders() {
   for (const char* folder : {"base", "global", "pg_xact", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets",
                              "pg_commit_ts"})
-    if (mkdirat(cache_dir_.get(), folder, 0700) != 0 && errno != EEXIST)
+    if (mkdirat(cache_dir_fd_, folder, 0700) != 0 && errno != EEXIST)
       return fail_errno(std::string("make cache folder ") + folder, errno);
   return {};
 }
 
 Status CacheFiles::make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path) {
-  if (vfs::make_tablespace(cache_dir_.get(), oid, location.c_str(), nullptr, link_path.c_str()) != 0)
+  if (vfs::make_tablespace(cache_dir_fd_, oid, location.c_str(), nullptr, link_path.c_str()) != 0)
     return fail_errno(fmt::format("make the local folder of tablespace {} with location '{}'", oid, location), errno);
   return {};
 }
 
 Status CacheFiles::make_database_folder(uint32_t spcnode, uint32_t dbnode) {
-  if (make_cache_folder(cache_dir_.get(), spcnode, dbnode, 0700) != 0)
+  if (make_cache_folder(cache_dir_fd_, spcnode, dbnode, 0700) != 0)
     return fail_errno(fmt::format("make cache folder of database {} in tablespace {}", dbnode, spcnode), errno);
   return {};
 }
 
-// Does `write` again as long as a full disk has no room for its bytes and makes some.
-template <typename Write>
-auto CacheFiles::with_room(uint64_t bytes, Write write) {
-  auto result = write();
-  for (int attempt = 1; attempt < kAttempts && more_room_; ++attempt) {
-    const int saved = errno;
-    const bool full = result < 0 ? is_disk_full(saved) : static_cast<uint64_t>(result) < bytes;
-    const bool again = full && more_room_();
-    errno = result < 0 ? saved : ENOSPC;
-    if (!again) break;
-    result = write();
-  }
-  return result;
-}
-
-Result<Fd> CacheFiles::create_sized(const EntryKey& key, uint64_t bytes) {
-  const Name name(key);
+Status CacheFiles::make_name(const EntryKey& key) {
+  const std::string name = name_of(key);
   const auto create = [&] {
-    return Fd(with_room(0, [&] { return openat(cache_dir_.get(), name.text, O_RDWR | O_CREAT | O_CLOEXEC, 0600); }));
+    return static_cast<bool>(Fd(openat(cache_dir_fd_, name.c_str(), O_RDONLY | O_CREAT | O_CLOEXEC, 0600)));
   };
-  Fd fd = create();
-  if (!fd && errno == ENOENT && key.kind == EntryKind::kRelFile) {
-    if (with_room(0, [&] { return make_cache_folder(cache_dir_.get(), key.spcnode, key.dbnode, 0700); }) != 0)
-      return fail_errno(std::string("make cache folder of ") + name.text, errno);
-    fd = create();
+  const auto make = [&] {
+    return create() || (errno == ENOENT && key.kind == EntryKind::kRelFile &&
+                        make_cache_folder(cache_dir_fd_, key.spcnode, key.dbnode, 0700) == 0 && create());
+  };
+  if (make()) return {};
+  if (is_disk_full(errno) && release_wal_reserve(cache_dir_fd_, kBlockSize)) {  // a folder needs a block
+    arena_.header().disk_full.store(1);
+    if (make()) return {};
   }
-  if (!fd) return fail_errno(std::string("create cache file ") + name.text, errno);
-  if (ftruncate(fd.get(), static_cast<off_t>(bytes)) != 0)
-    return fail_errno(std::string("size cache file ") + name.text, errno);
-  return fd;
+  return fail_errno("create cache file " + name, errno);
 }
 
 Status CacheFiles::make_file(const EntryKey& key, uint32_t nblocks) {
   const EntryRef file = arena_.find_or_add(key);
   if (!file) return fail(ErrorCode::kNoSpace, "the shared arena is full");
-  HELIUM_TRY(create_sized(key, uint64_t{nblocks} * kBlockSize));
+  HELIUM_TRY(make_name(key));
   arena_.entry(file.index).limit.store(nblocks);
+  arena_.set_size(file, nblocks * kBlockSize);
+  arena_.entry(file.index).flags.fetch_or(kFlagNamed);
+  return {};
+}
+
+std::optional<uint32_t> CacheFiles::take_slot(Need need, BlockSlots::Owner owner, Heat heat) {
+  do {
+    if (const std::optional<uint32_t> slot = arena_.block_slots().take(need, owner, heat)) return slot;
+  } while (room_.make_slot(need) == Room::kThere);
   return {};
 }
 
 Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks, const InitPages& init_pages) {
   const EntryKey key = fork_key(relation, 0, 0);
-  const EntryRef file = arena_.find_or_add(key);
-  if (!file) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+  HELIUM_TRY(make_file(key, 0));
+  const EntryRef file = arena_.find(key);
   Entry& entry = arena_.entry(file.index);
-  HELIUM_ASSIGN(const Fd fd, create_sized(key, uint64_t{nblocks} * kBlockSize));
-  entry.limit.store(0);
   entry.flags.fetch_or(kFlagLocal | kFlagUnlogged);
   if (nblocks == 0) return {};
   const pg::RelTag init{relation.spcnode, relation.dbnode, relation.relnode, pg::Fork::kInit};
   HELIUM_ASSIGN(const Bytes pages, init_pages(init, nblocks));
-  const auto put = with_room(pages.size(), [&] { return pwrite(fd.get(), pages.data(), pages.size(), 0); });
-  if (put != static_cast<ssize_t>(pages.size()))
-    return fail_errno(std::string("write unlogged relation ") + Name(key).text, errno);
   for (uint32_t blkno = 0; blkno < nblocks; ++blkno) {
-    BlockCell* cell = arena_.touch_cell(entry, blkno);
-    if (cell == nullptr) return fail(ErrorCode::kNoSpace, "the shared arena is full");
-    cell->word.store(BlockWord{cell->word.load()}.with(BlockState::kPresent).next_generation().raw);
+    const SeenBlock seen = arena_.touch(entry, blkno);
+    if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the shared arena is full");
+    const WriteStep step = begin_write(seen.word, seen.side, pg::PageClass::kBesideItsLog);
+    // In place: an earlier attempt got so far.
+    const auto slot = step.plan == WritePlan::kInPlace ? seen.slot : take_slot(Need::kUrgent, {file.index, blkno}, kCold);
+    if (!slot) return fail(ErrorCode::kNoSpace, "the disk has no room for unlogged relation " + name_of(key));
+    seen.cell->slot.store(*slot);
+    seen.cell->word.store(end_write(step.next).raw);
+    HELIUM_TRY(blocks_.write(*slot, ByteView(pages).subspan(size_t{blkno} * kBlockSize, kBlockSize)));
   }
+  arena_.set_size(file, nblocks * kBlockSize);
   return {};
 }
 
@@ -155,128 +144,38 @@ Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSize
   return {};
 }
 
-// Whose name it is, is sure only to who holds a block of it.
-Result<std::shared_ptr<Fd>> CacheFiles::open_file(const Arena::Named& file) {
-  const std::lock_guard lock(open_mutex_);
-  const auto found = open_.find(file.ref.index);
-  if (found != open_.end() && found->second.life == file.ref.life) return found->second.fd;
-  const Name name(file.key);
-  auto fd = std::make_shared<Fd>(openat(cache_dir_.get(), name.text, O_RDWR | O_CLOEXEC));
-  if (!*fd) return fail_errno(std::string("open cache file ") + name.text, errno);
-  if (open_.size() >= kOpenFilesMax) open_.erase(open_.begin());
-  open_[file.ref.index] = {file.ref.life, fd};
-  return fd;
+Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
+  return ticket.seen.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
 }
 
-Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page) {
+Status CacheFiles::write_with_residue(const FillTicket& ticket, uint32_t slot, ByteView page) {
+  const std::optional<pg::PageResidue> residue = residues_.find(ticket.seen.cell->stamp.load());
+  if (!residue) return blocks_.write(slot, page);
+  Bytes whole(page.begin(), page.end());
+  pg::lay_over(*residue, whole, first_blkno(ticket.file.key) + ticket.blkno);
+  return blocks_.write(slot, whole);
+}
+
+Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page, Need need) {
   CHECK(page.size() == kBlockSize);
-  BlockCell* const cell = ticket.cell;
-  const BlockWord mine = begin_fill(ticket.word);
-  uint64_t raw = ticket.word.raw;
-  if (!cell->word.compare_exchange_strong(raw, mine.raw)) return FillOutcome::kVoid;
-  // From here on nobody truncates or removes this block: they wait for the word.
-  const Side side = side_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load());
-  if (ticket.word.state() == BlockState::kUntouched && side == Side::kLocal) {
-    cell->word.store(abort_fill(mine, side).raw);
-    return FillOutcome::kVoid;
-  }
-  auto fd = open_file(ticket.file);
-  ssize_t put = -1;
-  if (fd) {
-    const auto at = static_cast<off_t>(ticket.blkno) * kBlockSize;
-    put = with_room(page.size(), [&] { return pwrite((*fd)->get(), page.data(), page.size(), at); });
-  }
-  const int saved = errno;
-  if (put != static_cast<ssize_t>(page.size())) {
-    cell->word.store(abort_fill(mine, Side::kStorageProvides).raw);
-    if (!fd) return fail(std::move(fd).error());
-    return fail_errno("write cache file", saved);
-  }
-  cell->word.store(end_fill(mine).raw);
-  return FillOutcome::kFilled;
-}
-
-Result<std::optional<Bytes>> CacheFiles::read(const Arena::Named& file, uint32_t blkno) {
-  const Entry& entry = arena_.entry(file.ref.index);
-  for (int attempt = 0; attempt < 1000; ++attempt) {
-    const uint32_t shape = entry.shape.load();
-    if (!arena_.is_alive(file.ref)) return std::nullopt;  // after the counter: a removal shows in one of the two
-    BlockCell* cell = arena_.cell(entry, blkno);
-    const BlockWord before{cell == nullptr ? 0 : cell->word.load()};
-    const Side side = side_of(blkno, entry.limit.load());
-    const bool zero = before.state() == BlockState::kUntouched && side == Side::kLocal;
-    if (shape % 2 == 0 && !zero && plan_read(before, side) == ReadPlan::kFetch) return std::nullopt;
-    if (shape % 2 == 0 && (zero || plan_read(before, side) == ReadPlan::kRead)) {
-      HELIUM_ASSIGN(const auto fd, open_file(file));
-      Bytes page(kBlockSize);
-      const ssize_t got = pread(fd->get(), page.data(), page.size(), static_cast<off_t>(blkno) * kBlockSize);
-      if (got < 0) return fail_errno("read cache file", errno);
-      const BlockWord after{cell == nullptr ? 0 : cell->word.load()};
-      if (entry.shape.load() == shape && (zero ? after == before : still_valid(before, after))) {
-        if (got != static_cast<ssize_t>(page.size())) return std::nullopt;  // behind the end
-        return page;
-      }
+  const auto slot = take_slot(need, {ticket.file.ref.index, ticket.blkno}, evictor_.heat_of_return(ticket.seen));
+  if (!slot && need == Need::kUrgent) return fail(ErrorCode::kNoSpace, "the disk is full, and no block may leave the cache");
+  if (!slot) return FillOutcome::kVoid;
+  BlockCell& cell = *ticket.seen.cell;
+  Status written;
+  if (const BlockWord mine = begin_fill(ticket.seen.word); ticket.seen.swap_in(mine)) {
+    // From here on nobody truncates or removes this block: they wait for the word.
+    const bool is_late = !fetchable(ticket.seen.word, side_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()));
+    if (!is_late && (written = write_with_residue(ticket, *slot, page))) {
+      cell.slot.store(*slot);
+      cell.word.store(end_fill(mine).raw);
+      return FillOutcome::kFilled;
     }
-    usleep(50);
+    cell.word.store(abort_fill(mine, is_late ? Side::kLocal : Side::kStorageProvides).raw);
   }
-  return fail(ErrorCode::kTimeout, "the block does not come to rest");
-}
-
-// What storage sent and nobody wrote since may always leave (docs/file_layer.md): storage still has it. Less than asked for means that
-// one round over all files found no more: whoever needs the room fails then.
-uint32_t CacheFiles::evict_unwritten(uint32_t blocks) {
-  const std::lock_guard lock(hand_mutex_);
-  const uint32_t used = arena_.header().entries_used.load();
-  uint32_t evicted = 0;
-  for (uint32_t entries = 0; entries <= used && evicted < blocks;) {
-    if (hand_entry_ == 0 || hand_entry_ >= used) hand_entry_ = 1, hand_blkno_ = 0;
-    const Entry& entry = arena_.entry(hand_entry_);
-    const Arena::Named file = arena_.named(hand_entry_);
-    const uint32_t limit = file.key.kind == EntryKind::kRelFile ? entry.limit.load() : 0;
-    while (hand_blkno_ < limit && evicted < blocks) {
-      const BlockCell* cell = arena_.cell(entry, hand_blkno_);
-      if (cell == nullptr) {
-        hand_blkno_ = (hand_blkno_ / kChunkBlocks + 1) * kChunkBlocks;
-        continue;
-      }
-      if (evict_if(file, hand_blkno_, Lsn(), false)) ++evicted;
-      ++hand_blkno_;
-    }
-    if (hand_blkno_ < limit) continue;
-    ++hand_entry_;
-    ++entries;
-    hand_blkno_ = 0;
-  }
-  return evicted;
-}
-
-bool CacheFiles::evict(const Arena::Named& file, uint32_t blkno, Lsn required_lsn) {
-  return evict_if(file, blkno, required_lsn, true);
-}
-
-bool CacheFiles::evict_if(const Arena::Named& file, uint32_t blkno, Lsn required_lsn, bool written_too) {
-  const Entry& entry = arena_.entry(file.ref.index);
-  if (file.key.kind == EntryKind::kRelFile && (file.key.sub == 1 || file.key.sub == 2)) return false;  // FSM, VM stay
-  if (entry.flags.load() & kFlagUnlogged) return false;
-  BlockCell* cell = arena_.cell(entry, blkno);
-  if (cell == nullptr) return false;
-  uint64_t raw = cell->word.load();
-  if (!written_too && BlockWord{raw}.written()) return false;
-  const auto evicting = begin_evict({raw});
-  if (!arena_.is_alive(file.ref)) return false;  // behind the word: was it the file's?
-  if (!evicting || !cell->word.compare_exchange_strong(raw, evicting->raw)) return false;
-  const auto fd = open_file(file);
-  const bool dropped = cell->required_lsn.load() <= required_lsn.bytes() && fd &&
-                       fallocate((*fd)->get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                                 static_cast<off_t>(blkno) * kBlockSize, kBlockSize) == 0;
-  cell->word.store(dropped ? end_evict(*evicting).raw : cancel_evict(*evicting).raw);
-  return dropped;
-}
-
-std::optional<uint32_t> CacheFiles::size_of(const EntryKey& key) const {
-  struct stat now;
-  if (fstatat(cache_dir_.get(), Name(key).text, &now, 0) != 0) return std::nullopt;
-  return static_cast<uint32_t>(now.st_size / kBlockSize);
+  arena_.block_slots().give(*slot);
+  HELIUM_TRY(written);
+  return FillOutcome::kVoid;
 }
 
 }  // namespace helium::vfs

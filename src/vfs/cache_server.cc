@@ -15,7 +15,10 @@
 #include "io/fd.h"
 #include "vfs/arena.h"
 #include "vfs/cache_files.h"
+#include "vfs/cache_keeper.h"
+#include "vfs/cache_stress.h"
 #include "vfs/disk_room.h"
+#include "vfs/file_names.h"
 #include "vfs/request_server.h"
 
 namespace helium::vfs {
@@ -24,7 +27,8 @@ namespace {
 // The agent's mapping of the arena.
 class Mapping {
  public:
-  static Result<Mapping> make(uint64_t bytes, uint32_t wal_segment_bytes) {
+  static Result<Mapping> make(uint64_t arena_bytes, uint32_t block_slots, uint32_t wal_segment_bytes) {
+    const uint64_t bytes = Arena::mapping_bytes(arena_bytes, block_slots);
     Mapping mapping;
     mapping.bytes_ = bytes;
     mapping.fd_ = Fd(memfd_create("helium-vfs", MFD_CLOEXEC));
@@ -36,7 +40,7 @@ class Mapping {
       return fail_errno("map the shared arena", errno);
     }
     madvise(mapping.base_, bytes, MADV_DONTDUMP);
-    Arena::format(mapping.base_, bytes, wal_segment_bytes);
+    Arena::format(mapping.base_, arena_bytes, block_slots, wal_segment_bytes);
     return mapping;
   }
   Mapping() = default;
@@ -67,26 +71,19 @@ std::string kernel_name(const std::string& folder) {
 class Server final : public CacheServer {
  public:
   Server(CacheOptions options, Mapping mapping, Fd cache_dir)
-      : options_(std::move(options)),
-        mapping_(std::move(mapping)),
-        arena_(mapping_.arena()),
-        files_(arena_, std::move(cache_dir)),
-        room_(arena_, files_.cache_dir_fd(), options_.wal_reserve_bytes,
-              [this](uint32_t blocks) { return files_.evict_unwritten(blocks); }),
-        requests_(arena_, files_, room_, {options_.workers, options_.readahead_blocks_max, [this] { warn_of_a_full_arena(); }}) {
+      : options_(std::move(options)), mapping_(std::move(mapping)), cache_dir_(std::move(cache_dir)) {
     arena_.header().agent_pid = static_cast<uint32_t>(getpid());
     arena_.header().expect_parent = options_.expect_parent;
-    files_.set_more_room([this] { return room_.make_room_for_block(); });
   }
   ~Server() override { stop(); }
 
-  std::vector<int> inherited_fds() const override { return {mapping_.fd(), files_.cache_dir_fd()}; }
+  std::vector<int> inherited_fds() const override { return {mapping_.fd(), cache_dir_.get()}; }
 
   std::vector<std::string> child_environment() const override {
     std::string aliases;
     for (const std::string& alias : options_.pgdata_aliases) aliases += (aliases.empty() ? "" : ":") + alias;
     return {fmt::format("HELIUM_VFS_FD={}", mapping_.fd()),
-            fmt::format("HELIUM_VFS_CACHE_FD={}", files_.cache_dir_fd()), "HELIUM_VFS_PGDATA=" + kernel_name(options_.pgdata_dir),
+            fmt::format("HELIUM_VFS_CACHE_FD={}", cache_dir_.get()), "HELIUM_VFS_PGDATA=" + kernel_name(options_.pgdata_dir),
             "HELIUM_VFS_PGDATA_ALIASES=" + aliases};
   }
 
@@ -116,54 +113,21 @@ class Server final : public CacheServer {
 
   Status start(PageSource* source) override {
     HELIUM_TRY(files_.make_folders());
-    HELIUM_TRY(room_.make_reserve());
+    HELIUM_TRY(room_.start(options_.budget_bytes));
     HELIUM_TRY(add_database(pg::kGlobalTablespace, 0));
     arena_.header().databases_known.store(1);
     arena_.header().agent_pid = static_cast<uint32_t>(getpid());
+    source_ = source;
     requests_.start(source);
+    keeper_.start(source);
     return {};
   }
 
   bool interception_proven() const override { return arena_.header().interception.load() != 0; }
 
-  // --- WAL ---
-
-  WalSignal wait_wal(uint64_t after_seq, std::chrono::milliseconds timeout) override {
-    ArenaHeader& header = arena_.header();
-    const auto deadline = std::chrono::steady_clock::now() + timeout;
-    for (;;) {
-      const uint64_t seq = header.wal_seq.load();
-      const auto left = deadline - std::chrono::steady_clock::now();
-      if (seq > after_seq || left <= left.zero() || wal_interrupted_.exchange(false))
-        return {seq, Lsn(header.wal_written_upto.load()), Lsn(header.wal_insert_upto.load())};
-      header.wal_seq_waiters.fetch_add(1);
-      const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(left).count();
-      if (header.wal_seq.load() == seq && !wal_interrupted_.load())
-        futex_wait(low_half(header.wal_seq), static_cast<uint32_t>(seq), static_cast<uint32_t>(std::min<int64_t>(micros + 1, 1'000'000)));
-      header.wal_seq_waiters.fetch_sub(1);
-    }
-  }
-
-  void publish_flushed(uint64_t seq) override {
-    ArenaHeader& header = arena_.header();
-    uint64_t known = header.flushed_seq.load();
-    while (known < seq && !header.flushed_seq.compare_exchange_weak(known, seq)) {
-    }
-    if (known < seq && header.flushed_waiters.load() != 0) futex_wake(low_half(header.flushed_seq), INT_MAX);
-  }
-
-  void publish_unclear(uint64_t seq) override {
-    ArenaHeader& header = arena_.header();
-    header.unclear_seq.store(seq);  // one thread publishes
-    if (header.flushed_waiters.load() != 0) futex_wake(low_half(header.flushed_seq), INT_MAX);
-  }
-
-  uint64_t wanted_flush_seq() const override { return arena_.header().wanted_seq.load(); }
-
-  void wake_wal_waiter() override {
-    wal_interrupted_.store(true);
-    futex_wake(low_half(arena_.header().wal_seq), INT_MAX);
-  }
+  WalWords& wal() override { return wal_; }
+  const CacheInspector& inspector() const override { return inspector_; }
+  Lsn replayed_lsn() const override { return keeper_.replayed_lsn(); }
 
   // --- the end ---
 
@@ -188,90 +152,18 @@ class Server final : public CacheServer {
   void kill_all() override {
     for (const pid_t pid : processes()) kill(pid, SIGKILL);
   }
-  void stop() override { requests_.stop(); }
-
-  // --- verification and eviction ---
-
-  void visit_files(const std::function<void(const CachedFile&)>& visit) override {
-    const uint32_t used = arena_.header().entries_used.load();
-    for (uint32_t index = 1; index < used; ++index) {
-      const Entry& entry = arena_.entry(index);
-      const auto [ref, key] = arena_.named(index);
-      if (key.kind != EntryKind::kRelFile && key.kind != EntryKind::kSlruFile) continue;
-      if (arena_.find(key) != ref) continue;  // just being made
-      const auto nblocks = files_.size_of(key);
-      if (!nblocks) continue;
-      const uint32_t flags = entry.flags.load();
-      const Lsn size_lsn(entry.size_lsn.load());
-      if (!arena_.is_alive(ref)) continue;
-      const bool slru = key.kind == EntryKind::kSlruFile;
-      visit({.what = slru ? BlockFile(pg::SlruSegment{static_cast<pg::SlruKind>(key.sub), key.segno})
-                          : BlockFile(pg::RelTag{key.spcnode, key.dbnode, key.relnode, static_cast<pg::Fork>(key.sub)}),
-             .segno = slru ? 0 : key.segno,
-             .nblocks = *nblocks,
-             .first_blkno = slru ? 0 : key.segno * kSegmentBlocks,
-             .size_lsn = size_lsn,
-             .local = (flags & kFlagLocal) != 0,
-             .unlogged = (flags & kFlagUnlogged) != 0});
-    }
+  void stop() override {
+    keeper_.stop();
+    requests_.stop();
   }
 
-  void visit_blocks(const BlockFile& what, const std::function<void(const CachedBlock&)>& visit) override {
-    for (uint32_t segno = 0;; ++segno) {
-      const EntryKey key = key_of(what, segno);
-      const EntryRef file = arena_.find(key);
-      const auto nblocks = file ? files_.size_of(key) : std::nullopt;
-      if (!nblocks) return;
-      for (uint32_t blkno = 0; blkno < *nblocks; ++blkno) {
-        const BlockCell* cell = arena_.cell(arena_.entry(file.index), blkno);
-        if (cell == nullptr) {
-          blkno = (blkno / kChunkBlocks + 1) * kChunkBlocks - 1;
-          continue;
-        }
-        const BlockWord word{cell->word.load()};
-        const Lsn required_lsn(cell->required_lsn.load());
-        if (!arena_.is_alive(file)) return;
-        if (word.state() == BlockState::kUntouched) continue;
-        visit({segno * kSegmentBlocks + blkno, word.state(), word.written(), required_lsn});
-      }
-      if (std::holds_alternative<pg::SlruSegment>(what)) return;
-    }
-  }
-
-  bool is_known(const BlockFile& what) override {
-    const auto* rel = std::get_if<pg::RelTag>(&what);
-    if (rel == nullptr) return true;
-    const EntryKey relation = relation_key(rel->spcnode, rel->dbnode, rel->relnode);
-    return (arena_.flags_of(relation) & kFlagResolved) != 0 || arena_.is_database_known(relation);
-  }
-
-  std::optional<uint32_t> nblocks(const BlockFile& what) override {
-    std::optional<uint32_t> total;
-    for (uint32_t segno = 0;; ++segno) {
-      const EntryKey key = key_of(what, segno);
-      const auto here = arena_.find(key) ? files_.size_of(key) : std::nullopt;
-      if (!here) return total;
-      total = total.value_or(0) + *here;
-      if (*here < kSegmentBlocks || std::holds_alternative<pg::SlruSegment>(what)) return total;
-    }
-  }
-
-  Result<Bytes> read_block(const BlockFile& what, uint32_t blkno) override {
-    const Arena::Named file = segment_file(what, blkno);
-    if (!file.ref) return fail(ErrorCode::kNotFound, "the file is not in the cache");
-    HELIUM_ASSIGN(auto page, files_.read(file, offset_in_segment(what, blkno)));
-    if (!page) return fail(ErrorCode::kNotFound, "the block is not in the cache");
-    return std::move(*page);
-  }
-
-  bool evict_block(const BlockFile& what, uint32_t blkno, Lsn required_lsn) override {
-    const Arena::Named file = segment_file(what, blkno);
-    return file.ref && files_.evict(file, offset_in_segment(what, blkno), required_lsn);
-  }
+  uint32_t evict_all() override { return evictor_.evict(UINT32_MAX, Evictor::Take::kAny); }
 
   CacheMetrics metrics() const override {
     CacheMetrics metrics;
     requests_.add_metrics(metrics);
+    keeper_.add_metrics(metrics);
+    stress_.add_metrics(metrics);
     metrics.arena_bytes_used = arena_.bytes_used();
     metrics.wal_writes = arena_.header().wal_seq.load();
     metrics.wal_syncs = arena_.header().wal_syncs.load();
@@ -284,37 +176,27 @@ class Server final : public CacheServer {
     return dbnode == 0 ? Status{} : files_.make_database_folder(spcnode, dbnode);
   }
 
-  static EntryKey key_of(const BlockFile& what, uint32_t segno) {
-    if (const auto* slru = std::get_if<pg::SlruSegment>(&what))
-      return {EntryKind::kSlruFile, static_cast<uint8_t>(slru->kind), 0, 0, 0, slru->segno};
-    const auto& rel = std::get<pg::RelTag>(what);
-    return {EntryKind::kRelFile, static_cast<uint8_t>(rel.forknum), rel.spcnode, rel.dbnode, rel.relnode, segno};
-  }
-  Arena::Named segment_file(const BlockFile& what, uint32_t blkno) const {
-    const EntryKey key = key_of(what, std::holds_alternative<pg::SlruSegment>(what) ? 0 : blkno / kSegmentBlocks);
-    return {arena_.find(key), key};
-  }
-  static uint32_t offset_in_segment(const BlockFile& what, uint32_t blkno) {
-    return std::holds_alternative<pg::SlruSegment>(what) ? blkno : blkno % kSegmentBlocks;
-  }
-
-  // A full one fails reads of what was never touched; a new start is an empty one.
-  void warn_of_a_full_arena() {
-    const uint32_t percent = arena_.percent_used();
-    uint32_t due = arena_warning_.load();
-    if (percent < due || !arena_warning_.compare_exchange_strong(due, percent + 5)) return;  // several threads look
-    log::warn("the compute's table of files and blocks fills up: restart the endpoint before it is full",
-              {{"percent", percent}, {"bytes", arena_.bytes_used()}});
+  CacheKeeper::Options keeper_options() {
+    CacheKeeper::Options keeper{.patience = options_.patience, .stress = {}, .on_damaged = [this] { fence(), kill_all(); }};
+    if (options_.stress) keeper.stress = [this] { stress_.drop_all(*source_); };
+    return keeper;
   }
 
   const CacheOptions options_;
   const Mapping mapping_;
-  const Arena arena_;
-  CacheFiles files_;
-  DiskRoom room_;
-  RequestServer requests_;
-  std::atomic<bool> wal_interrupted_ = false;
-  std::atomic<uint32_t> arena_warning_ = 75;  // percent
+  const Fd cache_dir_;
+  const Arena arena_ = mapping_.arena();
+  PageSource* source_ = nullptr;
+  WalWords wal_{arena_.header()};
+  BlocksFile blocks_{arena_.block_slots()};
+  const CacheInspector inspector_{arena_, blocks_};
+  Residues residues_;
+  Evictor evictor_{arena_, blocks_, residues_};
+  DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, blocks_, evictor_};
+  CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_};
+  CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
+  CacheKeeper keeper_{arena_, blocks_, residues_, evictor_, room_, keeper_options()};
+  RequestServer requests_{arena_, files_, room_, {options_.workers, options_.readahead_blocks_max}};
 };
 
 }  // namespace
@@ -325,7 +207,9 @@ Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
   if (access(options.pgdata_dir.c_str(), X_OK) != 0) return fail_errno("use data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!cache_dir) return fail_errno("open cache folder " + options.cache_dir, errno);
-  HELIUM_ASSIGN(Mapping mapping, Mapping::make(options.arena_bytes, options.wal_segment_bytes));
+  // As many slots as there can be cells.
+  const auto block_slots = static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
+  HELIUM_ASSIGN(Mapping mapping, Mapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));
   return std::make_unique<Server>(std::move(options), std::move(mapping), std::move(cache_dir));
 }
 

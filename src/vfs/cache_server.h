@@ -2,7 +2,7 @@
 // PostgreSQL processes that run with libhelium_vfs.so, and fills blocks of the cache files from a PageSource.
 //
 // Layout of a compute: `pgdata_dir` holds everything but blocks, `cache_dir` (a sibling, same file system not
-//   needed) the blocks: "base/5/16384_vm.1" of the data directory lives in `cache_dir`/base/5/16384_vm.1.
+//   needed) the blocks: "base/5/16384_vm.1" of the data directory is an empty file there, its bytes are in `cache_dir`/blocks.
 //   Both folders exist and cache_dir is empty when create() is called; paths may be relative to the cwd.
 //   The maker of pgdata makes base/N for every database; the cache makes its own folders by itself.
 // Ownership: destroy it after PostgreSQL has ended; the arena and the cache files are worthless afterwards.
@@ -11,7 +11,7 @@
 // Format: docs/formats/compute_shared_memory.md, states and rules: docs/file_layer.md.
 //
 // Life: create → (chown, setuid) → add_slru_segment… → start → spawn postgres with child_environment() and the
-//   inherited fds → wait_wal/publish_flushed in a loop → PostgreSQL ends → stop.
+//   inherited fds → wal().wait and publish_flushed in a loop → PostgreSQL ends → stop.
 
 #pragma once
 
@@ -30,11 +30,17 @@
 #include "base/result.h"
 #include "base/sha256.h"
 #include "pg/rel.h"
-#include "vfs/block_state.h"
+#include "vfs/cache_inspector.h"
+#include "vfs/cache_metrics.h"
 #include "vfs/page_source.h"
 #include "vfs/wal_reserve.h"
+#include "vfs/wal_words.h"
 
 namespace helium::vfs {
+
+// How the two differ; empty: in nothing that matters. Nothing: storage's is a later version.
+using ComparePages =
+    std::function<std::optional<std::string>(const BlockFile& file, uint32_t blkno, ByteView local, ByteView stored)>;
 
 struct CacheOptions {
   std::string pgdata_dir = "pgdata";
@@ -45,43 +51,12 @@ struct CacheOptions {
   uint64_t arena_bytes = uint64_t{8} << 30;     // address space; memory is used as blocks are touched
   uint32_t wal_segment_bytes = 16u << 20;
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // room on disk that is kept for WAL
+  uint64_t budget_bytes = 0;                    // of blocks on the disk; 0: a quarter of what is free
+  std::chrono::milliseconds patience{10'000};   // so long writers wait for storage to have what fills the cache; then it grows
+  ComparePages stress;                          // if set: cache_stress.h
   int workers = 4;                              // threads that answer requests
   uint32_t readahead_blocks_max = 64;
   bool expect_parent = true;  // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
-};
-
-// Counters since the start; hits are not counted (they do not leave the PostgreSQL process).
-struct CacheMetrics {
-  uint64_t requests = 0;           // mailbox requests answered
-  uint64_t rel_infos = 0;          // relations asked for
-  uint64_t list_rels = 0;
-  uint64_t blocks_wanted = 0;      // blocks a process waited for
-  uint64_t blocks_readahead = 0;   // blocks fetched because somebody reads sequentially, or hinted
-  uint64_t blocks_filled = 0;
-  uint64_t fills_void = 0;         // late fills dropped: the block was written, truncated or removed meanwhile
-  uint64_t fetch_errors = 0;
-  uint64_t wait_micros = 0;        // of processes for blocks, from taking the request to answering it
-  uint64_t arena_bytes_used = 0;
-  uint64_t wal_writes = 0;
-  uint64_t wal_syncs = 0;
-};
-
-struct CachedBlock {
-  uint32_t blkno = 0;        // within the fork, or the SLRU segment
-  BlockState state{};
-  bool written = false;      // by PostgreSQL in this life
-  Lsn required_lsn;          // insert position at its last write; not_modified_since of a fetch
-};
-
-// One segment file in the cache.
-struct CachedFile {
-  BlockFile what;            // SlruSegment, or the fork
-  uint32_t segno = 0;        // of a fork
-  uint32_t nblocks = 0;      // of this segment file, now
-  uint32_t first_blkno = 0;  // segno * 131072
-  Lsn size_lsn;              // insert position at the last extension, truncation or creation; invalid: unchanged
-  bool local = false;        // created here; storage hears of it by WAL, or never (unlogged relations)
-  bool unlogged = false;     // a main fork made from an init fork that storage has
 };
 
 class CacheServer {
@@ -120,27 +95,10 @@ class CacheServer {
   // runs for long without that (static binary, wrong library) must not be let in.
   virtual bool interception_proven() const = 0;
 
-  // --- WAL ---
-  // `seq` counts writes to files of pg_wal; `written_upto` is the end of the highest byte ever written; `insert_upto`
-  // PostgreSQL's insert position just before write `seq`, or a later one.
-  struct WalSignal {
-    uint64_t seq = 0;
-    Lsn written_upto;
-    Lsn insert_upto;
-  };
-  // Returns as soon as the sequence number is above `after_seq`, or with the present values after the timeout.
-  virtual WalSignal wait_wal(uint64_t after_seq, std::chrono::milliseconds timeout) = 0;
-  WalSignal wal() { return wait_wal(UINT64_MAX, std::chrono::milliseconds(0)); }
-  // Every fdatasync that started when the sequence number was ≤ seq returns. Never goes back. One store and,
-  // if somebody waits, one wake.
-  virtual void publish_flushed(uint64_t seq) = 0;
-  // Write `seq` left a record that is not complete, and may have to be: the fdatasync behind it writes its last page again
-  // (another seq) until it is complete. Not for a seq that was published as flushed.
-  virtual void publish_unclear(uint64_t seq) = 0;
-  // Highest seq some process waits for in fdatasync (0: none ever); a hint for batching.
-  virtual uint64_t wanted_flush_seq() const = 0;
-  // Makes a thread in wait_wal return at once (for stopping it).
-  virtual void wake_wal_waiter() = 0;
+  virtual WalWords& wal() = 0;
+  virtual const CacheInspector& inspector() const = 0;
+  // Of a server in recovery: where replay was at the last sample, which is taken each second. Invalid before the first.
+  virtual Lsn replayed_lsn() const = 0;
 
   // --- the end ---
   virtual void fence() = 0;      // every PostgreSQL process kills itself at its next call into the file layer
@@ -151,22 +109,8 @@ class CacheServer {
   // Processes that still wait for a block then end by death only.
   virtual void stop() = 0;
 
-  // --- verification and eviction ---
-  // Files that the cache knows and that exist now. `file` is valid during the call; each_block() visits blocks
-  // that were touched (not kUntouched).
-  virtual void visit_files(const std::function<void(const CachedFile& file)>& visit) = 0;
-  virtual void visit_blocks(const BlockFile& what, const std::function<void(const CachedBlock&)>& visit) = 0;
-  // Whether the cache has learnt what storage has of this relation or segment (so that its files here are the truth).
-  virtual bool is_known(const BlockFile& what) = 0;
-  // The fork's size as PostgreSQL sees it now, over all segments; nothing when it does not exist locally or is not known.
-  virtual std::optional<uint32_t> nblocks(const BlockFile& what) = 0;
-  // The bytes of a block that is present (or zero) here, atomically against fills and evictions (not against a
-  // PostgreSQL process that writes it at this moment). kNotFound: not here, nothing is fetched.
-  virtual Result<Bytes> read_block(const BlockFile& what, uint32_t blkno) = 0;
-  // Drops a present block that the caller may drop (docs/file_layer.md says which). False: it is pinned, written
-  // since `required_lsn`, or not present.
-  virtual bool evict_block(const BlockFile& what, uint32_t blkno, Lsn required_lsn) = 0;
-
+  // Drops every block that may leave now, and says how many.
+  virtual uint32_t evict_all() = 0;
   virtual CacheMetrics metrics() const = 0;
 };
 

@@ -12,42 +12,45 @@
 namespace helium::vfs {
 namespace {
 
-constexpr uint32_t kBlocksAtATime = 16;
+constexpr uint32_t kStepSlotsMax = 8192;  // by so much the cache grows or shrinks at a time: others wait meanwhile
+constexpr uint32_t kSlotsFromReserve = 4;
 
 uint32_t blocks_in(uint64_t bytes) { return static_cast<uint32_t>((bytes + kBlockSize - 1) / kBlockSize); }
-
-uint64_t free_bytes(int folder) {
-  struct statvfs disk {};
-  return fstatvfs(folder, &disk) == 0 ? uint64_t{disk.f_bavail} * disk.f_frsize : 0;
-}
+uint64_t beyond(uint64_t amount, uint64_t bound) { return amount > bound ? amount - bound : 0; }
 
 }  // namespace
 
-Status DiskRoom::make_reserve() {
+uint64_t DiskRoom::free_bytes() const {
+  struct statvfs disk {};
+  return fstatvfs(cache_dir_fd_, &disk) == 0 ? uint64_t{disk.f_bavail} * disk.f_frsize : 0;
+}
+
+Status DiskRoom::start(uint64_t budget_bytes) {
+  const std::lock_guard lock(mutex_);
+  const uint64_t free = free_bytes();
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)
     return fail(ErrorCode::kNoSpace, fmt::format("the disk has no room to reserve {} MB for WAL", reserve_bytes_ >> 20));
+  budget_ = static_cast<uint32_t>(
+      std::min<uint64_t>((budget_bytes != 0 ? budget_bytes : default_budget(free)) / kBlockSize, slots_.capacity()));
+  spared_bytes_ = spared_for_others(free);
+  slots_.head().margin.store(margin_for(budget_));
+  HELIUM_TRY(file_.create(cache_dir_fd_));
+  grow();
   return {};
 }
 
+// --- the reserve ---
+
 uint64_t DiskRoom::missing() {
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
-  return reserved < 0 ? reserve_bytes_ : reserve_bytes_ - std::min(static_cast<uint64_t>(reserved), reserve_bytes_);
+  return reserved < 0 ? reserve_bytes_ : beyond(reserve_bytes_, static_cast<uint64_t>(reserved));
 }
 
-void DiskRoom::look() {
-  const std::unique_lock lock(mutex_, std::try_to_lock);
-  if (!lock.owns_lock() || arena_.header().disk_full.load() == 0) return;
-  const uint64_t bound = reserve_bytes_ - left_for_wal(reserve_bytes_);
-  if (const uint64_t lacks = missing(); lacks > bound && evict_(blocks_in(lacks - bound)) == 0) note_full();
-  settle();
-}
-
-// Files may grow again without asking.
 void DiskRoom::settle() {
   std::atomic<uint32_t>& disk_full = arena_.header().disk_full;
-  if (missing() != 0 || free_bytes(cache_dir_fd_) < free_again(reserve_bytes_)) return;
+  if (disk_full.load() == 0 || missing() != 0 || free_bytes() < free_again(reserve_bytes_)) return;
   disk_full.store(0);
   // Who takes from the reserve raises the word afterwards: what was taken before we cleared it shows here.
   if (wal_reserve_left(cache_dir_fd_) < reserve_bytes_) {
@@ -57,39 +60,114 @@ void DiskRoom::settle() {
   if (std::exchange(was_full_, false)) log::info("the disk has room again", {{"reserve", reserve_bytes_}});
 }
 
-void DiskRoom::note_full() {
+Room DiskRoom::note_full() {
   arena_.header().disk_full.store(1);
-  if (std::exchange(was_full_, true)) return;
-  log::warn("the disk is full: nothing but WAL may grow until there is room", {{"reserve_left", wal_reserve_left(cache_dir_fd_)}});
+  if (!std::exchange(was_full_, true))
+    log::warn("the disk is full: nothing but WAL may grow until there is room",
+              {{"reserve_left", wal_reserve_left(cache_dir_fd_)}});
+  return Room::kNone;
 }
 
-bool DiskRoom::take_for_block(uint64_t left) {
-  if (wal_reserve_left(cache_dir_fd_) <= left) return false;
-  const bool taken = release_wal_reserve(cache_dir_fd_, kBlockSize);
-  arena_.header().disk_full.store(1);  // afterwards, like everybody who takes
-  return taken;
+// --- the cache ---
+
+uint64_t DiskRoom::needed() const {
+  const Census census = evictor_.census();
+  return size_needed(budget_, census.staying() + (is_stalled() ? census.soon : 0));
 }
 
-bool DiskRoom::make_room_for_block() {
-  return take_for_block(left_for_wal(reserve_bytes_)) || evict_(kBlocksAtATime) != 0 || take_for_block(left_at_last(reserve_bytes_));
+uint32_t DiskRoom::lacking_slots() const {
+  return static_cast<uint32_t>(beyond(kFullMargins * margin_for(budget_), slots_.free()));
 }
 
-bool DiskRoom::make_room_to_grow(uint64_t bytes) {
+void DiskRoom::grow() {
+  const uint64_t size = file_.size(), must = beyond(needed(), size);
+  if (must == 0 && size >= budget_) return;
+  settle();
+  if (arena_.header().disk_full.load() != 0) return;
+  const uint64_t free = free_bytes();
+  const uint64_t may = std::min(beyond(budget_, size), beyond(free, spared_bytes_) / kBlockSize);
+  const uint64_t step = std::clamp<uint64_t>(size / 8, kFullMargins * margin_for(budget_), kStepSlotsMax);
+  file_.grow(static_cast<uint32_t>(std::min({std::max(must, may), step, free / kBlockSize})));
+}
+
+void DiskRoom::refill() {
+  if (lacking_slots() > 0) grow();
+  if (lacking_slots() > 0) evictor_.evict(lacking_slots(), Evictor::Take::kCold);
+  if (lacking_slots() > 0) grow();  // the hand has counted what stays
+}
+
+uint32_t DiskRoom::yield(uint64_t slots, Evictor::Take take) {
+  const auto wanted = static_cast<uint32_t>(std::min<uint64_t>(slots, kStepSlotsMax));
+  for (const Evictor::Take each : {Evictor::Take::kCold, take})
+    evictor_.evict(static_cast<uint32_t>(beyond(wanted + slots_.left_by(Need::kStaying), slots_.free())), each);
+  return file_.shrink(wanted);
+}
+
+Room DiskRoom::note_wait() {
+  ++waits_;
+  slots_.call_keeper();
+  return Room::kSoon;
+}
+
+void DiskRoom::keep_slots_free() {
+  if (slots_.free() >= kLowMargins * margin_for(budget_)) return;
+  const std::lock_guard lock(mutex_);
+  refill();
+  if (slots_.free() > slots_.left_by(Need::kPassing)) slots_.wake_waiters();
+}
+
+Room DiskRoom::make_slot(Need need) {
+  const std::lock_guard lock(mutex_);
+  const uint64_t evicted = evictor_.evicted(), size = file_.size();
+  // Others take what becomes free at once: as long as some does, it is worth another try.
+  const auto is_there = [&] { return slots_.free() > slots_.left_by(need) || evictor_.evicted() > evicted || file_.size() > size; };
+  // Some blocks are always on their way to storage: what stays does not wait for their slots.
+  const uint32_t enough = slots_.left_by(need) + (need == Need::kStaying ? margin_for(budget_) : 0);
+  const auto is_coming = [&] { return need != Need::kUrgent && slots_.free() + evictor_.census().soon > enough; };
+  if (!is_there()) refill();
+  if (is_there()) return Room::kThere;
+  if (is_coming()) return note_wait();
+  evictor_.evict(margin_for(budget_), Evictor::Take::kAny);
+  if (is_there()) return Room::kThere;
+  if (is_coming()) return note_wait();
+  settle();
+  if (arena_.header().disk_full.load() == 0) file_.grow(margin_for(budget_));
+  if (!is_there() && need == Need::kUrgent && wal_reserve_left(cache_dir_fd_) > left_at_last(reserve_bytes_)) {
+    release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
+    arena_.header().disk_full.store(1);  // afterwards, like everybody who takes
+    file_.grow(kSlotsFromReserve);
+  }
+  return is_there() ? Room::kThere : note_full();
+}
+
+Room DiskRoom::make_room_to_grow(uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   const auto lacks = [&] {
-    const uint64_t missing_now = missing(), wanted = missing_now + bytes;
     // The reserve got all that was to be had, whatever a disk with quotas says.
-    const uint64_t free = missing_now == 0 ? free_bytes(cache_dir_fd_) : 0;
-    return wanted > free ? wanted - free : 0;
+    const uint64_t missing_now = missing();
+    return beyond(missing_now + bytes, missing_now == 0 ? free_bytes() : 0);
   };
   // Some more, so that not every block has to ask.
-  if (const uint64_t first = lacks(); first != 0) evict_(blocks_in(first + 2 * free_again(reserve_bytes_)));
-  if (lacks() != 0) {
-    note_full();
-    return false;
+  if (const uint64_t first = lacks(); first != 0) yield(blocks_in(first + 2 * free_again(reserve_bytes_)), Evictor::Take::kAny);
+  if (const uint64_t still = lacks(); still != 0) {
+    const bool is_coming = slots_.free() + evictor_.census().soon > slots_.left_by(Need::kStaying) + blocks_in(still);
+    return is_coming && !is_stalled() ? note_wait() : note_full();
   }
   settle();
-  return true;
+  return Room::kThere;
+}
+
+void DiskRoom::look() {
+  const std::unique_lock lock(mutex_, std::try_to_lock);
+  if (!lock.owns_lock()) return;
+  if (arena_.header().disk_full.load() != 0) {
+    if (const uint64_t lacks = missing(); lacks != 0) yield(blocks_in(lacks + free_again(reserve_bytes_)), Evictor::Take::kAny);
+    if (missing() > reserve_bytes_ / 2) note_full();
+    settle();
+  }
+  const uint64_t spare = beyond(file_.size(), needed());
+  const uint64_t wanted = std::max(beyond(file_.size(), budget_), beyond(spared_bytes_ / 2, free_bytes()) / kBlockSize);
+  if (spare != 0 && wanted != 0) yield(std::min(spare, wanted), Evictor::Take::kCold);
 }
 
 }  // namespace helium::vfs

@@ -1,30 +1,29 @@
 // DiskRoom: who gets the compute's disk. All that Helium puts there is decided here, in this order:
 //
-//   WAL                      always; what it lacks it takes from its reserve (wal_reserve.h). So do SLRU pages, whatever
-//                            PostgreSQL writes in a critical section, and the checkpointer: it is what makes room
-//   blocks fetched to read,  take from the reserve while more than half of it is there, then the place of blocks that nobody
-//   or written back          wrote since they were fetched, and then from the reserve again, but for its last eighth
-//   files that grow          only beside a whole reserve: INSERT gets ENOSPC, DELETE and DROP go on
-//
-// Blocks that nobody wrote since they were fetched, storage has as well: whoever lacks room gets their place. WAL cannot wait for
-// it, so what it took from the reserve comes back before all of that is gone.
+//   WAL                 always; what it lacks it takes from its reserve (wal_reserve.h). So do other files that PostgreSQL writes
+//                       in a critical section, and the checkpointer's: it is what makes room
+//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for its last eighth
+//   temporary and       beside a whole reserve; the cache makes way, all that may leave
+//   other plain files
+//   blocks that stay    beside a whole reserve, beyond the budget too; else ENOSPC
+//   other blocks        up to the budget, and leaving some of the disk to other programs; then each other's slots
 //
 // A start needs room for the reserve, a segment of WAL and some blocks, and is refused before it asks for a term; what
 // earlier lives left goes first if it takes that room.
 //
-// Unit: bytes. Pure functions, and one object in the agent that acts on them.
+// Unit: bytes, or slots where it says so. Pure functions, and one object in the agent that acts on them.
 // Errors: kNoSpace, kIo. Threads: any.
 
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <cstdint>
-#include <functional>
 #include <mutex>
 #include <utility>
 
 #include "base/result.h"
-#include "vfs/arena.h"
+#include "vfs/evictor.h"
 #include "vfs/wal_reserve.h"
 
 namespace helium::vfs {
@@ -55,39 +54,73 @@ constexpr uint64_t max_wal_size_for(uint64_t free_bytes) {
   return quarter < kLeast ? kLeast : quarter > kMost ? kMost : quarter;
 }
 
-// What blocks leave of the reserve, and what if there is no other place for them.
-constexpr uint64_t left_for_wal(uint64_t reserve_whole) { return reserve_whole / 2; }
+// Of a disk with so much free at the start.
+constexpr uint64_t default_budget(uint64_t free_bytes) { return free_bytes / 4; }
+// The cache takes this only for what must stay, and shrinks when half of it is gone.
+constexpr uint64_t spared_for_others(uint64_t free_bytes) { return std::min(free_bytes / 4, kKeepFree.bytes); }
+
+// What urgent blocks leave of the reserve.
 constexpr uint64_t left_at_last(uint64_t reserve_whole) { return reserve_whole / 8; }
 // So much must be free beside a whole reserve until the disk counts as one with room.
 constexpr uint64_t free_again(uint64_t reserve_whole) { return reserve_whole / 16; }
 
+enum class Room : uint8_t {
+  kThere,  // or was: others may be quicker
+  kSoon,   // when storage has what was written
+  kNone,
+};
+
 class DiskRoom {
  public:
-  // Drops up to so many blocks that nobody wrote since they were fetched, and says how many.
-  using Evict = std::function<uint32_t(uint32_t blocks)>;
+  DiskRoom(Arena arena, int cache_dir_fd, uint64_t reserve_bytes, BlocksFile& file, Evictor& evictor)
+      : arena_(arena),
+        slots_(arena.block_slots()),
+        cache_dir_fd_(cache_dir_fd),
+        reserve_bytes_(reserve_bytes),
+        file_(file),
+        evictor_(evictor) {}
 
-  DiskRoom(Arena arena, int cache_dir_fd, uint64_t reserve_bytes, Evict evict)
-      : arena_(arena), cache_dir_fd_(cache_dir_fd), reserve_bytes_(reserve_bytes), evict_(std::move(evict)) {}
-
-  // Before PostgreSQL runs.
-  Status make_reserve();
-  // Now and then: takes room for the reserve back.
+  // Before PostgreSQL runs: the reserve and the first slots. A budget of 0 is the default.
+  Status start(uint64_t budget_bytes);
+  // Now and then: takes room for the reserve back, and what the cache has too much.
   void look();
-  // A block that has its place in a file found the disk full. True: there was room for some.
-  bool make_room_for_block();
-  // The same for a file that is to grow by so much.
-  bool make_room_to_grow(uint64_t bytes);
+  void keep_slots_free();
+  // None of them waits for storage or for PostgreSQL. An urgent need is never told kSoon.
+  Room make_slot(Need need);
+  Room make_room_to_grow(uint64_t bytes);  // for a plain file
+
+  // From then on, blocks that wait for the write clock count as staying.
+  void expect_horizon(std::chrono::steady_clock::time_point deadline) {
+    horizon_deadline_.store(deadline.time_since_epoch().count());
+  }
+  bool is_stalled() const { return std::chrono::steady_clock::now().time_since_epoch().count() > horizon_deadline_.load(); }
+
+  uint32_t budget() const { return budget_; }       // slots
+  uint64_t waits() const { return waits_.load(); }  // how often kSoon was said
 
  private:
-  bool take_for_block(uint64_t left);
+  // Under mutex_, all of them.
+  uint64_t free_bytes() const;
   uint64_t missing();  // of the reserve, which gets what is free
-  void settle();
-  void note_full();
+  void settle();       // a whole reserve ends the disk's being full
+  Room note_full();
+  Room note_wait();
+  uint64_t needed() const;  // slots
+  uint32_t lacking_slots() const;
+  void grow();
+  void refill();
+  uint32_t yield(uint64_t slots, Evictor::Take take);
 
   const Arena arena_;
+  const BlockSlots slots_;
   const int cache_dir_fd_;
   const uint64_t reserve_bytes_;
-  const Evict evict_;
+  BlocksFile& file_;
+  Evictor& evictor_;
+  uint32_t budget_ = 0;        // constant from the start on,
+  uint64_t spared_bytes_ = 0;  // both
+  std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
+  std::atomic<uint64_t> waits_ = 0;
   std::mutex mutex_;
   bool was_full_ = false;  // guarded by mutex_: as the log has it
 };

@@ -14,6 +14,7 @@
 #include <array>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <utility>
 #include <variant>
@@ -37,7 +38,7 @@ class PageSource {
   virtual ~PageSource() = default;
 
   // All forks of a relation at once; a relation that does not exist is a success without any fork.
-  // Asked once per relation and life of the compute, before anything was changed locally.
+  // Asked once per relation and life of the compute, before anything was changed locally; and for files that were made here.
   // An invalid `not_modified_since` stands for the position the compute started at.
   virtual Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode,
                                      Lsn not_modified_since) = 0;
@@ -50,11 +51,19 @@ class PageSource {
                                                                          uint32_t dbnode) = 0;
 
   // Calls `done` exactly once for each block, in any order, from any thread, perhaps before it returns.
-  // A page is 8192 bytes, valid during the call only. `not_modified_since` is the highest position at which
-  // one of these blocks was changed locally (invalid: never). Returns soon where the implementation can.
+  // A page is 8192 bytes, valid during the call only. `not_modified_since` lies behind the last change that was
+  // written to one of these blocks here (invalid: none). Returns soon where the implementation can.
   using PageDone = std::function<void(uint32_t blkno, Result<ByteView> page)>;
   virtual void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                          PageDone done) = 0;
+
+  // Whether WAL up to this end of a record is committed, and a read that names it would not have to wait. Does not block: it is
+  // asked again.
+  virtual bool serves(Lsn lsn) = 0;
 };
+
+// get_pages for who may wait; by block number.
+std::map<uint32_t, Result<Bytes>> wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
+                                                 Lsn not_modified_since);
 
 }  // namespace helium::vfs

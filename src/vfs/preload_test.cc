@@ -19,184 +19,19 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <condition_variable>
 #include <filesystem>
 #include <fstream>
-#include <mutex>
-#include <random>
 #include <sstream>
 #include <thread>
 
-#include "base/source_dir.h"
 #include "io/fd.h"
 #include "pg/auxiliary_file.h"
 #include "vfs/arena.h"
 #include "vfs/cache_server.h"
-#include "vfs/testing/directory_source.h"
+#include "vfs/testing/preload_fixture.h"
 
 namespace helium::vfs {
 namespace {
-
-namespace fs = std::filesystem;
-using testing::DirectorySource;
-
-std::string errno_answer(int error) { return std::to_string(-error); }
-
-// A gate in front of storage: while closed, answers wait.
-class Gate {
- public:
-  void close() {
-    const std::lock_guard lock(mutex_);
-    open_ = false;
-  }
-  void open() {
-    const std::lock_guard lock(mutex_);
-    open_ = true;
-    changed_.notify_all();
-  }
-  void pass() {
-    std::unique_lock lock(mutex_);
-    ++waiting_;
-    changed_.notify_all();
-    changed_.wait(lock, [&] { return open_; });
-    --waiting_;
-  }
-  void wait_for_somebody() {
-    std::unique_lock lock(mutex_);
-    changed_.wait(lock, [&] { return waiting_ > 0; });
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool open_ = true;
-  int waiting_ = 0;
-};
-
-// One process with the library loaded.
-class Program {
- public:
-  explicit Program(const std::string& pgdata, const CacheServer& cache) {
-    int to[2], from[2];
-    EXPECT_EQ(pipe2(to, O_CLOEXEC), 0);
-    EXPECT_EQ(pipe2(from, O_CLOEXEC), 0);
-    const std::vector<std::string> environment = cache.child_environment();
-    const std::vector<int> fds = cache.inherited_fds();
-    const std::string library = build_path("bin/libhelium_vfs.so"), program = build_path("tests/vfs_preload_program");
-    pid_ = fork();
-    if (pid_ == 0) {
-      dup2(to[0], 0);
-      dup2(from[1], 1);
-      for (const int fd : fds) fcntl(fd, F_SETFD, 0);
-      for (const std::string& item : environment) putenv(const_cast<char*>(item.c_str()));
-      setenv("LD_PRELOAD", library.c_str(), 1);
-      if (chdir(pgdata.c_str()) == 0) execl(program.c_str(), "postgres", nullptr);
-      _exit(127);
-    }
-    ::close(to[0]);
-    ::close(from[1]);
-    in_ = fdopen(to[1], "w");
-    out_ = fdopen(from[0], "r");
-  }
-  ~Program() {
-    fclose(in_);
-    fclose(out_);
-    if (!ended_) wait();
-  }
-  void send(const std::string& command) {
-    fprintf(in_, "%s\n", command.c_str());
-    fflush(in_);
-  }
-  std::string receive() {
-    char line[4096];
-    if (fgets(line, sizeof line, out_) == nullptr) return "gone";
-    std::string answer = line;
-    answer.pop_back();
-    return answer;
-  }
-  std::string operator()(const std::string& command) {
-    send(command);
-    return receive();
-  }
-  int wait() {
-    int status = 0;
-    waitpid(pid_, &status, 0);
-    ended_ = true;
-    return status;
-  }
-  pid_t pid() const { return pid_; }
-
- private:
-  pid_t pid_;
-  FILE* in_;
-  FILE* out_;
-  bool ended_ = false;
-};
-
-class Preload : public ::testing::Test {
- protected:
-  void SetUp() override {
-    root_ = mkdtemp(name_.data());
-    for (const char* folder : {"remote/base/5", "remote/global", "remote/pg_xact", "pgdata/base/5", "pgdata/global",
-                               "pgdata/pg_wal", "pgdata/pg_tblspc", "pgdata/pg_xact", "cache"})
-      fs::create_directories(root_ + "/" + folder);
-    put_remote("base/5/100", 40, 'a');      // blocks of a, b, c …
-    put_remote("base/5/100_vm", 1, 'v');
-    put_remote("base/5/200_init", 2, 'i');  // an unlogged relation
-    put_remote("base/5/200", 9, 'x');
-    put_remote("base/5/300", 0, 0);
-    put_remote("pg_xact/0000", 3, 'p');
-    std::ofstream(root_ + "/pgdata/base/5/PG_VERSION") << "15\n";
-    source_ = std::make_unique<DirectorySource>(root_ + "/remote");
-    source_->before_page = [this](const BlockFile& file, uint32_t) -> std::optional<Error> {
-      gate_.pass();
-      if (failing_) return Error{ErrorCode::kIo, "planted"};
-      const auto* relation = std::get_if<pg::RelTag>(&file);
-      if (relation != nullptr && relation->relnode == dropped_) return Error{ErrorCode::kNotFound, "planted: storage heard of the drop"};
-      return std::nullopt;
-    };
-    CacheOptions options;
-    options.pgdata_dir = root_ + "/pgdata";
-    options.cache_dir = root_ + "/cache";
-    options.arena_bytes = arena_bytes_;
-    options.wal_reserve_bytes = 1 << 20;
-    options.pgdata_aliases = {"/somewhere/else"};
-    auto cache = CacheServer::create(options);
-    ASSERT_TRUE(cache) << cache.error().message;
-    cache_ = std::move(*cache);
-    for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
-    ASSERT_TRUE(cache_->add_folder("base/5"));
-    const Status started = cache_->start(source_.get());
-    ASSERT_TRUE(started) << started.error().message;
-  }
-  void TearDown() override {
-    gate_.open();
-    if (cache_) cache_->stop();
-    fs::remove_all(root_);
-  }
-  void put_remote(const std::string& name, int blocks, char first) {
-    std::ofstream out(root_ + "/remote/" + name, std::ios::binary);
-    for (int i = 0; i < blocks; ++i) out << std::string(kBlockSize, static_cast<char>(first + i % 20));
-  }
-  Program program() { return Program(root_ + "/pgdata", *cache_); }
-  static constexpr pg::RelTag kRel{pg::kDefaultTablespace, 5, 100, pg::Fork::kMain};
-
-  uint64_t arena_bytes_ = uint64_t{256} << 20;
-  std::string name_ = "/tmp/helium_vfs_test_XXXXXX";
-  std::string root_;
-  Gate gate_;
-  std::atomic<bool> failing_ = false;
-  std::atomic<uint32_t> dropped_ = 0;
-  std::unique_ptr<DirectorySource> source_;
-  std::unique_ptr<CacheServer> cache_;
-};
-
-// Opens and gives the fd as text, for the next command.
-std::string opened(Program& p, const std::string& path, const std::string& how = "rw") {
-  const std::string answer = p("open " + path + " " + how);
-  EXPECT_GE(std::stoi(answer), 0) << "open " << path;
-  return answer;
-}
 
 TEST_F(Preload, BlocksComeFromStorageWhenTheyAreReadFirst) {
   Program p = program();
@@ -286,7 +121,7 @@ TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
   EXPECT_EQ(b("size " + fresh), "0");
   EXPECT_EQ(b("write " + fresh + " 2 66"), "8192");
   EXPECT_EQ(b("read " + fresh + " 0 3"), "24576 0 0 66");
-  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // into the inode without a name
+  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // dropped
   EXPECT_EQ(a("stat base/5/100_vm"), "8192");
   EXPECT_EQ(source_->pages, 1);
 }
@@ -296,7 +131,7 @@ TEST_F(Preload, APartOfABlockIsWrittenIntoTheWholeOne) {
   const std::string fd = opened(p, "base/5/100");
   EXPECT_EQ(p("part " + fd + " 16484 90 50"), "50");  // block 2, from byte 100
   EXPECT_EQ(p("read " + fd + " 2"), "8192 99");
-  const auto page = cache_->read_block(kRel, 2);
+  const auto page = cache_->inspector().read_block(kRel, 2);
   ASSERT_TRUE(page);
   EXPECT_EQ(static_cast<char>((*page)[100]), 'Z');
   EXPECT_EQ(static_cast<char>((*page)[150]), 'c');
@@ -474,7 +309,7 @@ TEST_F(Preload, AFileThatIsReachedInAnOddWayIsWrittenLikeAnyOther) {
   EXPECT_EQ(p("write2 " + fd + " 3 70 0"), "8192");
   EXPECT_EQ(p("write2 " + fd + " 3 71 16"), errno_answer(EOPNOTSUPP));  // RWF_APPEND
   EXPECT_EQ(p("read " + fd + " 3"), "8192 70");
-  const auto page = cache_->read_block(kRel, 3);
+  const auto page = cache_->inspector().read_block(kRel, 3);
   ASSERT_TRUE(page);
   EXPECT_EQ(static_cast<char>((*page)[0]), 'F');
   // Cut by another name of it: what is behind comes back as zeros, not from storage.
@@ -484,7 +319,7 @@ TEST_F(Preload, AFileThatIsReachedInAnOddWayIsWrittenLikeAnyOther) {
   // WAL by another name is announced.
   const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + opened(p, "/proc/self/fd/" + wal) + " 0 1"), "8192");
-  EXPECT_EQ(cache_->wal().seq, 1u);
+  EXPECT_EQ(cache_->wal().now().seq, 1u);
   // Other files are cut as ever.
   const std::string plain = opened(p, "plain", "create");
   EXPECT_EQ(p("write " + plain + " 0 1"), "8192");
@@ -592,34 +427,32 @@ TEST_F(Preload, ForkedProcessesShareTheStatesAndKeepTheFiles) {
   EXPECT_EQ(source_->pages, 1);
 }
 
-TEST_F(Preload, TheInsertPositionOfAWriteIsRemembered) {
+TEST_F(Preload, TheAgentSeesWhichBlocksAreHereAndWhoMadeThem) {
   Program p = program();
   const std::string fd = opened(p, "base/5/100");
-  EXPECT_EQ(p("lsn 4711"), "0");
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
   EXPECT_EQ(p("read " + fd + " 9"), "8192 106");
   EXPECT_EQ(p("write " + fd + " 45 70"), "8192");
   std::string seen;
-  cache_->visit_blocks(kRel, [&](const CachedBlock& block) {
-    seen += fmt::format("{}:{}:{}:{} ", block.blkno, static_cast<int>(block.state), block.written, block.required_lsn.bytes());
+  cache_->inspector().visit_blocks(kRel, [&](const CachedBlock& block) {
+    seen += fmt::format("{}:{}:{} ", block.blkno, static_cast<int>(block.state), block.written);
   });
-  EXPECT_EQ(seen, "3:3:true:4711 9:3:false:0 45:3:true:4711 ");
-  EXPECT_EQ(cache_->nblocks(kRel), 46u);
-  cache_->visit_files([&](const CachedFile& file) {
-    if (file.what == BlockFile(kRel)) { EXPECT_EQ(file.size_lsn, Lsn(4711)); }
-  });
+  EXPECT_EQ(seen, "3:3:true 9:3:false 45:3:true ");
+  EXPECT_EQ(cache_->inspector().nblocks(kRel), 46u);
+  EXPECT_EQ(p("sizes " + fd + " base/5/100"), "376832 376832 376832");
+  EXPECT_EQ(p("write " + opened(p, "base/5/100", "r") + " 0 1"), errno_answer(EBADF));
 }
 
 TEST_F(Preload, AnEvictedBlockIsFetchedAgainAndNeverOneWrittenSince) {
   Program p = program();
   const std::string fd = opened(p, "base/5/100");
   EXPECT_EQ(p("read " + fd + " 8"), "8192 105");
-  EXPECT_TRUE(cache_->evict_block(kRel, 8, Lsn(0)));
-  EXPECT_FALSE(cache_->evict_block(kRel, 8, Lsn(0)));
-  EXPECT_FALSE(cache_->read_block(kRel, 8));
+  EXPECT_EQ(cache_->evict_all(), 1u);
+  EXPECT_EQ(cache_->evict_all(), 0u);
+  EXPECT_FALSE(cache_->inspector().read_block(kRel, 8));
   EXPECT_EQ(p("read " + fd + " 8"), "8192 105");
   EXPECT_EQ(p("write " + fd + " 8 70"), "8192");
-  EXPECT_FALSE(cache_->evict_block(kRel, 8, Lsn(99)));
+  EXPECT_EQ(cache_->evict_all(), 0u);
   EXPECT_EQ(p("read " + fd + " 8"), "8192 70");
 }
 
@@ -631,15 +464,15 @@ TEST_F(Preload, ASyncOfWalWaitsForTheAgentAndOtherSyncsDoNot) {
   const std::string wal = opened(p, "pg_wal/000000010000000000000003", "create");
   EXPECT_EQ(p("sync " + wal), "0");  // nothing was written there yet
   EXPECT_EQ(p("write " + wal + " 2 1"), "8192");
-  const auto signal = cache_->wait_wal(0, std::chrono::seconds(5));
+  const auto signal = cache_->wal().wait(0, std::chrono::seconds(5));
   EXPECT_EQ(signal.seq, 1u);
   EXPECT_EQ(signal.written_upto, Lsn(3 * (16u << 20) + 3 * 8192));
   p.send("sync " + wal);
-  for (int i = 0; i < 500 && cache_->wanted_flush_seq() == 0; ++i) usleep(2000);
-  EXPECT_EQ(cache_->wanted_flush_seq(), 1u);
-  cache_->publish_flushed(1);
+  for (int i = 0; i < 500 && cache_->wal().wanted_flush_seq() == 0; ++i) usleep(2000);
+  EXPECT_EQ(cache_->wal().wanted_flush_seq(), 1u);
+  cache_->wal().publish_flushed(1);
   EXPECT_EQ(p.receive(), "0");
-  EXPECT_EQ(cache_->wait_wal(1, std::chrono::milliseconds(1)).seq, 1u);
+  EXPECT_EQ(cache_->wal().wait(1, std::chrono::milliseconds(1)).seq, 1u);
 }
 
 // Another process was still copying a record into the last page when it was written.
@@ -655,22 +488,22 @@ TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
   EXPECT_EQ(p("lsn " + std::to_string(page + 4000)), "0");
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", wal, page)), "8192");
-  const auto first = cache_->wait_wal(0, std::chrono::seconds(5));
+  const auto first = cache_->wal().wait(0, std::chrono::seconds(5));
   EXPECT_EQ(first.insert_upto, Lsn(page + 4000));
   EXPECT_EQ(p("copied 8"), "0");
   EXPECT_EQ(p("lsn " + std::to_string(page + 5000)), "0");
   EXPECT_EQ(last_byte(), 7);
   p.send("sync " + wal);
-  cache_->publish_unclear(first.seq);
-  const auto second = cache_->wait_wal(first.seq, std::chrono::seconds(30));
+  cache_->wal().publish_unclear(first.seq);
+  const auto second = cache_->wal().wait(first.seq, std::chrono::seconds(30));
   EXPECT_GT(second.seq, first.seq);
   EXPECT_EQ(second.written_upto, first.written_upto);
   EXPECT_EQ(second.insert_upto, first.insert_upto) << "what came later is not promised, and never ends";
   EXPECT_EQ(last_byte(), 8);
-  cache_->publish_unclear(second.seq);
-  const auto third = cache_->wait_wal(second.seq, std::chrono::seconds(30));
+  cache_->wal().publish_unclear(second.seq);
+  const auto third = cache_->wal().wait(second.seq, std::chrono::seconds(30));
   EXPECT_GT(third.seq, second.seq);
-  cache_->publish_flushed(third.seq);
+  cache_->wal().publish_flushed(third.seq);
   EXPECT_EQ(p.receive(), "0");
 }
 
@@ -685,11 +518,11 @@ TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
     EXPECT_EQ(p("walword 16 13"), "0");
     EXPECT_EQ(p(fmt::format("walword {} 50", page_header + 16)), "0");
     EXPECT_EQ(p(fmt::format("walword {} {}", page_header + 72 + 20, crc)), "0");
-    const uint64_t seq = cache_->wal().seq;
+    const uint64_t seq = cache_->wal().now().seq;
     p.send("sync " + wal);
-    cache_->publish_unclear(seq);
-    const auto again = cache_->wait_wal(seq, std::chrono::seconds(30));
-    cache_->publish_flushed(again.seq);
+    cache_->wal().publish_unclear(seq);
+    const auto again = cache_->wal().wait(seq, std::chrono::seconds(30));
+    cache_->wal().publish_flushed(again.seq);
     EXPECT_EQ(p.receive(), "0");
     return again.insert_upto.bytes() - page;
   };
@@ -704,11 +537,11 @@ TEST_F(Preload, AnUnclearPageIsWrittenAgainByNobodyButItsWriter) {
   const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("lock 1"), "0");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", wal, page)), "8192");
-  const uint64_t seq = cache_->wait_wal(0, std::chrono::seconds(5)).seq;
-  cache_->publish_unclear(seq);
+  const uint64_t seq = cache_->wal().wait(0, std::chrono::seconds(5)).seq;
+  cache_->wal().publish_unclear(seq);
   EXPECT_EQ(p("lock 0"), "0");
   EXPECT_EQ(p("sync " + wal), "0") << "a sync of the name alone: no commit waits for it";
-  EXPECT_EQ(cache_->wal().seq, seq);
+  EXPECT_EQ(cache_->wal().now().seq, seq);
   // Its buffer holds another page by now: what is left is an error, and PostgreSQL's PANIC.
   const std::string temp = opened(p, "pg_wal/xlogtemp.18", "create");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", temp, page + 8192)), "8192");
@@ -782,8 +615,7 @@ TEST_F(SmallArena, WhoComesLateHarmsNoOtherFile) {
       ASSERT_EQ(reader("read " + old + " 0"), errno_answer(EIO));
       reader("close " + old);
     }
-    const pg::RelTag rel{pg::kDefaultTablespace, 5, static_cast<uint32_t>(3000 + i), pg::Fork::kMain};
-    ASSERT_TRUE(cache_->evict_block(rel, 1, Lsn()));
+    ASSERT_EQ(cache_->evict_all(), 2u);
     ASSERT_EQ(reader("read " + fd + " 0 2"), bytes) << path;
     ASSERT_EQ(reader("unlink " + path), "0");
     old = fd;
@@ -809,6 +641,7 @@ class FullDisk : public Preload {
     options.cache_dir = disk_ + "/cache";
     options.arena_bytes = uint64_t{64} << 20;
     options.wal_reserve_bytes = kReserve;
+    options.budget_bytes = 4 << 20;
     cache_ = std::move(*CacheServer::create(options));
     for (const auto& [segment, npages] : source_->slru_segments()) ASSERT_TRUE(cache_->add_slru_segment(segment, npages));
     ASSERT_TRUE(cache_->add_folder("base/5"));
@@ -831,6 +664,18 @@ class FullDisk : public Preload {
     while (write(file.get(), some.data(), some.size()) > 0) {
     }
   }
+  // An unlogged table takes all that it can get. Gives the command that failed.
+  std::string fill_cache() {
+    const std::string table = opened(*program_, "base/5/900", "excl");
+    opened(*program_, "base/5/900_init", "excl");
+    for (int block = 0;; ++block) {
+      const std::string command = fmt::format("write {} {} 1", table, block), answer = p(command);
+      if (answer == "8192") continue;
+      EXPECT_EQ(answer, errno_answer(ENOSPC));
+      fill_up();
+      return command;
+    }
+  }
   uint64_t reserve() { return fs::file_size(disk_ + "/cache/wal_reserve"); }
   // Tries for as long as a slow machine may need.
   std::string in_time(const std::string& command, const std::string& wanted) {
@@ -851,11 +696,8 @@ class FullDisk : public Preload {
 // Goal: WAL finds room on a full disk, other files do not take it, and all is well when there is room again.
 TEST_F(FullDisk, HasRoomForWal) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string table = opened(*program_, "base/5/900", "excl");
-  EXPECT_EQ(p("write " + table + " 0 1"), "8192");
-  fill_up();
-  EXPECT_EQ(reserve(), kReserve);
-  EXPECT_EQ(p("write " + table + " 1 1"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("write " + filler_ + " 0 1 200"), "1638400");
+  const std::string grow = fill_cache(), table = opened(*program_, "base/5/900");
   EXPECT_EQ(reserve(), kReserve) << "only WAL takes from it";
   EXPECT_EQ(p("write " + wal + " 0 1 8"), "65536");
   EXPECT_GE(reserve(), kReserve - (256 << 10)) << "it gives no more than a write needs";
@@ -863,75 +705,56 @@ TEST_F(FullDisk, HasRoomForWal) {
   EXPECT_EQ(p("write " + wal + " 8 1 8"), "65536") << "others cannot take what is kept";
   const std::string next = opened(*program_, "pg_wal/xlogtemp.17", "create");
   EXPECT_EQ(p("write " + next + " 0 1"), "8192");
-  EXPECT_EQ(p("write " + table + " 1 1"), errno_answer(ENOSPC));  // there may be room, but it is for WAL
-  EXPECT_EQ(p("allocate " + table + " 4"), errno_answer(ENOSPC));
+  EXPECT_EQ(p(grow), errno_answer(ENOSPC));  // there may be room, but it is for WAL
+  EXPECT_EQ(p("allocate " + table + " 450"), errno_answer(ENOSPC));
   EXPECT_EQ(p("write " + table + " 0 2"), "8192") << "what does not grow goes on";
   EXPECT_EQ(p("allocate " + table + " 1"), "0");
   EXPECT_EQ(p("truncate " + filler_ + " 0"), "0");
-  EXPECT_EQ(in_time("write " + table + " 1 1", "8192"), "8192");
-  EXPECT_EQ(p("allocate " + table + " 4"), "0");
+  EXPECT_EQ(in_time(grow, "8192"), "8192");
+  EXPECT_EQ(p("allocate " + table + " 450"), "0");
   EXPECT_EQ(reserve(), kReserve);
 }
 
 // Goal: a megabyte that becomes free is a megabyte of reserve, and INSERT goes on as soon as the reserve is whole.
 TEST_F(FullDisk, GoesOnAsSoonAsTheReserveIsWhole) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string table = opened(*program_, "base/5/900", "excl");
   const std::string other = opened(*program_, "other", "create");
   EXPECT_EQ(p("write " + other + " 0 1 80"), "655360");
-  fill_up();
+  const std::string grow = fill_cache();
   EXPECT_EQ(p("write " + wal + " 0 1 32"), "262144");
-  EXPECT_EQ(p("write " + table + " 0 1"), errno_answer(ENOSPC));
+  EXPECT_EQ(p(grow), errno_answer(ENOSPC));
   EXPECT_EQ(p("truncate " + other + " 0"), "0");
-  EXPECT_EQ(in_time("write " + table + " 0 1", "8192"), "8192");
+  EXPECT_EQ(in_time(grow, "8192"), "8192");
 }
 
 // Goal: what PostgreSQL would answer with a PANIC finds room; an ordinary file does not.
 TEST_F(FullDisk, HasRoomForSlrusAndCriticalSections) {
   const std::string slru = opened(*program_, "pg_xact/0001", "create");
   const std::string plain = opened(*program_, "pg_logical", "create");
-  const std::string table = opened(*program_, "base/5/900", "excl");
-  fill_up();
-  EXPECT_EQ(p("write " + slru + " 0 1"), "8192");
+  const std::string grow = fill_cache(), table = opened(*program_, "base/5/900");
+  EXPECT_EQ(p("write " + slru + " 0 1 16"), "131072");
   fill_up();
   EXPECT_EQ(p("write " + plain + " 0 1"), errno_answer(ENOSPC));
   EXPECT_EQ(p("critical 1"), "0");
   EXPECT_EQ(p("write " + plain + " 0 1"), "8192");
-  EXPECT_EQ(p("write " + table + " 0 1"), "8192");
+  EXPECT_EQ(p(grow), "8192");
   EXPECT_EQ(p("critical 0"), "0");
-  EXPECT_EQ(p("write " + table + " 1 1"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("write " + table + " 1000 1"), errno_answer(ENOSPC));
 }
 
 // Goal: reading goes on, and does not use up the room that WAL has: blocks that nobody wrote make place for others.
-TEST_F(FullDisk, ReadersTakeHalfOfTheReserveAndThenEachOthersPlace) {
+TEST_F(FullDisk, ReadersTakeEachOthersPlace) {
   const std::string old = opened(*program_, "base/5/100");
   EXPECT_EQ(p("write " + old + " 0 7"), "8192");
-  fill_up();
+  fill_cache();
   for (int i = 0; i < 3; ++i) {
-    for (int block = 1; block < 40; ++block) {
-      const std::string bytes = std::to_string('a' + block % 20);
-      ASSERT_EQ(p("read " + old + " " + std::to_string(block)), "8192 " + bytes);
-    }
-    fill_up();  // takes what the reserve gave up beyond a block
+    for (int block = 1; block < 40; ++block)
+      ASSERT_EQ(p(fmt::format("read {} {}", old, block)), fmt::format("8192 {}", 'a' + block % 20));
+    EXPECT_TRUE(p("read " + old + " 0 40").starts_with("327680 7 98 99")) << "more than there are slots";
   }
-  EXPECT_GE(reserve(), kReserve / 2 - (192 << 10));
-  EXPECT_EQ(p("read " + old + " 0"), "8192 7") << "what was written here never leaves";
-  fs::resize_file(disk_ + "/cache/wal_reserve", 0);  // as if WAL had taken it
-  fill_up();
-  for (int block = 1; block < 40; ++block) {
-    const std::string wanted = "8192 " + std::to_string('a' + block % 20);
-    ASSERT_EQ(in_time("read " + old + " " + std::to_string(block), wanted), wanted);
-  }
-  // A block that left is written back: it finds a place as well, until nothing is left that may leave.
-  int written = 1;
-  while (written < 40 && p("write " + old + " " + std::to_string(written) + " 9") == "8192") ++written;
-  EXPECT_GE(written, 8);
-  for (int block = 1; block < written; ++block) EXPECT_EQ(p("read " + old + " " + std::to_string(block)), "8192 9");
-  EXPECT_EQ(p("truncate " + filler_ + " 0"), "0");
-  for (int block = written; block < 40; ++block) {
-    const std::string wanted = "8192 " + std::to_string('a' + block % 20);
-    EXPECT_EQ(in_time("read " + old + " " + std::to_string(block), wanted), wanted);
-  }
+  EXPECT_EQ(reserve(), kReserve);
+  EXPECT_EQ(p("write " + old + " 1 9"), "8192") << "a block that left is written back";
+  EXPECT_EQ(p("read " + old + " 0 2"), "16384 7 9");
 }
 
 // Goal: WAL is never short of room beside blocks that storage has as well, however much of it is written, and how quickly.
@@ -951,7 +774,7 @@ TEST_F(FullDisk, WalTakesThePlaceOfBlocksThatNobodyWrote) {
 TEST_F(FullDisk, AsksForCheckpoints) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 500 1 16"), "131072");
-  fill_up();
+  fill_cache();
   EXPECT_EQ(p("checkpoints"), "0");
   EXPECT_EQ(p("write " + wal + " 1020 1 8"), "65536");
   EXPECT_EQ(p("checkpoints"), "1");
@@ -1000,22 +823,6 @@ TEST_F(FullDisk, AHalfWriteIsAFullDisk) {
   EXPECT_EQ(p("size " + plain), "16384") << "the half that was there is not written twice";
 }
 
-// Goal: a write that did not happen makes no block newer: storage would wait for WAL that nobody flushes.
-TEST_F(FullDisk, ABlockThatWasNotWrittenIsAskedForAsItIs) {
-  const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
-  const std::string table = opened(*program_, "base/5/100");
-  EXPECT_EQ(p("read " + table + " 3"), "8192 100");
-  ASSERT_TRUE(cache_->evict_block(kRel, 3, Lsn()));
-  fill_up();
-  for (int block = 0; reserve() > 0; ++block) ASSERT_EQ(p(fmt::format("write {} {} 1", wal, block)), "8192");
-  fill_up();
-  EXPECT_EQ(p("lsn 4711"), "0");
-  EXPECT_EQ(p("write " + table + " 3 9"), errno_answer(ENOSPC));
-  EXPECT_EQ(p("truncate " + filler_ + " 0"), "0");
-  EXPECT_EQ(in_time("read " + table + " 3", "8192 100"), "8192 100");
-  EXPECT_LT(source_->newest_wanted, 4711u);
-}
-
 // Goal: a disk without inodes has room for no new file however much of the reserve is given up: an error, not a wait without end.
 TEST_F(FullDisk, LacksInodes) {
   struct statvfs disk;
@@ -1025,19 +832,13 @@ TEST_F(FullDisk, LacksInodes) {
   EXPECT_EQ(p("open pg_wal/xlogtemp.17 create"), errno_answer(ENOSPC));
 }
 
-// Goal: DROP DATABASE, which only removes names, frees room though the agent has the files open.
+// Goal: DROP DATABASE, which only removes names, frees room.
 TEST_F(FullDisk, HasTheRoomOfRemovedFilesAgain) {
-  put_remote("base/5/400", 256, 'a');
-  const std::string table = opened(*program_, "base/5/400");
-  for (int block = 0; block < 256; block += 32) ASSERT_TRUE(p(fmt::format("read {} {} 32", table, block)).starts_with("262144"));
-  EXPECT_EQ(p("close " + table), "0");
-  const auto free_blocks = [&] {
-    struct statvfs disk;
-    return statvfs(disk_.c_str(), &disk) == 0 ? disk.f_bavail * disk.f_frsize / kBlockSize : 0;
-  };
-  const auto before = free_blocks();
-  EXPECT_EQ(p("unlink base/5/400"), "0");
-  EXPECT_GE(free_blocks(), before + 256);
+  const std::string temporary = opened(*program_, "sorted", "create");
+  fill_cache();
+  EXPECT_EQ(p("write " + temporary + " 0 1 256"), errno_answer(ENOSPC));
+  EXPECT_EQ(p("unlink base/5/900"), "0");
+  EXPECT_EQ(p("write " + temporary + " 0 1 256"), "2097152");
 }
 
 // Goal: what libc closes by itself is not taken for WAL afterwards, when the reserve is opened under its number.
@@ -1068,40 +869,6 @@ TEST_F(FullDisk, HoldsSignalsWhileItTakesFromTheReserve) {
   EXPECT_EQ(flock(lock.get(), LOCK_UN), 0);
   EXPECT_EQ(program_->receive(), "8192");
   EXPECT_FALSE(holds_signals());
-}
-
-// Goal: no interleaving of reads, writes, fills and evictions loses a write. Method: three processes own disjoint
-// blocks of one file and check each read; this process evicts what they have, after storage has it.
-TEST_F(Preload, ReadsSeeTheLastWriteUnderConstantEviction) {
-  constexpr uint32_t kBlocks = 24;
-  put_remote("base/5/100", kBlocks, 0);
-  { std::ofstream(root_ + "/remote/base/5/100", std::ios::binary) << std::string(kBlocks * kBlockSize, '\0'); }
-  std::vector<std::unique_ptr<Program>> programs;
-  for (int i = 0; i < 3; ++i) {
-    programs.push_back(std::make_unique<Program>(root_ + "/pgdata", *cache_));
-    programs.back()->send(fmt::format("storm base/5/100 {} {} 3 1.5", kBlocks, i));
-  }
-  const Fd remote(open((root_ + "/remote/base/5/100").c_str(), O_RDWR));
-  std::mt19937 random(1);
-  int evicted = 0;
-  for (const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(1500); std::chrono::steady_clock::now() < end;) {
-    const uint32_t blkno = random() % kBlocks;
-    Lsn required;
-    cache_->visit_blocks(kRel, [&](const CachedBlock& block) {
-      if (block.blkno == blkno) required = block.required_lsn;
-    });
-    const auto page = cache_->read_block(kRel, blkno);
-    if (!page) continue;
-    // Storage gets the version; a write that came between has a higher position, and the block stays.
-    uint64_t words[kBlockSize / 8];
-    memcpy(words, page->data(), kBlockSize);
-    // A block's content is the position of its last write: storage has that version, or is not asked.
-    if (std::any_of(std::begin(words), std::end(words), [&](uint64_t word) { return word != required.bytes(); })) continue;
-    if (pwrite(remote.get(), page->data(), kBlockSize, blkno * kBlockSize) != kBlockSize) FAIL();
-    evicted += cache_->evict_block(kRel, blkno, required);
-  }
-  for (auto& program : programs) EXPECT_EQ(program->receive(), "0");
-  EXPECT_GT(evicted, 50);
 }
 
 // The main data of the records that the program inserted since the last question, and what it flushed up to.

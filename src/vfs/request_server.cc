@@ -5,10 +5,11 @@
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
 #include <map>
+#include <numeric>
 
 #include "base/log.h"
+#include "vfs/file_names.h"
 
 namespace helium::vfs {
 namespace {
@@ -21,17 +22,7 @@ constexpr uint32_t kFirstWindow = 8;
 
 int errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
 
-BlockFile block_file(const EntryKey& key) {
-  if (key.kind == EntryKind::kSlruFile) return pg::SlruSegment{static_cast<pg::SlruKind>(key.sub), key.segno};
-  return pg::RelTag{key.spcnode, key.dbnode, key.relnode, static_cast<pg::Fork>(key.sub)};
-}
-std::string name_of(const EntryKey& key) {
-  char name[kCachePathMax];
-  format_cache_path(path_of(key), name);
-  return name;
-}
-// Block numbers of a fork count over its segments.
-uint32_t first_blkno(const EntryKey& key) { return key.kind == EntryKind::kSlruFile ? 0 : key.segno * kSegmentBlocks; }
+int errno_of(Room room) { return room == Room::kThere ? 0 : room == Room::kSoon ? EAGAIN : ENOSPC; }
 
 }  // namespace
 
@@ -60,7 +51,6 @@ void RequestServer::work() {
       kept = now;
       reap_dead_processes();
       room_.look();
-      if (options_.now_and_then) options_.now_and_then();
     }
     if (const auto request = take_mail()) {
       handle(*request);
@@ -145,10 +135,10 @@ void RequestServer::reply(const Waiter& waiter, int error) {
 
 void RequestServer::handle(const Request& request) {
   counters_.requests.fetch_add(1);
-  if (request.kind == MailKind::kRoom) {
-    const bool room = request.blkno == 0 ? room_.make_room_for_block() : room_.make_room_to_grow(uint64_t{request.blkno} * kBlockSize);
-    return reply(request.from, room ? 0 : ENOSPC);
-  }
+  if (request.kind == MailKind::kRoom)
+    return reply(request.from, errno_of(room_.make_room_to_grow(uint64_t{request.blkno} * kBlockSize)));
+  if (request.kind == MailKind::kSlot)
+    return reply(request.from, errno_of(room_.make_slot(std::min(Need{request.blkno}, Need::kStaying))));
   // PostgreSQL runs user code: what it wrote into shared memory is not trusted with our own.
   if (request.entry.index >= arena_.header().entries_used.load()) return reply(request.from, EINVAL);
   const Arena::Named what = arena_.named(request.entry.index);
@@ -163,6 +153,7 @@ void RequestServer::handle(const Request& request) {
     case MailKind::kFetch:
       if (what.key.kind == EntryKind::kRelFile || what.key.kind == EntryKind::kSlruFile) return fetch(request, what);
       break;
+    case MailKind::kSlot:
     case MailKind::kRoom: break;
   }
   reply(request.from, EINVAL);
@@ -271,25 +262,14 @@ Status RequestServer::make_database_known(const EntryKey& database, const Relati
 }
 
 Result<Bytes> RequestServer::init_pages(const pg::RelTag& init, uint32_t nblocks) {
-  struct Arrival {
-    std::mutex mutex;
-    std::condition_variable changed;
-    uint32_t missing;
-    Bytes pages;
-    std::optional<Error> error;
-  } arrival{.missing = nblocks, .pages = Bytes(size_t{nblocks} * kBlockSize)};
   std::vector<uint32_t> blknos(nblocks);
-  for (uint32_t i = 0; i < nblocks; ++i) blknos[i] = i;
-  source_->get_pages(init, blknos, Lsn(), [&arrival](uint32_t blkno, Result<ByteView> page) {
-    const std::lock_guard lock(arrival.mutex);
-    if (page) std::copy(page->begin(), page->end(), arrival.pages.begin() + static_cast<ptrdiff_t>(size_t{blkno} * kBlockSize));
-    else if (!arrival.error) arrival.error = std::move(page).error();
-    if (--arrival.missing == 0) arrival.changed.notify_one();
-  });
-  std::unique_lock lock(arrival.mutex);
-  arrival.changed.wait(lock, [&] { return arrival.missing == 0; });
-  if (arrival.error) return fail(std::move(*arrival.error).context("init fork " + pg::to_string(init)));
-  return std::move(arrival.pages);
+  std::iota(blknos.begin(), blknos.end(), 0);
+  Bytes pages;
+  for (auto& [blkno, page] : wait_for_pages(*source_, init, blknos, Lsn())) {
+    if (!page) return fail(std::move(page).error().context("init fork " + pg::to_string(init)));
+    pages.insert(pages.end(), page->begin(), page->end());
+  }
+  return pages;
 }
 
 // --- blocks ---
@@ -314,15 +294,12 @@ bool RequestServer::add_flight(const Arena::Named& file, uint32_t blkno, std::ve
     if (waiter != nullptr) known->second.waiters.push_back(*waiter);
     return true;
   }
-  BlockCell* cell = arena_.touch_cell(entry, blkno);
-  if (cell == nullptr) return false;
-  const BlockWord word{cell->word.load()};
-  const Lsn written(cell->required_lsn.load());
-  if (!fetchable(word, side_of(blkno, entry.limit.load()))) return false;
+  const SeenBlock seen = arena_.touch(entry, blkno);
+  if (seen.cell == nullptr || seen.plan() != ReadPlan::kFetch) return false;
   if (!arena_.is_alive(file.ref)) return false;  // behind the word: was it the file's?
-  required = std::max(required, written);
   Flight& flight = flights_[id];
-  flight.ticket = {file, blkno, cell, word};
+  flight.ticket = {file, blkno, seen};
+  required = std::max(required, files_.not_modified_since(flight.ticket));
   flight.started = std::chrono::steady_clock::now();
   if (waiter != nullptr) flight.waiters.push_back(*waiter);
   batch.push_back(blkno);
@@ -338,13 +315,13 @@ void RequestServer::fetch(const Request& request, const Arena::Named& file) {
     const std::lock_guard lock(mutex_);
     if (!add_flight(file, request.blkno, batch, required, &request.from)) {
       // Not absent any more, or somebody is at it: the process looks again.
-      const bool full = arena_.cell(entry, request.blkno) == nullptr && arena_.is_alive(file.ref);
+      const bool full = arena_.touch_cell(entry, request.blkno) == nullptr && arena_.is_alive(file.ref);
       return reply(request.from, full ? ENOSPC : 0);
     }
     if (batch.empty()) return;  // already on its way
     // On a full disk, what is read ahead would take the place of something.
     const uint32_t window = arena_.header().disk_full.load() != 0 ? 0 : widen(file.ref.index, request.blkno);
-    const uint32_t end = std::min(uint64_t{entry.limit.load()}, uint64_t{request.blkno} + 1 + window);
+    const uint32_t end = std::min(arena_.size(file.ref) / kBlockSize, request.blkno + 1 + std::min(window, room_.budget() / 16));
     for (uint32_t blkno = request.blkno + 1; blkno < end; ++blkno) {
       // The first few travel with the block that is waited for, the rest behind it.
       const bool near = blkno - request.blkno < kFirstWindow;
@@ -371,18 +348,20 @@ void RequestServer::issue(const Arena::Named& file, std::vector<uint32_t> batch,
 
 void RequestServer::landed(uint32_t index, uint32_t blkno, Result<ByteView> page) {
   FillTicket ticket;
+  Need need;
   {
     const std::lock_guard lock(mutex_);
     const auto flight = flights_.find(block_id(index, blkno));
     if (flight == flights_.end()) return;
     ticket = flight->second.ticket;
+    need = flight->second.waiters.empty() ? Need::kPassing : Need::kUrgent;
   }
   Status outcome;
   if (!page) {
     outcome = fail(std::move(page).error());
   } else if (page->size() != kBlockSize) {
     outcome = fail(ErrorCode::kCorrupt, "storage sent a page of " + std::to_string(page->size()) + " bytes");
-  } else if (auto filled = files_.fill(ticket, *page); !filled) {
+  } else if (auto filled = files_.fill(ticket, *page, need); !filled) {
     outcome = fail(std::move(filled).error());
   } else {
     (*filled == FillOutcome::kFilled ? counters_.filled : counters_.fills_void).fetch_add(1);
@@ -396,8 +375,8 @@ void RequestServer::landed(uint32_t index, uint32_t blkno, Result<ByteView> page
     counters_.micros.fetch_add(waiters.size() * static_cast<uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(took).count()));
     flights_.erase(flight);
   }
-  // What fails for a file that is gone is nobody's error: who waits looks again, and may mean the entry's next file.
-  if (!arena_.is_alive(ticket.file.ref)) outcome = {};
+  // What fails for a block that is gone is nobody's error: who waits looks again, and may mean a later one in its place.
+  if (!arena_.is_alive(ticket.file.ref) || (!page && ticket.seen.cell->word.load() != ticket.seen.word.raw)) outcome = {};
   if (!outcome) {
     counters_.errors.fetch_add(1);
     // Read ahead for nobody: whoever comes for the block will ask again and hear of it.

@@ -32,7 +32,6 @@ class RequestServer {
   struct Options {
     int workers = 4;
     uint32_t readahead_blocks_max = 64;
-    std::function<void()> now_and_then;  // every two seconds, more often while the disk is full
   };
   RequestServer(Arena arena, CacheFiles& files, DiskRoom& room, Options options)
       : arena_(arena), files_(files), room_(room), options_(std::move(options)) {}

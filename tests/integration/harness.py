@@ -394,6 +394,11 @@ class Endpoint:
     def status(self):
         return http("GET", self.http_port, "/v1/status")
 
+    def metric(self, name):
+        """The agent's helium_compute_NAME."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/metrics") as answer:
+            return float(re.search(rf"^helium_compute_{name} (\S+)$", answer.read().decode(), re.M).group(1))
+
     # --- SQL
 
     def dsn(self, database="postgres"):

@@ -60,20 +60,19 @@ def take_room(path, but=0):
 
 
 def fill(endpoint, table):
-    """Inserts until nothing fits any more: how many rows were acknowledged in `table`, and how many in `keep`."""
-    endpoint.sql(f"CREATE TABLE {table} (pad text)")
-    acknowledged = kept = misses = 0
+    """Inserts until nothing fits any more: what is logged would leave the cache. How often the counter was raised meanwhile."""
+    endpoint.sql(f"CREATE UNLOGGED TABLE {table} (pad text)")
+    kept = misses = 0
     while misses < 5:
         rows = 4000 if misses == 0 else 100
         try:
             endpoint.sql(f"INSERT INTO {table} SELECT repeat('f', 1000) FROM generate_series(1, {rows})")
-            acknowledged += rows
             misses = min(misses, 1)
         except psycopg.errors.DiskFull:
             misses += 1
         endpoint.sql("UPDATE counter SET n = n + 1")  # needs no room in its file
         kept += 1
-    return acknowledged, kept
+    return kept
 
 
 @pytest.mark.parametrize("version, file_system", VERSIONS)
@@ -82,7 +81,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
         pytest.skip(f"PostgreSQL {version} is not installed")
     cluster = make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)],
                            tenant_options=["--pg-version", str(version)])
-    cluster.expect_log("the disk is full", "No space left on device", "cannot start anew", "last state of statistics")
+    cluster.expect_log("the disk is full", "beyond its budget", "No space left on device", "cannot start anew", "last state of statistics")
     endpoint_disk(cluster, file_system)
     other = cluster.repo / "endpoints" / "of-another-program"
     take_room(other, but=60 * MEGABYTE)
@@ -98,7 +97,13 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     endpoint.sql("CREATE TABLE counter (n int) WITH (fillfactor = 10)")
     endpoint.sql("INSERT INTO counter VALUES (0)")
     began = endpoint.value("SELECT pg_postmaster_start_time()")
-    _, count = fill(endpoint, "first")
+    # A table may be larger than the disk; a temporary file may not, but the cache makes way for it.
+    endpoint.sql("CREATE TABLE large (pad text) WITH (fillfactor = 10)")
+    endpoint.sql("INSERT INTO large SELECT repeat('l', 500) FROM generate_series(1, 30000)")
+    assert endpoint.value("SELECT pg_relation_size('large')") > 200 * MEGABYTE
+    with pytest.raises(psycopg.errors.DiskFull):
+        endpoint.sql("WITH w AS MATERIALIZED (SELECT repeat('t', 1000) || i FROM generate_series(1, 300000) i) SELECT count(w) FROM w")
+    count = fill(endpoint, "first")
     # However much WAL comes then: far more than is reserved for it, while max_wal_size would let all of it stay.
     endpoint.sql("DELETE FROM first")
     # It comes in steps: where a writer is quicker than checkpoints can be on a busy machine, PostgreSQL starts anew.
@@ -112,7 +117,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
 
     def has_room():
         try:
-            endpoint.sql("CREATE TABLE again AS SELECT repeat('r', 1000) FROM generate_series(1, 10000)")
+            endpoint.sql("CREATE UNLOGGED TABLE again AS SELECT repeat('r', 1000) FROM generate_series(1, 10000)")
             return True
         except psycopg.errors.DiskFull:
             return False
@@ -121,8 +126,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     assert endpoint.value("SELECT pg_postmaster_start_time()") == began, "the server restarted"
 
     # Full again, to the last byte, by somebody else's file too; then everything is killed.
-    rows, more = fill(endpoint, "second")
-    count += more
+    count += fill(endpoint, "second")
     take_room(other)
     agent = [endpoint.agent_pid] if file_system == "ext4" else []  # as after a power cut: then the command finds no room either
     for pid in agent + endpoint.postgres_pids():
@@ -139,7 +143,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
             return False
 
     wait_until(answers, 60, "the restart on a disk that its own files had filled")
-    assert endpoint.value("SELECT count(*) FROM second") == rows
+    assert endpoint.value("SELECT count(*) FROM large") == 30000
 
     # Stopped, it keeps nothing that the next start would not use.
     endpoint.stop()

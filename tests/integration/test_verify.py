@@ -79,9 +79,9 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     # A byte of the compute's own file.
     t = relation(endpoint, "t")
     endpoint.sql("CHECKPOINT")
-    file = next(path for path in (endpoint.folder / "cache").rglob(t.split("/")[2]) if path.is_file())
-    with open(file, "r+b") as pages_of_t:
-        pages_of_t.seek(3 * 8192 - 20)  # in block 2
+    block = endpoint.value("SELECT pg_read_binary_file(pg_relation_filepath('t'), 2 * 8192, 8192)")
+    with open(endpoint.folder / "cache" / "blocks", "r+b") as pages_of_t:
+        pages_of_t.seek(pages_of_t.read().index(block) + 8192 - 20)
         byte = pages_of_t.read(1)[0]
         pages_of_t.seek(-1, 1)
         pages_of_t.write(bytes([byte ^ 1]))

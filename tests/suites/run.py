@@ -36,6 +36,7 @@ import suites  # noqa: E402
 
 SETTINGS = {"wal_consistency_checking": "all", "max_prepared_transactions": "64", "track_commit_timestamp": "on",
             "shared_buffers": "256MB", "autovacuum_naptime": "5s", "max_wal_size": "4GB"}
+CACHE_SETTINGS = {"wal_consistency_checking": "", "shared_buffers": "1MB"}
 
 
 class BaseBackups:
@@ -85,7 +86,9 @@ class Run:
 
     def start(self):
         bin_dir = pathlib.Path(self.args.pg_bin)
-        init = ["--check-redo"]
+        init = [] if self.is_about_cache else ["--check-redo"]
+        if self.args.cache_stress:
+            os.environ["HELIUM_CACHE_STRESS"] = "1"
         if self.args.pg_distrib_dir:
             init += ["--pg-distrib-dir", self.args.pg_distrib_dir]
         elif self.args.pgvector:
@@ -98,8 +101,10 @@ class Run:
         self.installation = suites.Installation(bin_dir, self.args.drivers)
         self.cluster = harness.Cluster(self.work / "cluster", init_options=init, tenant=False)
         self.cluster.create_tenant("--pg-version", str(self.args.pg_version))
-        self.endpoint = self.cluster.endpoint(settings=SETTINGS | {"full_page_writes": self.args.full_page_writes,
-                                                                    "wal_compression": self.args.wal_compression})
+        settings = SETTINGS | {"full_page_writes": self.args.full_page_writes, "wal_compression": self.args.wal_compression}
+        self.endpoint = self.cluster.endpoint(settings=settings | (CACHE_SETTINGS if self.is_about_cache else {}), start=False)
+        self.cluster.helium("endpoint", "set", "main", "--cache-size", self.args.cache_size or "auto")
+        self.endpoint.start()
         self.server = suites.Server(self.installation, self.endpoint.pg_port, harness.USER)
         self.say(f"PostgreSQL {self.server.rows('SHOW server_version')[0][0]}, full_page_writes="
                  f"{self.args.full_page_writes}, base backups: {'yes' if self.args.base_backups else 'no'}")
@@ -118,7 +123,7 @@ class Run:
             self.report["suites"][suite.name] = {"tests": ran, "different": different}
             self.say(f"{suite.name}: {ran} tests in {time.monotonic() - begin:.0f} s, output differs: "
                      f"{' '.join(different) or 'none'}")
-            self.check_redo()
+            (self.check_cache if self.is_about_cache else self.check_redo)()
 
     def installation_libraries(self, *names):
         root = self.installation.bin.parent
@@ -138,6 +143,15 @@ class Run:
         self.records = {name: each["compared"] for name, each in report["records"].items()}
         self.say(f"records: {report['compared']} pages compared, {report['differences']} differ")
         return report
+
+    def check_cache(self):
+        metric = self.endpoint.metric
+        self.say(f"cache: {metric('cache_blocks_evicted_total'):.0f} blocks left, {metric('cache_blocks_evicted_unsettled_total'):.0f} "
+                 f"of them unsettled; at most {(self.endpoint.folder / 'cache' / 'blocks').stat().st_size >> 20} MB")
+        if self.args.cache_stress:
+            self.say(f"{metric('cache_stress_compared_total'):.0f} were compared")
+            if different := metric("cache_stress_differences_total"):
+                self.problem(f"{different:.0f} blocks left the cache that differ from storage's: see compute.log")
 
     def check_pages(self, when):
         result = self.cluster.run("verify", "main", "--pages", "--json", check=False, timeout=7200)
@@ -291,9 +305,10 @@ class Run:
         self.amcheck()
         self.check_maps()
         self.check_pages("after")
-        report = self.check_redo()
-        self.report |= {"compared": report["compared"], "differences": report["differences"], "records": self.records}
-        print(record_types.table(self.records, self.args.pg_version))
+        if not self.is_about_cache:
+            report = self.check_redo()
+            self.report |= {"compared": report["compared"], "differences": report["differences"], "records": self.records}
+            print(record_types.table(self.records, self.args.pg_version))
         for path in self.cluster.unexpected_log_lines():
             self.say(f"log: {path[:300]}")
 
@@ -307,6 +322,8 @@ def main():
     parser.add_argument("--suites", default=",".join(suites.NAMES), type=lambda text: text.split(","))
     parser.add_argument("--full-page-writes", default="off", choices=["on", "off"])
     parser.add_argument("--wal-compression", default="lz4", help="of the check images; a server may lack lz4")
+    parser.add_argument("--cache-size", help="test the cache instead of redo: this budget, and 1 MB of buffers")
+    parser.add_argument("--cache-stress", action="store_true", help="the same with a cache that drops every block, compared first")
     parser.add_argument("--base-backups", action="store_true", help="pg_basebackup in a loop during the suites")
     parser.add_argument("--pg-bin", default="/usr/lib/postgresql/15/bin", help="psql, pg_dumpall, pg_amcheck")
     parser.add_argument("--drivers", help="holds regress/pg_regress and isolation/; default: the installation's pgxs")

@@ -56,8 +56,7 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
     fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   }
   if (fd >= 0) {
-    entry.flags.fetch_or(kFlagLocal);
-    note_size_change(entry);
+    entry.flags.fetch_or(kFlagLocal | kFlagNamed);
     return fd;
   }
   const int saved = errno;
@@ -126,7 +125,8 @@ void make_database_local(const MappedPath& path) {
 }  // namespace
 
 int open_blocks(const MappedPath& path, int flags, mode_t mode) {
-  flags |= O_CLOEXEC;  // another program would read holes
+  const bool is_writable = (flags & O_ACCMODE) != O_RDONLY;
+  flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;  // past us, a read meets the end of the file and a write fails
   if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
   const bool may_create = flags & O_CREAT;
   for (int round = 0;; ++round) {
@@ -155,7 +155,8 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode) {
       continue;
     }
     fd = track(fd, FdKind::kBlocks, found.entry.index, found.entry.life);
-    if (fd >= 0 && (flags & O_TRUNC) && truncate_blocks(fd, 0) != 0) {
+    if (fd >= 0) g_process.fds[fd].is_writable = is_writable;
+    if (fd >= 0 && is_writable && (flags & O_TRUNC) && truncate_blocks(fd, 0) != 0) {
       REAL(close)(fd);
       g_process.fds[fd] = {};
       return -1;
@@ -230,7 +231,9 @@ int open_wal(const char* name, const MappedPath& path, int flags, mode_t mode) {
 int stat_blocks(const MappedPath& path, struct stat* result) {
   const Found found = find_file(path, Cancel::kAllowed);
   if (found.error != 0) return fail_with(found.error);
-  return REAL(fstatat)(g_process.cache_fd, found.name, result, 0);
+  if (REAL(fstatat)(g_process.cache_fd, found.name, result, 0) != 0) return -1;
+  tell_size(found.entry, *result);
+  return 0;
 }
 
 int access_blocks(const MappedPath& path, int mode) {
@@ -240,18 +243,6 @@ int access_blocks(const MappedPath& path, int mode) {
   return REAL(faccessat)(g_process.cache_fd, found.name, mode, 0);
 }
 
-namespace {
-
-// The agent may have it open, and then its name alone frees nothing.
-void free_room(const char* name) {
-  const int fd = REAL(openat)(g_process.cache_fd, name, O_RDWR | O_CLOEXEC);
-  if (fd < 0) return;
-  REAL(ftruncate)(fd, 0);
-  REAL(close)(fd);
-}
-
-}  // namespace
-
 // Its relation stays known, so that storage is never asked for it again: what has no entry then does not exist.
 int unlink_blocks(const MappedPath& path) {
   for (;;) {
@@ -260,23 +251,21 @@ int unlink_blocks(const MappedPath& path) {
     Entry& entry = g_process.arena.entry(found.entry.index);
     ShapeLock lock(entry);
     if (!g_process.arena.is_alive(found.entry)) continue;  // somebody else removed it
-    struct stat there;
-    if (REAL(fstatat)(g_process.cache_fd, found.name, &there, 0) != 0) return -1;
+    if ((entry.flags.load() & kFlagNamed) == 0) return fail_with(ENOENT);
     entry.life.fetch_add(1);  // odd: who opens waits; open fds are stale from here on
     int result, saved;
     {
       const ShapeChange change(entry);
       discard_from(entry, 0);
-      if (there.st_size > 0) free_room(found.name);
+      g_process.arena.set_size({found.entry.index, found.entry.life + 2}, 0);
       result = REAL(unlinkat)(g_process.cache_fd, found.name, 0);
       saved = errno;
     }
     if (result == 0) {
       g_process.arena.free(found.entry.index);
     } else {
-      entry.flags.fetch_and(~kFlagUnlogged);
+      entry.flags.fetch_and(~(kFlagUnlogged | kFlagStored));
       entry.flags.fetch_or(kFlagLocal);  // it is there, with none of its blocks
-      note_size_change(entry);
       entry.life.fetch_add(1);
     }
     errno = saved;

@@ -18,6 +18,7 @@
 
 #include "vfs/preload/auxiliary.h"
 #include "vfs/preload/blocks.h"
+#include "vfs/preload/errand.h"
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
@@ -71,7 +72,7 @@ ssize_t at_position(int fd, Transfer transfer) {
   return moved;
 }
 
-// `to` is a copy of `from` now. Copies of files of blocks do not outlive an exec: another program would read holes.
+// `to` is a copy of `from` now. Copies of files of blocks do not outlive an exec: to another program they are empty.
 int copy_tracking(int from, int to) {
   if (to < 0 || !g_process.active()) return to;
   if (g_process.has_blocks(from)) REAL(fcntl)(to, F_SETFD, FD_CLOEXEC);
@@ -242,6 +243,26 @@ HOOK_ALIAS(sendfile64, sendfile)
 
 // --- size ---
 
+// A file of blocks is one piece of data, whatever is here.
+HOOK_AS(off_t, lseek, (int fd, off_t offset, int whence)) {
+  if (!g_process.has_blocks(fd) || (whence != SEEK_END && whence != SEEK_DATA && whence != SEEK_HOLE))
+    return REAL(lseek)(fd, offset, whence);
+  const off_t size = g_process.arena.size(g_process.file(fd).ref());
+  if (whence == SEEK_END) return REAL(lseek)(fd, size + offset, SEEK_SET);
+  if (offset < 0 || offset >= size) return refuse(ENXIO);
+  return REAL(lseek)(fd, whence == SEEK_DATA ? offset : size, SEEK_SET);
+}
+HOOK_ALIAS(lseek64, lseek)
+
+HOOK_AS(int, fstat, (int fd, struct stat* result)) {
+  if (REAL(fstat)(fd, result) != 0) return -1;
+  if (g_process.has_blocks(fd)) tell_size(g_process.file(fd).ref(), *result);
+  return 0;
+}
+HOOK_ALIAS(fstat64, fstat)
+HOOK_AS(int, __fxstat, (int, int fd, struct stat* result)) { return helium_fstat(fd, result); }
+HOOK_ALIAS(__fxstat64, __fxstat)
+
 HOOK_AS(int, ftruncate, (int fd, off_t length)) {
   if (!g_process.has_blocks(fd)) return REAL(ftruncate)(fd, length);
   check_fence();
@@ -307,7 +328,7 @@ HOOK_AS(int, posix_fadvise, (int fd, off_t offset, off_t length, int advice)) {
   if (!g_process.has_blocks(fd)) return REAL(posix_fadvise)(fd, offset, length, advice);
   check_fence();
   if (advice == POSIX_FADV_WILLNEED) advise_blocks(fd, offset, length);
-  return REAL(posix_fadvise)(fd, offset, length, advice);
+  return 0;
 }
 HOOK_ALIAS(posix_fadvise64, posix_fadvise)
 
@@ -344,6 +365,7 @@ HOOK_AS(int, fstatat, (int directory, const char* name, struct stat* result, int
     const Place place(name);
     return place.is_file() ? stat_blocks(place.path, result) : REAL(fstatat)(directory, place.name, result, flags);
   }
+  if (g_process.has_blocks(directory) && (flags & AT_EMPTY_PATH)) return helium_fstat(directory, result);
   return REAL(fstatat)(directory, name, result, flags);
 }
 HOOK_ALIAS(fstatat64, fstatat)
@@ -455,6 +477,11 @@ HOOK_AS(int, closedir, (DIR* stream)) { return close_merged(stream); }
 HOOK_AS(void, rewinddir, (DIR* stream)) { rewind_merged(stream); }
 
 // --- processes ---
+
+HOOK_AS(int, epoll_wait, (int set, epoll_event* events, int most, int timeout)) {
+  if (g_process.active()) do_errands();
+  return REAL(epoll_wait)(set, events, most, timeout);
+}
 
 HOOK_AS(pid_t, fork, ()) {
   if (!active()) return REAL(fork)();

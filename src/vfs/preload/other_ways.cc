@@ -1,5 +1,5 @@
 // The ways to a file's contents that PostgreSQL itself does not use, but extensions and procedural languages do. Past the
-// file layer a block that is not here yet reads as zeros, so each of them is served like its plain sibling, or refused
+// file layer a file of blocks is empty, so each of them is served like its plain sibling, or refused
 // with the error that its callers know as "not on this file". docs/file_layer.md has the table.
 
 #include <aio.h>
@@ -66,20 +66,23 @@ HOOK_AS(int, ioctl, (int fd, unsigned long request, ...)) {
     if (request == FICLONERANGE && argument != nullptr) other = static_cast<int>(static_cast<file_clone_range*>(argument)->src_fd);
     if (g_process.tracked(fd) || g_process.tracked(other)) return refuse(EOPNOTSUPP);
   }
-  if (request == FIONCLEX && g_process.has_blocks(fd)) return 0;  // another program would see holes: it gets no such fd
+  if (request == FIONCLEX && g_process.has_blocks(fd)) return 0;  // another program would find it empty: it gets no such fd
   return REAL(ioctl)(fd, request, argument);
 }
 
-// --- position: a hole here is no hole ---
+// --- sizes ---
 
-HOOK_AS(off_t, lseek, (int fd, off_t offset, int whence)) {
-  if ((whence != SEEK_DATA && whence != SEEK_HOLE) || !g_process.has_blocks(fd)) return REAL(lseek)(fd, offset, whence);
-  struct stat now;
-  if (fstat(fd, &now) != 0) return -1;
-  if (offset < 0 || offset >= now.st_size) return refuse(ENXIO);
-  return REAL(lseek)(fd, whence == SEEK_DATA ? offset : now.st_size, SEEK_SET);
+HOOK_AS(int, statx, (int directory, const char* name, int flags, unsigned mask, struct statx* result)) {
+  const bool is_named = directory == AT_FDCWD || (name != nullptr && *name == '/');
+  if (!(is_named ? Place(name).is_file() : g_process.has_blocks(directory)))
+    return REAL(statx)(directory, name, flags, mask, result);
+  const int fd = is_named ? open(name, O_RDONLY) : directory;
+  if (fd < 0) return -1;
+  const int answer = REAL(statx)(fd, "", AT_EMPTY_PATH, mask, result);
+  if (answer == 0) result->stx_size = g_process.arena.size(g_process.file(fd).ref());
+  if (is_named) close(fd);
+  return answer;
 }
-HOOK_ALIAS(lseek64, lseek)
 
 // --- streams: a cookie that reads by way of us, as libc's own do not ---
 
@@ -89,7 +92,7 @@ ssize_t cookie_read(void* cookie, char* buffer, size_t size) {
   return read(static_cast<int>(reinterpret_cast<intptr_t>(cookie)), buffer, size);
 }
 int cookie_seek(void* cookie, off64_t* offset, int whence) {
-  const off_t at = REAL(lseek)(static_cast<int>(reinterpret_cast<intptr_t>(cookie)), *offset, whence);
+  const off_t at = lseek(static_cast<int>(reinterpret_cast<intptr_t>(cookie)), *offset, whence);
   if (at < 0) return -1;
   *offset = at;
   return 0;
@@ -179,7 +182,7 @@ HOOK_AS(int, lio_listio, (int mode, aiocb* const list[], int count, sigevent* ev
 }
 HOOK_ALIAS(lio_listio64, lio_listio)
 
-// --- to other programs: they would see holes ---
+// --- to other programs: they would find it empty ---
 
 HOOK_AS(int, posix_spawn_file_actions_adddup2, (posix_spawn_file_actions_t* actions, int fd, int to)) {
   return g_process.has_blocks(fd) ? EBADF : REAL(posix_spawn_file_actions_adddup2)(actions, fd, to);
@@ -213,7 +216,7 @@ HOOK_AS(long, syscall, (long number, ...)) {
   if (g_process.active()) switch (number) {
       case SYS_read: case SYS_readv: case SYS_pread64: case SYS_preadv: case SYS_preadv2:
       case SYS_write: case SYS_writev: case SYS_pwrite64: case SYS_pwritev: case SYS_pwritev2:
-      case SYS_ftruncate: case SYS_fallocate: case SYS_fsync: case SYS_fdatasync:
+      case SYS_lseek: case SYS_fstat: case SYS_ftruncate: case SYS_fallocate: case SYS_fsync: case SYS_fdatasync:
       case SYS_dup: case SYS_dup3: case SYS_close: refused = ours(a[0]); break;
 #ifdef SYS_dup2
       case SYS_dup2: refused = ours(a[0]); break;

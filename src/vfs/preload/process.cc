@@ -32,10 +32,13 @@ constexpr int kAliases = 8;
 char g_aliases[kAliases][PATH_MAX];
 int g_alias_count = 0;
 
+int g_slots_fd = -1;
+bool has_slots_fd() { return g_slots_fd >= 0 && g_process.fds[g_slots_fd].kind == FdKind::kSlots; }  // or somebody closed it
+
 struct PostgresSymbols {
   uint64_t (*insert_lsn)() = nullptr;
-  uint64_t (*replay_lsn)(uint32_t*) = nullptr;
-  bool (*recovery_in_progress)() = nullptr;
+  const int* backend_type = nullptr;
+  const char* (*describe_type)(int) = nullptr;
   const bool* is_under_postmaster = nullptr;
   const int* postmaster_pid = nullptr;
   const volatile sig_atomic_t* query_cancel_pending = nullptr;
@@ -49,11 +52,6 @@ struct PostgresSymbols {
   void (*request_checkpoint)(int) = nullptr;
 } g_postgres;
 
-template <typename T>
-void symbol(T& target, const char* name) {
-  target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
-}
-
 [[noreturn]] void refuse(const char* what, const char* detail) {
   dprintf(2, "libhelium_vfs: %s: %s\n", what, detail);
   _exit(1);
@@ -63,12 +61,6 @@ uint64_t now_micros() {
   timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
   return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
-}
-
-// Somebody wants this query (or process) out, and an ERROR here is allowed.
-bool wanted_out() {
-  if (g_postgres.crit_section_count == nullptr || *g_postgres.crit_section_count != 0) return false;
-  return *g_postgres.query_cancel_pending != 0 || *g_postgres.proc_die_pending != 0;
 }
 
 bool is_of_postgres(const void* address) {
@@ -125,8 +117,8 @@ void learn_names(const char* data_directory, const char* aliases) {
 
 void find_postgres() {
   symbol(g_postgres.insert_lsn, "GetXLogInsertRecPtr");
-  symbol(g_postgres.replay_lsn, "GetXLogReplayRecPtr");
-  symbol(g_postgres.recovery_in_progress, "RecoveryInProgress");
+  symbol(g_postgres.backend_type, "MyBackendType");
+  symbol(g_postgres.describe_type, "GetBackendTypeDesc");
   symbol(g_postgres.is_under_postmaster, "IsUnderPostmaster");
   symbol(g_postgres.postmaster_pid, "PostmasterPid");
   symbol(g_postgres.query_cancel_pending, "QueryCancelPending");
@@ -153,7 +145,7 @@ void prove_interception() {
       "open", "close", "read", "pread", "preadv", "__read_chk", "write", "pwrite", "pwritev", "copy_file_range",
       "ftruncate", "truncate", "posix_fallocate", "fdatasync", "fsync", "sync_file_range", "posix_fadvise", "mmap",
       "stat", "lstat", "__xstat", "__lxstat", "access", "unlink", "rename", "link", "mkdir", "rmdir", "opendir",
-      "readdir", "closedir", "fopen", "fork", "_exit"};
+      "readdir", "closedir", "fopen", "fork", "_exit", "lseek", "fstat", "__fxstat", "epoll_wait"};
   Dl_info mine;
   dladdr(reinterpret_cast<void*>(&prove_interception), &mine);
   for (const char* name : kNames) {
@@ -206,6 +198,7 @@ __attribute__((constructor)) void start_process() {
   find_postgres();
   prove_interception();
   take_slot();
+  if (slots_fd() < 0) refuse("cannot open the cache's blocks", strerror(errno));
   die_with_parent(getppid());
   check_alive();
 }
@@ -316,7 +309,7 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     if (seen.state() == MailState::kDone) return seen.error();
     futex_wait(slot.mail, seen.raw, kTickMicros);
     check_alive();
-    if (cancel == Cancel::kAllowed && wanted_out()) {
+    if (cancel == Cancel::kAllowed && is_wanted_out()) {
       if (started == 0) started = now_micros();
       if (now_micros() - started >= kCancelAfterMicros) {
         leave_by_interrupt(caller);
@@ -335,11 +328,40 @@ void hint(uint32_t entry, uint32_t blkno) {
   if (header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
 }
 
-uint64_t required_lsn_now() {
-  if (g_postgres.insert_lsn == nullptr || g_postgres.recovery_in_progress == nullptr ||
-      g_postgres.replay_lsn == nullptr || is_postmaster())
-    return 0;
-  return g_postgres.recovery_in_progress() ? g_postgres.replay_lsn(nullptr) : g_postgres.insert_lsn();
+bool is_wanted_out() {
+  if (g_postgres.crit_section_count == nullptr || *g_postgres.crit_section_count != 0) return false;
+  return *g_postgres.query_cancel_pending != 0 || *g_postgres.proc_die_pending != 0;
+}
+
+// By its description: the numbers differ between versions.
+ProcessKind process_kind() {
+  static int known_type = -1;
+  static ProcessKind known = ProcessKind::kOther;
+  if (g_postgres.backend_type == nullptr || g_postgres.describe_type == nullptr || *g_postgres.backend_type == known_type)
+    return known;
+  known_type = *g_postgres.backend_type;
+  const auto is = [](const char* name) { return strcmp(g_postgres.describe_type(known_type), name) == 0; };
+  known = is("walwriter")           ? ProcessKind::kWalWriter
+          : is("background writer") ? ProcessKind::kBackgroundWriter
+          : is("checkpointer")      ? ProcessKind::kCheckpointer
+          : is("startup")           ? ProcessKind::kStartup
+                                    : ProcessKind::kOther;
+  return known;
+}
+
+int slots_fd() {
+  if (has_slots_fd()) [[likely]] return g_slots_fd;
+  const int fd = REAL(openat)(g_process.cache_fd, kBlocksFileName, O_RDWR | O_CLOEXEC);
+  if (fd >= Process::kFds) {
+    REAL(close)(fd);
+    errno = EMFILE;
+    return -1;
+  }
+  if (fd >= 0) {
+    g_process.fds[fd] = {FdKind::kSlots};
+    REAL(fcntl)(fd, F_SETFL, O_NOATIME);
+  }
+  return g_slots_fd = fd;
 }
 
 uint64_t insert_position() { return g_postgres.insert_lsn != nullptr ? g_postgres.insert_lsn() : UINT64_MAX; }
@@ -396,6 +418,8 @@ ShapeLock::~ShapeLock() {
 void become_child(pid_t parent) {
   g_process.pid = static_cast<uint32_t>(getpid());
   take_slot();
+  if (has_slots_fd()) close(g_slots_fd);
+  slots_fd();
   die_with_parent(parent);
 }
 

@@ -9,6 +9,7 @@
 
 #pragma once
 
+#include <dlfcn.h>
 #include <signal.h>
 #include <sys/types.h>
 
@@ -18,11 +19,12 @@
 
 namespace helium::vfs {
 
-enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3 };
+enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
   uint32_t entry = 0;  // kBlocks: the file. kWal: the segment's number
   uint32_t life = 0;   // kBlocks: of the file when it was opened
+  bool is_writable = false;  // kBlocks: underneath, none is
   EntryRef ref() const { return {entry, life}; }
 };
 
@@ -51,6 +53,12 @@ struct Process {
 };
 extern Process g_process;
 
+// A function or variable of PostgreSQL; null where the program has none.
+template <typename T>
+void symbol(T& target, const char* name) {
+  target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
+}
+
 // Ends the process if the fence is up. Every call into the file layer begins with it.
 [[noreturn]] void die();
 inline void check_fence() {
@@ -74,9 +82,6 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
 // Advice, lost when nobody has time.
 void hint(uint32_t entry, uint32_t blkno);
 
-// The position that changes made now will be covered by: PostgreSQL's insert position, on a standby the replay
-// position. 0 where there is none (the postmaster, programs that are not PostgreSQL).
-uint64_t required_lsn_now();
 // PostgreSQL's insert position, whatever the process; UINT64_MAX where it is not to be had.
 uint64_t insert_position();
 // True in the one process that may write WAL now (it holds WALWriteLock).
@@ -85,6 +90,14 @@ bool holds_wal_write_lock();
 void ask_for_checkpoint();
 // True in a postmaster: it lists directories only to clean up temporary files.
 bool is_postmaster();
+
+// Processes that the file layer has to tell from others.
+enum class ProcessKind : uint8_t { kOther, kWalWriter, kBackgroundWriter, kCheckpointer, kStartup };
+ProcessKind process_kind();
+// Somebody wants this query (or process) out, and an ERROR here is allowed.
+bool is_wanted_out();
+// This process's own descriptor of cache/blocks: the kernel reads ahead by descriptor. -1 with errno if it is not to be had.
+int slots_fd();
 
 // A short pause in a wait for another process's system call.
 void pause_briefly(int round);

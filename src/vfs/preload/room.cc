@@ -1,8 +1,8 @@
 #include "vfs/preload/room.h"
 
 #include <dlfcn.h>
-#include <string.h>
 
+#include "vfs/preload/errand.h"
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/process.h"
 #include "vfs/preload/real.h"
@@ -16,12 +16,19 @@ bool in_critical_section() {
   return count != nullptr && *count != 0;
 }
 
-// By its description: the numbers of the kinds of processes differ between versions.
-bool is_checkpointer() {
-  using Describe = const char* (*)(int);
-  static const auto* const kind = static_cast<const int*>(dlsym(RTLD_DEFAULT, "MyBackendType"));
-  static const auto describe = reinterpret_cast<Describe>(dlsym(RTLD_DEFAULT, "GetBackendTypeDesc"));
-  return kind != nullptr && describe != nullptr && strcmp(describe(*kind), "checkpointer") == 0;
+bool is_checkpointer() { return process_kind() == ProcessKind::kCheckpointer; }
+
+// Asks for as long as the agent says "soon": then written blocks wait for storage. At a shutdown nobody is left to take the
+// sample that they need but the checkpointer, who waits here.
+int ask_patiently(MailKind kind, uint32_t what) {
+  constexpr uint32_t kPauseMicros = 20'000;
+  constexpr int kPausesBeforeCancel = 10;
+  for (int pauses = 0;; ++pauses) {
+    if (const int error = ask(kind, {}, what, Cancel::kNever); error != EAGAIN) return error;
+    if (pauses >= kPausesBeforeCancel && is_wanted_out()) return ECANCELED;
+    take_sample_if_asked();
+    g_process.arena.block_slots().wait_for_more(kPauseMicros);
+  }
 }
 
 uint32_t blocks_for(uint64_t bytes) { return static_cast<uint32_t>(bytes / kBlockSize + 1); }
@@ -38,15 +45,24 @@ bool take_from_reserve(uint64_t bytes) {
     return taken;
   };
   if (take()) return true;
-  ask_for_room(blocks_for(bytes), Cancel::kNever);  // WAL was quicker than the agent's look: it fills the reserve if it can
+  const int saved = errno;
+  ask(MailKind::kRoom, {}, blocks_for(bytes),
+      Cancel::kNever);  // WAL was quicker than the agent's look: it fills the reserve if it can
+  errno = saved;
   return take();
 }
 
-bool ask_for_room(uint32_t blocks, Cancel cancel) {
-  const int saved = errno;
-  const bool room = ask(MailKind::kRoom, {}, blocks, cancel) == 0;
-  errno = saved;
-  return room;
+Need need_of_write(const EntryKey& file, bool stays) {
+  // What replay has written may leave only when replay has gone on.
+  if (file.kind == EntryKind::kSlruFile || in_critical_section() || process_kind() == ProcessKind::kStartup) return Need::kUrgent;
+  return stays ? Need::kStaying : Need::kPassing;
+}
+
+int wait_for_slot(Need& need) {
+  const int error = ask_patiently(MailKind::kSlot, static_cast<uint32_t>(need));
+  if (error != ENOSPC || need == Need::kUrgent || !is_checkpointer()) return error;
+  need = Need::kUrgent;
+  return 0;
 }
 
 bool met_full_disk(long result, uint64_t bytes) {
@@ -57,7 +73,10 @@ bool make_plain_room(int fd, uint64_t bytes, int asked) {
   if (must_not_fail()) return asked < kTakesMax && take_from_reserve(bytes);
   // A postmaster that waited for the agent could not be stopped.
   if (!g_process.active() || fd < 0 || asked == kAsksOnFullDisk || is_postmaster()) return false;
-  return name_of_fd(fd).place == FdPlace::kDataDirectory && ask_for_room(blocks_for(bytes));
+  const int saved = errno;
+  const bool has_room = name_of_fd(fd).place == FdPlace::kDataDirectory && ask_patiently(MailKind::kRoom, blocks_for(bytes)) == 0;
+  errno = saved;
+  return has_room;
 }
 
 ssize_t write_plain_on(int fd, const void* buffer, size_t size) {
@@ -69,12 +88,6 @@ ssize_t write_plain_on(int fd, const void* buffer, size_t size) {
     done += static_cast<size_t>(put);
     if (done == size || !must_not_fail()) return static_cast<ssize_t>(done);
   }
-}
-
-bool may_use_reserve(const Entry& entry) { return entry.key.load().kind == EntryKind::kSlruFile || must_not_fail(); }
-
-bool may_grow(const Entry& entry) {
-  return g_process.arena.header().disk_full.load(std::memory_order_relaxed) == 0 || may_use_reserve(entry);
 }
 
 }  // namespace helium::vfs

@@ -17,9 +17,12 @@ bool must_not_fail();
 // Gives up room for a write of `bytes` from the reserve for WAL, and keeps others from growing. errno stays.
 bool take_from_reserve(uint64_t bytes);
 
-// Asks the agent for room for `blocks` more of a file, or, with 0, for blocks that have their place in one: blocks that nobody wrote
-// since they were fetched make way. False: there are none. errno stays. While anything is held it must not be canceled.
-bool ask_for_room(uint32_t blocks, Cancel cancel = Cancel::kAllowed);
+// For the block of a write; `stays`: it will not leave the cache again.
+Need need_of_write(const EntryKey& file, bool stays);
+// Returns when a slot was free, which another process may have taken by now: 0, ENOSPC or ECANCELED. The checkpointer's need
+// becomes urgent instead of ENOSPC. Nothing may be held.
+int wait_for_slot(Need& need);
+
 inline constexpr int kAsksOnFullDisk = 3;  // of one write: others may be quicker
 
 // It failed, and errno says so; or only a part of the `bytes` that it was to write found room.
@@ -46,10 +49,5 @@ auto write_plain(int fd, uint64_t bytes, Write write) {
 }
 // And at the file's position, where a part that found room stays written: the rest follows it.
 ssize_t write_plain_on(int fd, const void* buffer, size_t size);
-
-// Whether a file of blocks may become longer without asking.
-bool may_grow(const Entry& entry);
-// Whether a write to it may take from the reserve.
-bool may_use_reserve(const Entry& entry);
 
 }  // namespace helium::vfs

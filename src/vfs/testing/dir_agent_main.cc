@@ -64,17 +64,17 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
       if (path.kind != PathKind::kRelFile || path.sub == 1) continue;
       const pg::RelTag rel{path.spcnode, path.dbnode, path.relnode, static_cast<pg::Fork>(path.sub)};
       if (!fs::exists(to + "/base/" + std::to_string(path.dbnode))) continue;  // dropped
-      if (!cache.is_known(rel)) fs::copy_file(file.path(), to + "/" + relative);
+      if (!cache.inspector().is_known(rel)) fs::copy_file(file.path(), to + "/" + relative);
     }
   for (const auto& file : fs::directory_iterator(options.remote + "/global")) {
     const std::string relative = "global/" + file.path().filename().string();
     const MappedPath path = map_path(relative.c_str());
     if (path.kind == PathKind::kRelFile && path.sub != 1 &&
-        !cache.is_known(pg::RelTag{path.spcnode, 0, path.relnode, static_cast<pg::Fork>(path.sub)}))
+        !cache.inspector().is_known(pg::RelTag{path.spcnode, 0, path.relnode, static_cast<pg::Fork>(path.sub)}))
       fs::copy_file(file.path(), to + "/" + relative);
   }
   Status outcome;
-  cache.visit_files([&](const CachedFile& file) {
+  cache.inspector().visit_files([&](const CachedFile& file) {
     MappedPath path;
     if (const auto* slru = std::get_if<pg::SlruSegment>(&file.what)) {
       path = {.kind = PathKind::kSlruFile, .sub = static_cast<uint8_t>(slru->kind), .segno = slru->segno};
@@ -91,7 +91,7 @@ Status export_directory(CacheServer& cache, PageSource& source, const Options& o
       return;
     }
     for (uint32_t blkno = file.first_blkno; blkno < file.first_blkno + file.nblocks; ++blkno) {
-      auto page = cache.read_block(file.what, blkno);
+      auto page = cache.inspector().read_block(file.what, blkno);
       if (!page)
         source.get_pages(file.what, {blkno}, Lsn(), [&page](uint32_t, Result<ByteView> got) {
           if (got) page = Bytes(got->begin(), got->end());
@@ -127,8 +127,8 @@ Result<int> run(const Options& options) {
   std::thread wal([&] {
     uint64_t seq = 0;
     while (!stopping.load()) {
-      seq = cache->wait_wal(seq, std::chrono::milliseconds(500)).seq;
-      cache->publish_flushed(seq);
+      seq = cache->wal().wait(seq, std::chrono::milliseconds(500)).seq;
+      cache->wal().publish_flushed(seq);
     }
   });
   const pid_t child = spawn(options, *cache);
@@ -137,7 +137,7 @@ Result<int> run(const Options& options) {
   while (waitpid(child, &status, WNOHANG) == 0)
     if (const int signal = wait_for_stop(std::chrono::milliseconds(20))) kill(child, signal);
   stopping.store(true);
-  cache->wake_wal_waiter();
+  cache->wal().wake_waiter();
   wal.join();
   const CacheMetrics m = cache->metrics();
   log::info("postgres ended", {{"status", status}, {"requests", m.requests}, {"rel_infos", m.rel_infos},

@@ -21,6 +21,7 @@ class DirectorySource : public PageSource {
   Result<std::vector<std::pair<pg::RelTag, uint32_t>>> list_rels(uint32_t spcnode, uint32_t dbnode) override;
   void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
                  PageDone done) override;
+  bool serves(Lsn lsn) override { return lsn.bytes() <= served_lsn.load(); }
 
   // Every SLRU segment of the directory, with its size in pages.
   std::vector<std::pair<pg::SlruSegment, uint32_t>> slru_segments() const;
@@ -30,6 +31,7 @@ class DirectorySource : public PageSource {
   std::atomic<int> delay_micros = 0;
   std::atomic<int> rel_infos = 0;
   std::atomic<int> pages = 0;
+  std::atomic<uint64_t> served_lsn = 0;     // who raises it keeps the directory up to date
   std::atomic<uint64_t> newest_wanted = 0;  // highest not_modified_since of any page
 
  private:

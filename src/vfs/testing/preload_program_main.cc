@@ -12,6 +12,10 @@
 //   size FD | stat PATH | access PATH | unlink PATH | truncate FD BLOCKS | cut PATH BLOCKS | close FD
 //   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD | copy FROM TO | slurp PATH
 //   advise FD BLKNO | lsn N            the insert position that writes carry from now on
+//   be KIND | running N… | prepared N  "walwriter" does errands between commands; the virtual transactions that they find
+//   replay BEGUN DONE                  is in recovery, with these positions
+//   page FD BLKNO PATH | torn FD BLKNO writes a file's 8 kB; writes from memory that ends too soon
+//   sizes FD PATH                      by fstat, statx and a stream's end
 //   storm PATH BLOCKS FIRST STEP SECONDS   see below: the number of errors found
 //   churn FOLDER FIRST COUNT BLOCKS   files made, written, read and removed, one after the other: the number of errors found
 //   databases FIRST COUNT              folders of databases, made and removed with a file in each: the number of errors found
@@ -39,6 +43,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -67,13 +72,35 @@ char g_wal_page[kBlock];
 constexpr uint64_t kWalSegment = 16u << 20;
 bool g_holds_wal_write_lock = false;
 sigjmp_buf g_error;
+std::string g_kind = "client backend";
+struct VirtualXid {
+  int backend;
+  uint32_t number;
+};
+std::vector<VirtualXid> g_running;
+uint32_t g_prepared = 0, g_wait_event = 0;
+uint64_t g_replay_begun = 0, g_replayed = 0;
 char g_lwlocks[64 * 128];
 }  // namespace
 
 extern "C" {
 __attribute__((visibility("default"))) uint64_t GetXLogInsertRecPtr() { return g_insert_lsn; }
-__attribute__((visibility("default"))) uint64_t GetXLogReplayRecPtr(uint32_t*) { return 0; }
-__attribute__((visibility("default"))) bool RecoveryInProgress() { return false; }
+__attribute__((visibility("default"))) uint64_t GetXLogReplayRecPtr(uint32_t*) { return g_replayed; }
+__attribute__((visibility("default"))) bool RecoveryInProgress() { return g_replayed != 0; }
+
+#pragma GCC visibility push(default)
+int MyBackendType = 0;
+uint32_t* my_wait_event_info = &g_wait_event;
+const char* GetBackendTypeDesc(int) { return g_kind.c_str(); }
+uint64_t GetWalRcvFlushRecPtr(uint64_t*, uint32_t*) { return g_replay_begun; }
+uint32_t GetOldestActiveTransactionId() { return 700; }
+uint32_t TwoPhaseGetXidByVirtualXID(uint64_t both, bool*) { return both >> 32 == g_prepared; }
+void* GetCurrentVirtualXIDs(uint32_t, bool, bool, int, int* count) {
+  *count = static_cast<int>(g_running.size());
+  return memcpy(malloc(sizeof(VirtualXid) * (g_running.size() + 1)), g_running.data(), sizeof(VirtualXid) * g_running.size());
+}
+void pfree(void* memory) { free(memory); }
+#pragma GCC visibility pop
 
 // PostgreSQL's interrupts: an ERROR leaves the present command.
 __attribute__((visibility("default"))) volatile sig_atomic_t QueryCancelPending = 0, ProcDiePending = 0;
@@ -136,10 +163,10 @@ double now(clockid_t clock = CLOCK_MONOTONIC) {
 }
 
 // Owns every STEP-th block from FIRST on: writes the insert position into them and reads them back, as one
-// backend after another would. Every word of a block must hold the version written last.
+// backend after another would. Every word of a block must hold the version written last. Storage gets each version first.
 int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t step, double seconds) {
-  const int fd = open(path.c_str(), O_RDWR);
-  if (fd < 0) return 1000000 + errno;
+  const int fd = open(path.c_str(), O_RDWR), storage = open(("../remote/" + path).c_str(), O_RDWR);
+  if (fd < 0 || storage < 0) return 1000000 + errno;
   std::vector<uint64_t> versions(blocks, 0);
   uint64_t block[kBlock / 8];
   int errors = 0;
@@ -152,7 +179,7 @@ int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t ste
       g_insert_lsn += 8;
       versions[blkno] = g_insert_lsn;
       std::fill(std::begin(block), std::end(block), g_insert_lsn);
-      if (pwrite(fd, block, kBlock, offset) != static_cast<ssize_t>(kBlock)) ++errors;
+      for (const int to : {storage, fd}) errors += pwrite(to, block, kBlock, offset) != static_cast<ssize_t>(kBlock);
     } else {
       if (pread(fd, block, kBlock, offset) != static_cast<ssize_t>(kBlock)) ++errors;
       for (const uint64_t word : block)
@@ -270,6 +297,40 @@ std::string run(std::istringstream& in) {
     in >> fd >> byte >> count;
     memset(g_buffer, static_cast<int>(byte), static_cast<size_t>(count));
     return std::to_string(or_errno(write(static_cast<int>(fd), g_buffer, static_cast<size_t>(count))));
+  }
+  if (verb == "be") return in >> g_kind, ++MyBackendType, "0";
+  if (verb == "prepared") return in >> g_prepared, "0";
+  if (verb == "replay") return in >> g_replay_begun >> g_replayed, "0";
+  if (verb == "running") {
+    for (g_running.clear(); in >> count;) g_running.push_back({3, static_cast<uint32_t>(count)});
+    return "0";
+  }
+  if (verb == "page") {
+    in >> fd >> blkno >> path;
+    const int from = open(path.c_str(), O_RDONLY);
+    const ssize_t got = read(from, g_buffer, kBlock);
+    close(from);
+    return std::to_string(
+        or_errno(got < 0 ? got : pwrite(static_cast<int>(fd), g_buffer, kBlock, blkno * static_cast<long>(kBlock))));
+  }
+  if (verb == "torn") {
+    in >> fd >> blkno;
+    constexpr size_t kMapped = 64 << 10, kThere = 64;
+    char* end =
+        static_cast<char*>(mmap(nullptr, 2 * kMapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)) + kMapped;
+    mprotect(end, kMapped, PROT_NONE);
+    return std::to_string(
+        or_errno(pwrite(static_cast<int>(fd), memset(end - kThere, 9, kThere), kBlock, blkno * static_cast<long>(kBlock))));
+  }
+  if (verb == "sizes") {
+    in >> fd >> path;
+    struct stat plain;
+    struct statx extended;
+    FILE* stream = fopen(path.c_str(), "r");
+    if (fstat(static_cast<int>(fd), &plain) != 0 || statx(AT_FDCWD, path.c_str(), 0, STATX_SIZE, &extended) != 0 ||
+        stream == nullptr || fseek(stream, 0, SEEK_END) != 0)
+      return std::to_string(-errno);
+    return std::to_string(plain.st_size) + " " + std::to_string(extended.stx_size) + " " + std::to_string(ftell(stream));
   }
   if (verb == "checkpoints") return std::to_string(std::exchange(g_checkpoints, 0));
   if (verb == "allocate") return in >> fd >> count, std::to_string(-posix_fallocate(static_cast<int>(fd), 0, count * static_cast<long>(kBlock)));
@@ -426,6 +487,17 @@ std::string run(std::istringstream& in) {
   return "what?";
 }
 
+// As PostgreSQL's processes sleep.
+void wait_for_command() {
+  if (g_kind != "walwriter") return;
+  epoll_event event{EPOLLIN, {}};
+  const int set = epoll_create1(0);
+  epoll_ctl(set, EPOLL_CTL_ADD, 0, &event);
+  while (epoll_wait(set, &event, 1, 2) <= 0) {
+  }
+  close(set);
+}
+
 }  // namespace
 
 int main() {
@@ -435,6 +507,7 @@ int main() {
     if (sigsetjmp(g_error, 1) != 0) printf("interrupted\n");
     else printf("%s\n", run(in).c_str());
     fflush(stdout);
+    wait_for_command();
   }
   return 0;
 }

@@ -1,0 +1,103 @@
+#include "vfs/blocks_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <vector>
+
+#include "vfs/arena.h"
+
+namespace helium::vfs {
+namespace {
+
+off_t slot_bytes(uint32_t slots) { return off_t{slots} * kBlockSize; }
+
+bool punch(int fd, uint32_t first, uint32_t count) {
+  return fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, slot_bytes(first), slot_bytes(count)) == 0;
+}
+
+Status whole_block(ssize_t moved, const char* what) {
+  if (moved == ssize_t{kBlockSize}) return {};
+  return fail_errno(what, moved < 0 ? errno : EIO);
+}
+
+}  // namespace
+
+Status BlocksFile::create(int cache_dir_fd) {
+  fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  if (!fd_) return fail_errno("create the cache's blocks", errno);
+  // Where a file system copies on write, overwriting would need room.
+  if (long flags = 0; ioctl(fd_.get(), FS_IOC_GETFLAGS, &flags) == 0) {
+    flags |= FS_NOCOW_FL;
+    ioctl(fd_.get(), FS_IOC_SETFLAGS, &flags);
+  }
+  return {};
+}
+
+uint32_t BlocksFile::grow(uint32_t slots) {
+  uint32_t grown = 0;
+  while (grown < slots) {
+    const bool is_hole = !holes_.empty();
+    const uint32_t first = is_hole ? holes_.begin()->first : end();
+    const uint32_t most = is_hole ? holes_.begin()->second : slots_.capacity() - first;
+    const uint32_t count = std::min(most, slots - grown);
+    if (count == 0) break;
+    if (posix_fallocate(fd_.get(), slot_bytes(first), slot_bytes(count)) != 0) {
+      punch(fd_.get(), first, count);  // a part of it may be there
+      slots = grown + count / 2;
+      continue;
+    }
+    if (is_hole) {
+      holes_.erase(first);
+      if (count < most) holes_[first + count] = most - count;
+    } else {
+      slots_.head().end.store(end_ += count);
+    }
+    size_ += count;
+    grown += count;
+    for (uint32_t i = 0; i < count; ++i) slots_.give(first + i);
+  }
+  return grown;
+}
+
+uint32_t BlocksFile::shrink(uint32_t slots) {
+  std::vector<std::pair<uint32_t, uint32_t>> runs;
+  for (uint32_t i = 0; i < slots; ++i) {
+    const std::optional<uint32_t> slot = slots_.take(Need::kStaying, {}, kUnread);
+    if (!slot) break;
+    if (runs.empty() || runs.back().first + runs.back().second != *slot) runs.emplace_back(*slot, 0);
+    ++runs.back().second;
+  }
+  uint32_t shrunk = 0;
+  for (const auto& [first, count] : runs) {
+    if (punch(fd_.get(), first, count)) {
+      holes_[first] = count;
+      shrunk += count;
+    } else {
+      for (uint32_t i = 0; i < count; ++i) slots_.give(first + i);
+    }
+  }
+  size_ -= shrunk;
+  return shrunk;
+}
+
+Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
+  return whole_block(pread(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "read a block of the cache");
+}
+
+Status BlocksFile::write(uint32_t slot, ByteView page) const {
+  return whole_block(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block of the cache");
+}
+
+// Errors belong to the whole file; behind its end there is nothing to wait for.
+Status BlocksFile::check_write_back() const {
+  if (sync_file_range(fd_.get(), slot_bytes(end()), 1, SYNC_FILE_RANGE_WAIT_BEFORE) == 0) return {};
+  if (errno != EIO && errno != ENOSPC && errno != EDQUOT) return {};  // it cannot be asked here
+  return fail_errno("write the cache's blocks to the disk", errno);
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,42 @@
+// BlocksFile: cache/blocks, whose slots hold the bytes of all present blocks. A slot has its room on the disk before it is free
+// for the first time, so writing it never meets a full disk; to give room back, free slots become holes.
+//
+// Unit: slots of 8 kB. Errors: kIo. Threads: grow() and shrink() from one at a time, the rest from any.
+
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <map>
+
+#include "base/bytes.h"
+#include "base/result.h"
+#include "io/fd.h"
+#include "vfs/block_slots.h"
+
+namespace helium::vfs {
+
+class BlocksFile {
+ public:
+  explicit BlocksFile(BlockSlots slots) : slots_(slots) {}
+  Status create(int cache_dir_fd);
+
+  uint32_t size() const { return size_.load(); }  // slots that have room
+  uint32_t end() const { return end_.load(); }    // and the holes between them
+  // By at most so many; both say by how many. shrink() leaves the free slots that blocks need to come and go.
+  uint32_t grow(uint32_t slots);
+  uint32_t shrink(uint32_t slots);
+
+  Status read(uint32_t slot, MutableByteView page) const;
+  Status write(uint32_t slot, ByteView page) const;
+  // An error: the kernel could not write something back, and may give older bytes for it.
+  Status check_write_back() const;
+
+ private:
+  const BlockSlots slots_;
+  Fd fd_;
+  std::atomic<uint32_t> size_ = 0, end_ = 0;
+  std::map<uint32_t, uint32_t> holes_;  // first slot, how many
+};
+
+}  // namespace helium::vfs

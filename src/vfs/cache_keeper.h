@@ -1,0 +1,69 @@
+// CacheKeeper: the thread that makes room ahead of those who need it. It gets the write clock's samples, learns what storage
+// has, keeps slots free, folds chunks, and says when the cache is over its budget.
+//
+// It may wait for storage; who needs room that is to be had without storage does not wait for it (DiskRoom).
+// Ownership: what it is given outlives it. Threads: start and stop from one, the rest from any.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <functional>
+#include <thread>
+
+#include "vfs/cache_metrics.h"
+#include "vfs/disk_room.h"
+#include "vfs/page_source.h"
+
+namespace helium::vfs {
+
+class CacheKeeper {
+ public:
+  struct Options {
+    std::chrono::milliseconds patience;  // so long written blocks may wait for a horizon; then the cache grows
+    std::function<void()> stress;        // if set: samples come quickly, and this is called behind each
+    std::function<void()> on_damaged;    // the cache's bytes cannot be trusted
+  };
+  CacheKeeper(Arena arena, const BlocksFile& file, const Residues& residues, Evictor& evictor, DiskRoom& room, Options options)
+      : arena_(arena), file_(file), residues_(residues), evictor_(evictor), room_(room), options_(std::move(options)) {}
+  ~CacheKeeper() { stop(); }
+
+  void start(PageSource* source);
+  void stop();
+  Lsn replayed_lsn() const { return Lsn(replayed_lsn_.load()); }
+  void add_metrics(CacheMetrics& metrics) const;
+
+ private:
+  using Clock = std::chrono::steady_clock;
+
+  void run();
+  std::chrono::milliseconds sample_interval(Clock::time_point now);
+  void ask_for_sample(Clock::time_point now);
+  void take_sample();
+  void advance(Clock::time_point now);
+  void ask_for_files();
+  void fold();
+  void keep_house(Clock::time_point now);
+  void tell_log();
+
+  const Arena arena_;
+  const BlocksFile& file_;
+  const Residues& residues_;
+  Evictor& evictor_;
+  DiskRoom& room_;
+  const Options options_;
+  PageSource* source_ = nullptr;
+  std::thread thread_;
+  std::atomic<bool> stopping_ = false;
+  std::atomic<uint64_t> replayed_lsn_ = 0, oldest_running_ = 0, samples_ = 0, chunks_folded_ = 0;
+
+  // The thread's own.
+  WriteClock clock_;
+  uint32_t epoch_ = 0, logged_below_ = 0;
+  bool is_asking_ = false, in_recovery_ = true, is_wanted_ = false, was_over_budget_ = false;
+  uint64_t waits_ = 0, evicted_ = 0, folded_at_evicted_ = 0;  // as last seen
+  uint32_t arena_warning_percent_ = 75;
+  Clock::time_point asked_at_, waited_at_, house_at_, count_at_;
+};
+
+}  // namespace helium::vfs

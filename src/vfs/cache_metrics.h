@@ -1,0 +1,43 @@
+// What the cache says of itself. A plain value.
+
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <string>
+
+namespace helium::vfs {
+
+// Counters since the start; hits are not counted (they do not leave the PostgreSQL process).
+struct CacheMetrics {
+  uint64_t requests = 0;           // mailbox requests answered
+  uint64_t rel_infos = 0;          // relations asked for
+  uint64_t list_rels = 0;
+  uint64_t blocks_wanted = 0;      // blocks a process waited for
+  uint64_t blocks_readahead = 0;   // blocks fetched because somebody reads sequentially, or hinted
+  uint64_t blocks_filled = 0;
+  uint64_t fills_void = 0;         // late fills dropped: the block was written, truncated or removed meanwhile
+  uint64_t fetch_errors = 0;
+  uint64_t wait_micros = 0;        // of processes for blocks, from taking the request to answering it
+  uint64_t arena_bytes_used = 0;
+  uint64_t wal_writes = 0;
+  uint64_t wal_syncs = 0;
+
+  uint64_t budget_bytes = 0;
+  uint64_t size_bytes = 0;                  // on the disk
+  uint64_t present_bytes = 0;               // of that, blocks
+  std::array<uint64_t, 4> staying_bytes{};  // by kReasonsToStay (eviction.h), at the hand's last turn; as is the next
+  uint64_t unstored_bytes = 0;              // written, and storage is not known to have them yet
+  bool is_stalled = false;                  // and that takes too long
+  std::string oldest_virtual_xid;           // that ran at the last sample
+  uint64_t blocks_evicted = 0;
+  uint64_t blocks_evicted_unsettled = 0;    // of those
+  uint64_t residue_bytes = 0;
+  uint64_t room_waits = 0;                  // pauses, of up to 20 ms each
+  uint64_t samples = 0;
+  uint64_t chunks_folded = 0;
+  uint64_t stress_compared = 0;
+  uint64_t stress_differences = 0;
+};
+
+}  // namespace helium::vfs

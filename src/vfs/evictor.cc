@@ -1,0 +1,190 @@
+#include "vfs/evictor.h"
+
+#include <utility>
+
+namespace helium::vfs {
+namespace {
+
+constexpr int kTurnsMax = 6;  // of one call: the hottest block is gone by then, unless it is read
+constexpr std::chrono::milliseconds kUnreadGrace{500};  // a hand that spins must not take what somebody is about to read
+constexpr int kRestPerWork = 4;                         // after turns that did not find enough
+
+}  // namespace
+
+std::optional<Resident> resident_of(const Arena& arena, uint32_t slot) {
+  const BlockSlots::Owner owner = arena.block_slots().owner(slot);
+  if (owner.entry == 0 || owner.entry >= arena.header().entries_used.load()) return {};
+  const Arena::Named file = arena.named(owner.entry);
+  if (!file.ref) return {};
+  const SeenBlock seen = arena.look(arena.entry(owner.entry), owner.blkno);
+  if (seen.word.state() != BlockState::kPresent || seen.slot != slot || !arena.is_alive(file.ref)) return {};
+  return Resident{file, owner.blkno, seen};
+}
+
+Verdict Evictor::verdict_on(const Resident& block) {
+  const BlockWord word = block.seen.word;
+  const Verdict verdict =
+      judge(block.file.key, word.written() && arena_.is_unlogged(block.file.key), word, block.seen.cell->stamp.load(), horizon_);
+  if (verdict != Verdict::kWithResidue) return verdict;
+  if (arena_.block_slots().heat(block.seen.slot).load(std::memory_order_relaxed) & kNoResidueMark) return Verdict::kHeld;
+  if ((arena_.entry(block.file.ref.index).flags.load() & (kFlagLocal | kFlagStored)) != kFlagLocal) return verdict;
+  Doubt& doubt = doubts_[block.file.ref];
+  if (doubt == Doubt::kDeniedEarlier) doubt = Doubt::kAskAgain;
+  return doubt == Doubt::kUnasked ? Verdict::kSoon : Verdict::kHeld;
+}
+
+std::optional<uint32_t> Evictor::keep_residue(const Resident& block) {
+  std::byte page[kBlockSize];
+  if (!file_.read(block.seen.slot, page)) return {};
+  auto residue = pg::residue_of(page, first_blkno(block.file.key) + block.blkno, horizon_.oldest_xid);
+  return residue ? residues_.add(std::move(*residue), block.seen.cell->stamp.load()) : std::nullopt;
+}
+
+Verdict Evictor::try_to_evict(const Resident& block) {
+  const std::optional<BlockWord> evicting = begin_evict(block.seen.word);
+  if (!evicting || !block.seen.swap_in(*evicting)) return Verdict::kSoon;
+  BlockCell& cell = *block.seen.cell;
+  Verdict verdict = verdict_on(block);  // only this one counts: a write in place leaves the word as it was
+  std::optional<uint32_t> residue = 0;
+  if (verdict == Verdict::kWithResidue) {
+    residue = keep_residue(block);
+    verdict = residue ? Verdict::kNow : Verdict::kHeld;
+    if (residue) ++evicted_unsettled_;
+    else arena_.block_slots().heat(block.seen.slot).fetch_or(kNoResidueMark);
+  }
+  if (verdict != Verdict::kNow) {
+    cell.word.store(cancel_evict(*evicting).raw);
+    return verdict;
+  }
+  if (evicting->written()) cell.stamp.store(*residue);  // else it has the one that it came with
+  cell.slot.store(static_cast<uint32_t>(++evicted_));
+  cell.word.store(end_evict(*evicting).raw);
+  arena_.block_slots().give(block.seen.slot);
+  return verdict;
+}
+
+void Evictor::tally(Census& census, Verdict verdict, uint8_t heat) {
+  if (verdict == Verdict::kSoon || verdict == Verdict::kHeld) wants_horizon_.store(true, std::memory_order_relaxed);
+  if (verdict < Verdict::kSoon) ++census.stay[static_cast<size_t>(verdict)];
+  else if (verdict == Verdict::kSoon) ++census.soon;
+  else if (heat == kUnread) ++census.unread;
+  if (verdict >= Verdict::kSoon && heat >= kHot) ++census.hot;
+}
+
+bool Evictor::visit(uint32_t slot, Take take) {
+  const std::optional<Resident> block = resident_of(arena_, slot);
+  if (!block) return false;
+  std::atomic<uint8_t>& byte = arena_.block_slots().heat(slot);
+  const uint8_t before = byte.load(std::memory_order_relaxed);
+  uint8_t heat = before & kHeatMask;
+  Verdict verdict = verdict_on(*block);
+  if (verdict > Verdict::kSoon && (heat == kCold || take == Take::kAny)) {
+    verdict = try_to_evict(*block);
+    if (verdict == Verdict::kNow) return has_changed_ = true;
+  } else if (heat == kUnread ? ages_ || block->seen.word.written() : heat >= kHot && cools_) {
+    heat = heat == kHottest ? kHot : kCold;
+    byte.store(static_cast<uint8_t>((before & ~kHeatMask) | heat), std::memory_order_relaxed);
+    has_changed_ = true;
+  }
+  tally(counting_, verdict, heat);
+  return false;
+}
+
+bool Evictor::end_turn() {
+  hand_ = 0;
+  census_ = std::exchange(counting_, {});
+  cools_ = census_.is_too_hot(file_.size() - std::min(file_.size(), kFullMargins * arena_.block_slots().head().margin.load()));
+  const Clock::time_point now = Clock::now();
+  ages_ = now - aged_at_ >= kUnreadGrace || census_.unread > file_.size() / 2;
+  if (ages_) aged_at_ = now;
+  return std::exchange(has_changed_, false) || cools_ || (ages_ && census_.unread > 0);
+}
+
+uint32_t Evictor::evict(uint32_t slots, Take take) {
+  const std::lock_guard lock(mutex_);
+  const Clock::time_point began = Clock::now();
+  if (take == Take::kCold && began < rests_until_) return 0;
+  has_changed_ |= hand_ != 0;  // behind the hand, since the last call
+  uint32_t freed = 0;
+  for (int turns = 0; freed < slots;) {
+    if (hand_ < file_.end()) {
+      freed += visit(hand_++, take);
+    } else if (!end_turn() || ++turns == kTurnsMax) {
+      rests_until_ = Clock::now() + kRestPerWork * (Clock::now() - began);
+      break;
+    }
+  }
+  return freed;
+}
+
+bool Evictor::may_leave(const Resident& block) {
+  const std::lock_guard lock(mutex_);
+  return verdict_on(block) > Verdict::kSoon;
+}
+
+bool Evictor::evict(const Resident& block) {
+  const std::lock_guard lock(mutex_);
+  return try_to_evict(block) == Verdict::kNow;
+}
+
+Census Evictor::census() const {
+  const std::lock_guard lock(mutex_);
+  return census_;
+}
+
+void Evictor::count() {
+  constexpr uint32_t kSlotsPerLock = 4096;
+  Census census;
+  for (uint32_t slot = 0; slot < file_.end();) {
+    const std::lock_guard lock(mutex_);
+    for (const uint32_t end = std::min(file_.end(), slot + kSlotsPerLock); slot < end; ++slot)
+      if (const auto block = resident_of(arena_, slot))
+        tally(census, verdict_on(*block), arena_.block_slots().heat(slot).load() & kHeatMask);
+  }
+  const std::lock_guard lock(mutex_);
+  census_ = census;
+  for (size_t i = 0; i < census.stay.size(); ++i)
+    counting_.stay[i] = std::min(counting_.stay[i], census.stay[i]);  // the hand may have rested long
+}
+
+void Evictor::advance(const Horizon& horizon) {
+  const std::lock_guard lock(mutex_);
+  horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));  // before anything leaves by it
+  if (horizon.settled_below != horizon_.settled_below) {
+    residues_.drop_settled(horizon);
+    std::erase_if(doubts_, [](const auto& doubt) { return doubt.second == Doubt::kDeniedEarlier; });
+  }
+  std::erase_if(doubts_, [this](const auto& doubt) { return !arena_.is_alive(doubt.first); });
+  for (auto& [file, doubt] : doubts_)
+    if (doubt == Doubt::kDenied) doubt = Doubt::kDeniedEarlier;
+  horizon_ = horizon;
+  rests_until_ = {};
+}
+
+std::vector<Arena::Named> Evictor::files_in_doubt() const {
+  const std::lock_guard lock(mutex_);
+  std::vector<Arena::Named> files;
+  for (const auto& [ref, doubt] : doubts_)
+    if (const Arena::Named file = arena_.named(ref.index);
+        file.ref == ref && (doubt == Doubt::kUnasked || doubt == Doubt::kAskAgain))
+      files.push_back(file);
+  return files;
+}
+
+void Evictor::note_stored(EntryRef file, bool is_stored) {
+  const std::lock_guard lock(mutex_);
+  rests_until_ = {};
+  if (!is_stored) {
+    doubts_[file] = Doubt::kDenied;
+  } else if (const TriedShapeLock shape(arena_, file); shape) {
+    arena_.entry(file.index).flags.fetch_or(kFlagStored);
+    doubts_.erase(file);
+  }
+}
+
+Heat Evictor::heat_of_return(const SeenBlock& absent) const {
+  const bool has_left = absent.word.state() == BlockState::kAbsent && absent.slot != 0;
+  return has_left && static_cast<uint32_t>(evicted_.load()) - absent.slot < file_.size() / 2 ? kCold : kUnread;
+}
+
+}  // namespace helium::vfs

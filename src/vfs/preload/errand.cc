@@ -1,0 +1,116 @@
+#include "vfs/preload/errand.h"
+
+#include <errno.h>
+
+#include "vfs/preload/process.h"
+
+namespace helium::vfs {
+namespace {
+
+struct VirtualXid {
+  int backend;  // -1: a prepared transaction of an earlier life
+  uint32_t number;
+};
+
+struct Sampling {
+  VirtualXid* (*running)(uint32_t limit_xmin, bool exclude_xmin0, bool all_databases, int exclude_vacuum, int* count);
+  void (*free)(void*);
+  uint32_t (*oldest_xid)();
+  void (*flush)(uint64_t);
+  bool (*in_recovery)();
+  uint64_t (*replayed)(uint32_t*);
+  uint64_t (*received)(uint64_t*, uint32_t*);
+  const volatile uint32_t *holdoffs, *critical_sections;
+  uint32_t** wait_event;
+  bool is_complete;
+  uint32_t (*prepared_xid)(VirtualXid, bool* more);  // from 14.1 on
+  uint64_t (*replaying)(uint32_t*);                  // from 15 on
+};
+
+const Sampling& sampling() {
+  static const Sampling found = [] {
+    Sampling pg{};
+    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
+    pg.is_complete = has(pg.running, "GetCurrentVirtualXIDs") && has(pg.free, "pfree") &&
+                     has(pg.oldest_xid, "GetOldestActiveTransactionId") && has(pg.flush, "XLogFlush") &&
+                     has(pg.in_recovery, "RecoveryInProgress") && has(pg.replayed, "GetXLogReplayRecPtr") &&
+                     has(pg.received, "GetWalRcvFlushRecPtr") && has(pg.holdoffs, "InterruptHoldoffCount") &&
+                     has(pg.critical_sections, "CritSectionCount") && has(pg.wait_event, "my_wait_event_info");
+    symbol(pg.prepared_xid, "TwoPhaseGetXidByVirtualXID");
+    symbol(pg.replaying, "GetCurrentReplayRecPtr");
+    return pg;
+  }();
+  return found;
+}
+
+// The first who has an answer gives it.
+template <typename Running>
+void answer(uint32_t epoch, uint64_t lsn, uint32_t oldest_xid, uint32_t count, Running running) {
+  Sample& sample = g_process.arena.sample();
+  uint32_t before = epoch - 1;
+  if (count > kProcessSlots || !sample.claimed.compare_exchange_strong(before, epoch)) return;
+  for (uint32_t i = 0; i < count; ++i) sample.running[i].store(running(i), std::memory_order_relaxed);
+  sample.count.store(count);
+  sample.lsn.store(lsn);
+  sample.oldest_xid.store(oldest_xid);
+  sample.epoch.store(epoch);
+  g_process.arena.block_slots().call_keeper();
+}
+
+// The insert position steps over the header of a page that no record has reached; nobody can flush that.
+uint64_t end_of_last_record() {
+  constexpr uint64_t kWalPage = 8192, kShortHeader = 24, kLongHeader = 40;
+  const uint64_t lsn = insert_position();
+  const bool is_behind_header = lsn % kWalPage == kShortHeader || lsn % g_process.arena.header().wal_segment_bytes == kLongHeader;
+  return is_behind_header ? lsn - lsn % kWalPage : lsn;
+}
+
+void sample_primary(const Sampling& pg, uint32_t epoch) {
+  int found = 0;
+  VirtualXid* running = pg.running(0, false, true, 0, &found);
+  uint32_t count = 0;
+  for (int i = 0; i < found; ++i) {  // prepared transactions go on showing their session's
+    bool more = false;
+    if (running[i].backend >= 0 && (pg.prepared_xid == nullptr || pg.prepared_xid(running[i], &more) == 0))
+      running[count++] = running[i];
+  }
+  const uint32_t oldest_xid = pg.oldest_xid();
+  const uint64_t lsn = end_of_last_record();  // last: it lies behind all records of those that have ended
+  answer(epoch, lsn, oldest_xid, count,
+         [&](uint32_t i) { return static_cast<uint64_t>(running[i].backend) << 32 | running[i].number; });
+  pg.free(running);
+  pg.flush(lsn);
+}
+
+// What runs is the record that is being replayed, by the name of its start.
+void sample_recovery(const Sampling& pg, uint32_t epoch) {
+  const uint64_t begun = pg.replaying != nullptr ? pg.replaying(nullptr) : pg.received(nullptr, nullptr);
+  const uint64_t replayed = pg.replayed(nullptr);
+  answer(epoch, replayed, 0, begun > replayed ? 1 : 0, [&](uint32_t) { return replayed; });
+}
+
+}  // namespace
+
+void take_sample_if_asked() {
+  const uint32_t epoch = g_process.arena.header().epoch.load();
+  if (g_process.arena.sample().claimed.load() == epoch) return;
+  if (process_kind() == ProcessKind::kOther || process_kind() == ProcessKind::kStartup) return;
+  const Sampling& pg = sampling();
+  if (!pg.is_complete || *pg.critical_sections != 0) return;
+  std::atomic_thread_fence(std::memory_order_seq_cst);  // the writer's has its other half here
+  const uint32_t wait_event = **pg.wait_event;
+  (pg.in_recovery() ? sample_recovery : sample_primary)(pg, epoch);
+  **pg.wait_event = wait_event;
+}
+
+void do_errands() {
+  const ProcessKind kind = process_kind();
+  if (kind != ProcessKind::kWalWriter && kind != ProcessKind::kBackgroundWriter) return;
+  const int saved = errno;
+  std::atomic<uint32_t>& known = g_process.arena.header().errand_pids[kind == ProcessKind::kWalWriter ? 0 : 1];
+  if (known.load() != g_process.pid) known.store(g_process.pid);
+  if (sampling().is_complete && *sampling().holdoffs == 0) take_sample_if_asked();
+  errno = saved;
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,17 @@
+// Errands: what the agent needs to have done inside PostgreSQL, without a session (one would block DROP DATABASE, and could not
+// be had at a shutdown). The WAL writer and the background writer do them when they are about to sleep.
+//
+// Errors: none; a server that lacks a function gives no answer. Source: PostgreSQL 14 to 18 procarray.h, twophase.h, xlog.h.
+
+#pragma once
+
+namespace helium::vfs {
+
+// From epoll_wait, in every process.
+void do_errands();
+
+// The write clock's sample (vfs/write_clock.h), if this is a process without transactions of its own. It may hold a buffer's
+// lock: nobody waits for one under the locks that a sample takes.
+void take_sample_if_asked();
+
+}  // namespace helium::vfs

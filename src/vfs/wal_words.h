@@ -1,0 +1,46 @@
+// WalWords: the agent's side of the words in the arena by which PostgreSQL announces WAL and waits for the quorum.
+// Threads: any. Rules: docs/file_layer.md, "WAL".
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+
+#include "base/lsn.h"
+
+namespace helium::vfs {
+
+struct ArenaHeader;
+
+class WalWords {
+ public:
+  explicit WalWords(ArenaHeader& header) : header_(header) {}
+
+  // `seq` counts writes to files of pg_wal; `written_upto` is the end of the highest byte ever written; `insert_upto`
+  // PostgreSQL's insert position just before write `seq`, or a later one.
+  struct Signal {
+    uint64_t seq = 0;
+    Lsn written_upto;
+    Lsn insert_upto;
+  };
+  // Returns as soon as the sequence number is above `after_seq`, or with the present values after the timeout.
+  Signal wait(uint64_t after_seq, std::chrono::milliseconds timeout);
+  Signal now() { return wait(UINT64_MAX, std::chrono::milliseconds(0)); }
+  // Every fdatasync that started when the sequence number was ≤ seq returns. Never goes back. One store and,
+  // if somebody waits, one wake.
+  void publish_flushed(uint64_t seq);
+  // Write `seq` left a record that is not complete, and may have to be: the fdatasync behind it writes its last page again
+  // (another seq) until it is complete. Not for a seq that was published as flushed.
+  void publish_unclear(uint64_t seq);
+  // Highest seq some process waits for in fdatasync (0: none ever); a hint for batching.
+  uint64_t wanted_flush_seq() const;
+  // Makes a thread in wait return at once (for stopping it).
+  void wake_waiter();
+
+ private:
+  ArenaHeader& header_;
+  std::atomic<bool> interrupted_ = false;
+};
+
+}  // namespace helium::vfs
