@@ -269,8 +269,9 @@ def test_a_damaged_branch_is_made_anew_from_its_wal(cluster):
     with pytest.raises(urllib.error.HTTPError, match="400"):  # no branch
         cluster.pageserver("POST", cluster.timeline_path() + "/rebuild", {})
     assert "endpoint stop" in cluster.refused("timeline", "rebuild", "kid")
-    kid.stop("immediate")
-    leaf.stop("immediate")
+    for endpoint in (kid, leaf):
+        cluster.wait_for_ingest(endpoint.lsn(), endpoint.timeline_id)
+        endpoint.stop("immediate")
     for timeline_id in (cluster.main_id, kid_id, leaf_id):
         cluster.checkpoint(timeline_id)
     cluster.helium("pageserver", "stop")
