@@ -185,7 +185,9 @@ class Host {
         call.timeout = kCatchUpTimeout;
         return call;
       }
-      Call operator()(const MembershipChange::Delete&) const { return {host.address_of(to), "DELETE", host.path(), ""}; }
+      Call operator()(const MembershipChange::Delete& order) const {
+        return {host.address_of(to), "DELETE", fmt::format("{}?generation={}", host.path(), order.generation), ""};
+      }
     };
     return std::visit(Visitor{*this, request.to}, request.message);
   }

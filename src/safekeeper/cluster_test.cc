@@ -349,7 +349,13 @@ TEST(Cluster, TimelinesAreMadeByOrderOnlyAndDeletedForEver) {
   cluster.create_timeline();  // the same again is fine
   const auto other = http::request(cluster.http(1), "POST", "/v1/tenant/timeline", cluster.create_body(Lsn(0x2000000)));
   EXPECT_EQ(other->status, 409);
-  EXPECT_EQ(http::request(cluster.http(1), "DELETE", cluster.timeline_path())->status, 200);
+  const auto leave = [&](const char* generation) {
+    return http::request(cluster.http(1), "DELETE", cluster.timeline_path() + "?generation=" + generation)->status;
+  };
+  EXPECT_EQ(leave("x"), 400);
+  EXPECT_EQ(leave("0"), 409) << "it knows a later generation";
+  EXPECT_EQ(leave("1"), 200);
+  EXPECT_EQ(leave("1"), 404);
   EXPECT_EQ(http::request(cluster.http(1), "DELETE", cluster.timeline_path())->status, 200);
   EXPECT_EQ(http::request(cluster.http(1), "GET", cluster.timeline_path())->status, 404);
   EXPECT_EQ(http::request(cluster.http(1), "POST", "/v1/tenant/timeline", cluster.create_body(kStart))->status, 409);

@@ -257,7 +257,12 @@ Result<json> show(Safekeeper& safekeeper, const http::Request& request) {
 
 Result<json> remove(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, id_of(request));
-  HELIUM_TRY(safekeeper.delete_timeline(id));
+  if (const auto named = request.query.find("generation"); named != request.query.end()) {
+    HELIUM_ASSIGN(const uint64_t generation, parse_u64(named->second));
+    HELIUM_TRY(safekeeper.leave_timeline(id, generation));
+  } else {
+    HELIUM_TRY(safekeeper.delete_timeline(id));
+  }
   return json{{"deleted", true}};
 }
 

@@ -93,7 +93,8 @@ class World {
       }
       decision.reply = acceptor.membership_reply();
     }
-    if (std::holds_alternative<MembershipChange::Delete>(request.message)) {
+    if (const auto* order = std::get_if<MembershipChange::Delete>(&request.message)) {
+      if (acceptor.state().membership.generation > order->generation) return std::nullopt;
       acceptors_.erase(id);
       tombstones.insert(id);
       deleted = true;
@@ -168,6 +169,17 @@ class World {
 
 MembershipChange::Config replace(uint8_t changer, uint64_t remove, uint64_t add) {
   return {.id = ChangerId{{changer}}, .remove = remove, .add = member(add), .abort = false, .known = member_list({1, 2, 3})};
+}
+
+TEST(MembershipChange, ALateDeleteSparesWhoWasTakenBack) {
+  World world;
+  MembershipChange out(replace(1, 3, 4)), back(replace(2, 1, 3));
+  ASSERT_EQ(world.run_until(out, State::kCleaning), State::kCleaning);
+  ASSERT_EQ(world.run_until(back, State::kFilling), State::kFilling);
+  EXPECT_EQ(world.run(out), State::kDone);
+  EXPECT_EQ(world.run(back), State::kDone) << back.error() << back.waits_for();
+  EXPECT_TRUE(world.has(3));
+  world.judge();
 }
 
 TEST(MembershipChange, ReplacesALivingMember) {

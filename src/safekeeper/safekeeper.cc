@@ -240,6 +240,12 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   return {};
 }
 
+Status Safekeeper::leave_timeline(const TenantTimelineId& id, uint64_t generation) {
+  HELIUM_ASSIGN(const std::shared_ptr<Timeline> leaving, timeline(id));
+  HELIUM_TRY(leaving->stop_unless_later_than(generation));
+  return delete_timeline(id);
+}
+
 Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   std::shared_ptr<Timeline> timeline;
   {

@@ -51,6 +51,8 @@ class Safekeeper {
   // Idempotent: the same facts again are fine.
   Status create_timeline(const ControlFile& initial);
   Status delete_timeline(const TenantTimelineId& id);
+  // Deletes it because this safekeeper is no member of that generation. kFenced: it knows a later one.
+  Status leave_timeline(const TenantTimelineId& id, uint64_t generation);
   // Recovered. Errors: also what recovery says.
   Result<std::shared_ptr<Timeline>> timeline(const TenantTimelineId& id);
   struct Listed {

@@ -599,6 +599,17 @@ void Timeline::housekeep() {
   acceptor_.install(std::move(state));  // what has changed meanwhile is commit_lsn alone
 }
 
+Status Timeline::stop_unless_later_than(uint64_t generation) {
+  {
+    const std::lock_guard write_lock(write_mutex_);  // no accept comes in between
+    if (const uint32_t own = current_generation_; own > generation)
+      return fail(ErrorCode::kFenced, fmt::format("timeline {} is at generation {}, later than {}", to_string(id()), own, generation));
+    stopping_ = true;
+  }
+  notify();
+  return {};
+}
+
 void Timeline::stop() {
   stopping_ = true;
   notify();

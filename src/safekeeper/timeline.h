@@ -147,6 +147,7 @@ class Timeline {
 
   // Ends readers and writers: every later call fails (kCanceled).
   void stop();
+  Status stop_unless_later_than(uint64_t generation);  // kFenced: it has accepted a later one, and goes on
 
   // -- where its WAL is (timeline_residency.cc) ---------------------------------------------------------------------
   // All that retention.h decides on, at one moment.

@@ -473,9 +473,9 @@ void Node::on_change(const walclient::MembershipChange::Message& message, const 
       }
       created_ = true;
     }
-    if (std::holds_alternative<Change::Delete>(message)) {
-      may_be_deleted_ = true;
-      const Status done = safekeeper_->delete_timeline(World::timeline_id());
+    if (const auto* order = std::get_if<Change::Delete>(&message)) {
+      may_be_deleted_ |= said().membership.generation <= order->generation;
+      const Status done = safekeeper_->leave_timeline(World::timeline_id(), order->generation);
       if (!done && done.error().code != ErrorCode::kNotFound) return;
       world_.trace("node {} deletes the timeline", id_);
       deleted_ = deleted_ || done.has_value();

@@ -411,7 +411,7 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
         if (wire::is_member(current, id)) {
           if (!knows.contains(id)) out.push_back({member, wire::AcceptRequest{current, {}}});
         } else if (all_know && wire::is_in(current.previous, id) && replies_.contains(id) && !deleted_.contains(id)) {
-          out.push_back({member, Delete{}});
+          out.push_back({member, Delete{current.generation}});
         }
       }
       break;

@@ -51,7 +51,10 @@ class MembershipChange {
     TermHistory history;
     Lsn upto_lsn;
   };
-  struct Delete {};  // it is no member any more
+  // It is no member of this generation. Refused by who has accepted a later one: that may count on it again.
+  struct Delete {
+    uint32_t generation = 0;
+  };
   using Message = std::variant<Ask, wire::PrepareRequest, wire::AcceptRequest, Create, wire::FillRequest, CatchUp, Delete>;
   struct Request {
     wire::Member to;
