@@ -1,8 +1,9 @@
-// What the pageserver could not load or attach, and why, by id. Nothing if it does not answer soon.
+// What the pageserver could not load or attach, and why, and what it has archived, by id. Nothing if it does not answer soon.
 
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "cli/config.h"
@@ -14,6 +15,11 @@ struct TenantTrouble {
   std::string why;
 };
 std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config);
-std::map<std::string, std::string> broken_timelines(const ClusterConfig& config, const TenantId& tenant);
+
+struct UnusualTimelines {
+  std::map<std::string, std::string> broken;
+  std::set<std::string> archived;
+};
+UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& tenant);
 
 }  // namespace helium::cli

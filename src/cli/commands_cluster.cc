@@ -153,16 +153,16 @@ Status init_cluster(InitOptions options) {
 
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  // Neither a pageserver that does not start nor what an interrupted command left keeps an endpoint down that needs neither.
+  Status first;
   {
     HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(cluster.ensure_id());
     HELIUM_TRY(move_taken_broker_ports(cluster));
-    HELIUM_TRY(start_daemons(storage_daemons(cluster)));
+    HELIUM_TRY(start_daemons(storage_daemons(cluster), &first));
     HELIUM_TRY(forget_moved_tenants(cluster));
   }
-  // What an interrupted command left keeps no endpoint of another branch down.
-  Status first;
   const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const SafekeeperConfig& safekeeper : safekeepers) {
     if (safekeeper.role == SafekeeperRole::kRetired) continue;

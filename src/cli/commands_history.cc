@@ -35,9 +35,14 @@ Result<Lsn> flush_branch(const ClusterConfig& config, const TenantTimelineId& id
   return lsn_field(flushed, "disk_consistent_lsn");
 }
 
+Result<json> stored_wal(const ClusterConfig& config, const TenantTimelineId& id) {
+  return call_pageserver(config, "GET", timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
+}
+
 Status tidy_branch(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline, Tidy tidy) {
   HELIUM_ASSIGN(const Lsn flushed, flush_branch(config, id, timeline));
   HELIUM_ASSIGN(const json before, call_pageserver(config, "GET", timeline_path(id) + "/size"));
+  const json wal_before = tidy == Tidy::kGc ? stored_wal(config, id).value_or(json()) : json();
   HELIUM_ASSIGN(const json window, tidy == Tidy::kGc ? call_pageserver(config, "PUT", timeline_path(id) + "/gc") : before);
   HELIUM_ASSIGN(const Lsn oldest, lsn_field(window, "oldest_lsn"));
   const std::string order =
@@ -51,8 +56,13 @@ Status tidy_branch(const ClusterConfig& config, const TenantTimelineId& id, cons
     }
     say("branch '{}': {} of layers, {} before; its history begins at {}", timeline.branch_name, size,
         format_size(number_field(before, "physical_bytes")), to_string(oldest));
-    return {};
+    break;
   }
+  if (const uint64_t had_bytes = number_field(wal_before, "wal_bytes"); had_bytes > 0) {
+    HELIUM_ASSIGN(const json wal, stored_wal(config, id));
+    say("branch '{}': {} of WAL, {} before", timeline.branch_name, format_size(number_field(wal, "wal_bytes")), format_size(had_bytes));
+  }
+  return {};
 }
 
 }  // namespace
@@ -105,7 +115,7 @@ Status show_sizes(const BranchName& which, bool as_json) {
           row.push_back(format_size(number_field(size, name)));
         if (size.value("is_archived", false)) row[0] += " (archived)";
         row.push_back(to_string(oldest));
-        if (wal) wal = call_pageserver(config, "GET", timeline_path(id) + "/wal", nullptr, std::chrono::seconds(20));
+        if (wal) wal = stored_wal(config, id);
         if (wal && wal->is_object()) size.update(*wal);
         row.push_back(wal ? format_size(number_field(size, "wal_bytes")) : "?");
         row.push_back(size["wal_held_by"].is_string() ? size["wal_held_by"].get<std::string>() : "?");

@@ -218,18 +218,19 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
   std::vector<TreeEntry> entries;
-  const auto broken = broken_timelines(cluster.config, tenant->id);
+  const auto [broken, archived] = unusual_timelines(cluster.config, tenant->id);
   json list = json::array();
   for (const TimelineConfig& timeline : tenant->timelines) {
     entries.push_back({timeline.branch_name, timeline.id, timeline.ancestor_id,
-                       timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn, timeline.creation.has_value()});
+                       timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn, timeline.creation.has_value(),
+                       archived.contains(to_string(timeline.id))});
     json item{{"tenant_id", to_string(tenant->id)},
               {"timeline_id", to_string(timeline.id)},
               {"branch_name", timeline.branch_name},
               {"pg_version", timeline.pg_version},
               {"start_lsn", to_string(timeline.start_lsn)},
               {"ancestor_timeline_id", nullptr},
-              {"state", timeline.creation ? "unfinished" : "active"}};
+              {"state", timeline.creation ? "unfinished" : entries.back().is_archived ? "archived" : "active"}};
     if (timeline.ancestor_id) item["ancestor_timeline_id"] = to_string(*timeline.ancestor_id);
     if (const auto found = broken.find(to_string(timeline.id)); found != broken.end()) item["broken"] = found->second;
     list.push_back(std::move(item));

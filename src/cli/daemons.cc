@@ -137,6 +137,7 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
   daemon.announced = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.shown());
   daemon.program = "pageserver";
+  daemon.is_dispensable = config.pageservers.size() > 1;
   daemon.files = cluster.pageserver_files(pageserver.id);
   daemon.arguments = {"--id",          std::to_string(pageserver.id),
                       "--datadir",     daemon.files.folder.string(),
@@ -243,34 +244,45 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
   }
 }
 
-Status start_daemons(const std::vector<Daemon>& daemons) {
-  std::vector<std::optional<pid_t>> running;
+namespace {
+
+Status await_start(const Daemon& daemon, Result<Started> launched) {
+  say("{}", daemon.announced);
+  for (int attempt = 1;; ++attempt) {
+    if (!launched) return fail(std::move(launched).error().context(daemon.name));
+    Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_from, kStartTimeout,
+                                    [](const std::string&) { return Readiness::kReady; });
+    if (ready) break;
+    // An outgoing connection may have taken its port between our look and its start.
+    if (attempt == kPortAttempts || !has_exited(launched->pid) || !has_a_taken_port(daemon)) return ready;
+    HELIUM_TRY(wait_for_ports(daemon));
+    launched = launch(daemon);
+  }
+  say("{} started, pid: {}", daemon.name, launched->pid);
+  return {};
+}
+
+}  // namespace
+
+Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
+  const auto judge = [&](const Daemon& daemon, Status status) {
+    if (!daemon.is_dispensable || done_without == nullptr) return status;
+    keep_first(*done_without, std::move(status));
+    return Status();
+  };
+  std::vector<std::pair<const Daemon*, std::optional<pid_t>>> able;  // with the pid of one that runs
   for (const Daemon& daemon : daemons) {
-    running.push_back(find_daemon(daemon));
-    if (!running.back()) HELIUM_TRY(wait_for_ports(daemon));
+    const std::optional<pid_t> running = find_daemon(daemon);
+    const Status has_ports = running ? Status() : wait_for_ports(daemon);
+    HELIUM_TRY(judge(daemon, has_ports));
+    if (has_ports) able.emplace_back(&daemon, running);
   }
   std::vector<Result<Started>> launched;
-  for (size_t i = 0; i < daemons.size(); ++i) {
-    launched.push_back(running[i] ? Result<Started>(Started{*running[i], 0}) : launch(daemons[i]));
-  }
-  for (size_t i = 0; i < daemons.size(); ++i) {
-    const Daemon& daemon = daemons[i];
-    if (running[i]) {
-      say("{} is already running, pid: {}", daemon.name, *running[i]);
-      continue;
-    }
-    say("{}", daemon.announced);
-    for (int attempt = 1;; ++attempt) {
-      if (!launched[i]) return fail(std::move(launched[i]).error().context(daemon.name));
-      Status ready = wait_until_ready(daemon.name, launched[i]->pid, daemon.status, daemon.files, launched[i]->log_from,
-                                      kStartTimeout, [](const std::string&) { return Readiness::kReady; });
-      if (ready) break;
-      // An outgoing connection may have taken its port between our look and its start.
-      if (attempt == kPortAttempts || !has_exited(launched[i]->pid) || !has_a_taken_port(daemon)) return ready;
-      HELIUM_TRY(wait_for_ports(daemon));
-      launched[i] = launch(daemon);
-    }
-    say("{} started, pid: {}", daemon.name, launched[i]->pid);
+  for (const auto& [daemon, running] : able) launched.push_back(running ? Result<Started>(Started{*running, 0}) : launch(*daemon));
+  for (size_t i = 0; i < able.size(); ++i) {
+    const auto& [daemon, running] = able[i];
+    if (running) say("{} is already running, pid: {}", daemon->name, *running);
+    else HELIUM_TRY(judge(*daemon, await_start(*daemon, std::move(launched[i]))));
   }
   return {};
 }

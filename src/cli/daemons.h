@@ -24,6 +24,7 @@ struct Daemon {
   std::vector<std::pair<HostPort, std::string>> ports;  // what it listens on, and what for
   HostPort status;                                      // answers /v1/status when it is ready
   std::string remedy;                                   // what to do about a port that another program has
+  bool is_dispensable = false;                          // one of several pageservers: other tenants do without it
 };
 
 Daemon broker_daemon(const Cluster& cluster);
@@ -37,8 +38,8 @@ std::vector<Daemon> storage_daemons(const Cluster& cluster);
 std::optional<pid_t> find_daemon(const Daemon& daemon);
 
 // Returns when all answer. Those that run already are left alone. An error names the daemon and brings the last
-// lines of its log; the others stay up.
-Status start_daemons(const std::vector<Daemon>& daemons);
+// lines of its log; the others stay up. With `done_without` the error of a dispensable one goes there, and ends nothing.
+Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without = nullptr);
 
 // Fast: SIGTERM, and SIGKILL after a long wait would be wrong: kTimeout says what to do. Immediate: SIGKILL, from
 // which every daemon recovers. One that does not run is fine.

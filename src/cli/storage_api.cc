@@ -205,13 +205,15 @@ std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) 
   return troubled;
 }
 
-std::map<std::string, std::string> broken_timelines(const ClusterConfig& config, const TenantId& tenant) {
-  std::map<std::string, std::string> broken;
+UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& tenant) {
+  UnusualTimelines found;
   for (const json& item :
        call_pageserver(config, "GET", tenant_path(tenant) + "/timeline", nullptr, kQuickTimeout).value_or(json())) {
-    if (const std::string why = text_or_empty(item, "reason"); !why.empty()) broken[text_or_empty(item, "timeline_id")] = why;
+    const std::string id = text_or_empty(item, "timeline_id");
+    if (const std::string why = text_or_empty(item, "reason"); !why.empty()) found.broken[id] = why;
+    if (item.contains("is_archived") && item["is_archived"] == true) found.archived.insert(id);
   }
-  return broken;
+  return found;
 }
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {

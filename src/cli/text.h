@@ -21,6 +21,7 @@ struct TreeEntry {
   std::optional<TimelineId> ancestor_id;
   Lsn ancestor_lsn;  // only with an ancestor
   bool is_unfinished = false;
+  bool is_archived = false;
 };
 
 // One line per timeline, children below their ancestor in the order given:

@@ -151,9 +151,11 @@ def test_an_archived_branch_rests_until_it_is_used(cluster):
     cluster.lose_pageserver_disk()
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "gc")
+    assert "(archived)" in cluster.helium("timeline", "list")
     assert "main (archived)" in cluster.helium("timeline", "size") and size(cluster)["oldest_lsn"] == cluster.initdb_lsn
     cluster.helium("tenant", "config", "--pitr-interval", "7d")
     cluster.helium("timeline", "unarchive", "main")
+    assert "(archived)" not in cluster.helium("timeline", "list")
     back = size(cluster)
     assert not back["is_archived"] and back["resident_bytes"] == back["physical_bytes"]
     cluster.helium("timeline", "archive", "main")

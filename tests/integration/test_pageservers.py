@@ -7,6 +7,7 @@ import json
 import os
 import re
 import signal
+import socket
 import threading
 import urllib.error
 
@@ -308,6 +309,20 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     assert two.endpoint("kid").value("SELECT sum(x) FROM t") == 500_500
     two.check_only_at(2)
     assert "problems: 0" in two.helium("fsck")
+
+
+@pytest.mark.parametrize("obstacle", ["folder", pytest.param("port", marks=pytest.mark.long)])
+def test_a_pageserver_that_cannot_start_keeps_no_other_tenant_down(two, obstacle):
+    two.expect_log("pageserver_2")
+    main = two.endpoint()
+    two.stop()
+    with socket.create_server(("127.0.0.1", two.pageserver_port + 1 if obstacle == "port" else 0)):
+        if obstacle == "folder":
+            (two.repo / "pageserver_2" / "tenants").rmdir()
+            (two.repo / "pageserver_2" / "tenants").touch()
+        result = two.run("start", check=False)
+    assert result.returncode == 1 and "pageserver 2" in result.stderr, result.stderr
+    assert main.value("SELECT 1") == 1
 
 
 def test_safekeepers_hear_of_an_upload_that_comes_when_no_wal_is_streamed(cluster):

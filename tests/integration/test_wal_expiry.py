@@ -123,6 +123,7 @@ def test_the_window_and_slots_hold_wal_and_a_rebuild_needs_it(request, backend):
     wait_until(lambda: kept() == (3, "window"), 90, "the offload", interval=0.5)
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     assert kept() == (2, "slot reader")
+    assert "'kid': 32.0 MB of WAL" in cluster.helium("tenant", "gc")
     assert "slot reader" in cluster.helium("timeline", "size")
 
     # It begins at the last checkpoint, which has expired: that costs no other slot its WAL.
