@@ -1,6 +1,6 @@
 """Every supported major version of PostgreSQL through the whole stack.
 
-The servers are what scripts/pg_versions put into its directory, and Debian's 15. They have no client tools: Debian's 15
+The servers are what scripts/pg_versions put into its directory, and Debian's 15. Not all have client tools: Debian's 15
 works against all of them. ./check --long runs the load whose figures stand in docs/versions.md (-s shows them).
 """
 
@@ -284,5 +284,6 @@ def test_every_file_call_of_the_server_is_intercepted(version):
     imported = symbols(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", "--undefined-only")
     touching = {name for name in imported if FILE_CALLS.fullmatch(name)}
     assert {"open", "close", "pread", "pwrite", "ftruncate", "fdatasync", "unlink", "opendir"} <= touching
-    assert touching - hooked - HARMLESS == set()
-    assert version >= 18 or not any(name.startswith("io_uring") for name in imported)
+    io_uring = {name for name in imported if name.startswith("io_uring")}  # for an io_method that the settings refuse
+    assert touching - hooked - HARMLESS - io_uring == set()
+    assert version >= 18 or not io_uring
