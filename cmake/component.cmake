@@ -1,4 +1,4 @@
-# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS]): one folder under src/ is one library.
+# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS] [HOT]): one folder under src/ is one library.
 #
 # DEPS names the only components it may use, LIBS its system libraries. NAME_link links the whole
 # archive against DEPS alone, so that a dependency nobody declared fails the build.
@@ -8,8 +8,9 @@
 # component; NO_UNITY names the sources whose vocabulary is their own.
 # A component with a fuzzer reports its coverage to libFuzzer, which slows its tests under ASan: FUZZED limits that to the
 # sources that fuzzers reach. WAITS: its tests wait rather than compute, so sanitizer builds do not optimize it.
+# HOT: each WAL record and page goes through it. Under -fPIC g++ inlines no function that has a public name, unless it is told to.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS" "" "DEPS;LIBS;NO_UNITY;FUZZED")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS;HOT" "" "DEPS;LIBS;NO_UNITY;FUZZED")
   file(GLOB headers CONFIGURE_DEPENDS *.h)
   file(GLOB sources CONFIGURE_DEPENDS *.cc)
   set(tests ${sources})
@@ -25,6 +26,9 @@ function(add_component name)
   add_sources(${name} ${sources} APART ${ARG_NO_UNITY})
   target_link_libraries(${name} PUBLIC ${ARG_DEPS} ${ARG_LIBS} project_options Threads::Threads)
   use_precompiled_header(${name})
+  if(ARG_HOT)
+    target_compile_options(${name} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fno-semantic-interposition>)
+  endif()
   if(ARG_WAITS AND HELIUM_UNIT_ONLY)
     target_compile_options(${name} PRIVATE -O0)
   endif()

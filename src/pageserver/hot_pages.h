@@ -23,7 +23,8 @@ class HotPages {
   static constexpr uint32_t kChain = 128;
 
   // It will be counted soon: the wait for memory passes beside other work.
-  void expect(const layer::Key& key) const { __builtin_prefetch(&sets_[hash_of(key) & (sets_.size() - 1)]); }
+  // Always inline: g++ takes a function that only prefetches for one without effect, and drops its calls.
+  [[gnu::always_inline]] void expect(const layer::Key& key) const { __builtin_prefetch(&sets_[hash_of(key) & (sets_.size() - 1)]); }
 
   // The keys of these puts whose chain has reached kChain; their count starts anew.
   std::vector<layer::Key> count(std::span<const layer::Put> puts) {

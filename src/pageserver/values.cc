@@ -156,13 +156,13 @@ Result<AuxFileValue> decode_aux_file(ByteView bytes) {
 }
 
 Bytes encode(const WalPosition& value) {
-  ByteWriter out;
-  out.lsn(value.record_start);
-  out.u64(value.next_full_xid);
-  out.u32(value.next_multi);
-  out.u32(value.next_multi_offset);
-  out.u64(static_cast<uint64_t>(value.time));
-  return out.take();
+  Bytes out(32);  // one for each commit: a ByteWriter would grow three times
+  store<uint64_t>(&out[0], value.record_start.bytes());
+  store<uint64_t>(&out[8], value.next_full_xid);
+  store<uint32_t>(&out[16], value.next_multi);
+  store<uint32_t>(&out[20], value.next_multi_offset);
+  store<int64_t>(&out[24], value.time);
+  return out;
 }
 
 Result<WalPosition> decode_wal_position(ByteView bytes) {

@@ -76,8 +76,8 @@ Status decode_image_header(ByteReader& reader, int pg_version, BlockImage& image
 }
 
 struct PendingBlock {
-  uint16_t image_length = 0;
-  uint16_t data_length = 0;
+  uint16_t image_length;
+  uint16_t data_length;
 };
 
 Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, DecodedRecord& record,
@@ -143,7 +143,7 @@ Status decode_record(ByteView bytes, int pg_version, DecodedRecord& record) {
     return malformed(fmt::format("length {} in {} bytes", total_len, bytes.size()));
   }
 
-  std::array<PendingBlock, kBlockIdMax + 1> pending{};  // by position in record.blocks
+  std::array<PendingBlock, kBlockIdMax + 1> pending;  // by position in record.blocks; cleared as they come
   uint32_t main_length = 0;
   uint64_t promised = 0;  // bytes that the headers so far say will follow all headers
   while (reader.remaining() > promised) {
@@ -158,7 +158,7 @@ Status decode_record(ByteView bytes, int pg_version, DecodedRecord& record) {
     } else if (id == kIdToplevelXid) {
       record.toplevel_xid = reader.u32();
     } else if (id <= kBlockIdMax) {
-      PendingBlock& block = pending[record.blocks.size()];
+      PendingBlock& block = pending[record.blocks.size()] = {};
       HELIUM_TRY(decode_block_header(reader, id, pg_version, record, block));
       promised += block.image_length + block.data_length;
     } else {
