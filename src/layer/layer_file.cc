@@ -131,10 +131,18 @@ Result<uint64_t> LayerFile::offset_of(const Key& key) const {
   return block.offset + block.size;
 }
 
-Result<bool> LayerFile::may_contain_hash(uint64_t hash) const {
+Result<bool> LayerFile::may_contain(const Key& key) const {
+  FilterPage page;
+  return may_contain_hash(key.hash(), page);
+}
+
+Result<bool> LayerFile::may_contain_hash(uint64_t hash, FilterPage& last) const {
   HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
-  HELIUM_ASSIGN(const BlockCache::Block page, filter_page(*header, filter_page_of(hash, header->filter_pages)));
-  return filter_may_contain(*page, hash, header->filter_pages);
+  if (const uint32_t page_no = filter_page_of(hash, header->filter_pages); !last.bytes || last.page_no != page_no) {
+    HELIUM_ASSIGN(last.bytes, filter_page(*header, page_no));
+    last.page_no = page_no;
+  }
+  return filter_may_contain(*last.bytes, hash, header->filter_pages);
 }
 
 Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const Position& position) const {

@@ -45,8 +45,13 @@ class LayerFile {
   Result<uint64_t> offset_of(const Key& key) const;
 
   // False: no version of the key in here. True: probably there is one.
-  Result<bool> may_contain(const Key& key) const { return may_contain_hash(key.hash()); }
-  Result<bool> may_contain_hash(uint64_t key_hash) const;
+  Result<bool> may_contain(const Key& key) const;
+  // For one key after the other: `last` spares the block cache the same question. A small file has one such page.
+  struct FilterPage {
+    BlockCache::Block bytes;
+    uint32_t page_no = 0;
+  };
+  Result<bool> may_contain_hash(uint64_t key_hash, FilterPage& last) const;
 
   // Of the data blocks that have these positions, those that lie close together come into the cache by one read. Damage is
   // left to who needs the block. Errors: only those that may_pass().

@@ -86,7 +86,11 @@ struct BlockHistory {
   Key key;
   Result<std::vector<Version>> versions;
   CacheTicket ticket;
+  bool is_put_off = false;  // `versions` is an error: ask for this block alone
 };
+
+// Of a block that is read together with others. Pages that redo refuses get no images, so nothing else bounds their records.
+inline constexpr size_t kVersionsAmongOthersMax = 512;
 
 // What is to be done although it is not due.
 struct JobOrder {
@@ -178,7 +182,7 @@ class TimelineStore {
 
   // The same for many blocks, best in ascending order: with one snapshot of each timeline, one visit to each file, and joined reads
   // of the disk. A page that was remembered stands as an image in place of the versions that it was made of.
-  // An error that may_pass() is the call's, any other its block's.
+  // An error that may_pass() is the call's, any other its block's. One of several blocks that has too many versions is put off.
   virtual Result<std::vector<BlockHistory>> get_many(std::span<const BlockQuery> blocks, Lsn at) const = 0;
   // What those versions come to, for the version cache. `page` owns nothing but itself.
   virtual void remember(const BlockHistory& history, SharedBytes page) const = 0;

@@ -76,7 +76,7 @@ Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery
     const bool is_cached = finish_from_cache(*options_.versions, ticket, key);
     const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
     if (key.status) histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
-    else histories.push_back({key.key, fail(std::move(key.status).error()), {}});
+    else histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_put_off});
   }
   return histories;
 }

@@ -1,6 +1,7 @@
 #include "layer/vectored_read.h"
 
 #include "layer/history.h"
+#include "layer/store.h"
 
 namespace helium::layer {
 namespace {
@@ -47,9 +48,17 @@ Status VectoredRead::through(const StoreSnapshot& snapshot, Lsn at) {
   return {};
 }
 
+void VectoredRead::note_collected(KeyRead& read, bool has_ended) const {
+  read.is_put_off = keys_.size() > 1 && read.found.size() > kVersionsAmongOthersMax;
+  if (has_ended || read.is_put_off) end_in_layer(read);
+  if (!read.is_put_off) return;
+  read.found = std::vector<Version>();
+  read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read with others");
+}
+
 void VectoredRead::through(const MemLayer& layer) {
   for (KeyRead& read : keys_) {
-    if (read.wants(at_) && layer.collect({read.key, at_, read.search_after(), until_}, read.found)) end_in_layer(read);
+    if (read.wants(at_)) note_collected(read, layer.collect({read.key, at_, read.search_after(), until_}, read.found));
   }
 }
 
@@ -70,11 +79,12 @@ Status VectoredRead::through(const LayerMap& map, const std::vector<LayoutEntry>
 Status VectoredRead::through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys) {
   const Lsn at = std::min(at_, entry.covers.last_lsn());
   const LayerFile* file = nullptr;
+  LayerFile::FilterPage filter;
   passed_.clear();
   for (KeyRead& read : keys) {
     if (!read.wants(at) || !entry.covers.keys.contains(read.key)) continue;
     if (file == nullptr) file = map.file_of(entry).get();
-    Result<bool> maybe = file->may_contain_hash(read.hash);
+    Result<bool> maybe = file->may_contain_hash(read.hash, filter);
     if (!maybe) HELIUM_TRY(end_with_error(read, std::move(maybe).error()));
     else if (*maybe) passed_.push_back(&read);
     else ++read.files_skipped;
@@ -88,7 +98,7 @@ Status VectoredRead::through(const LayerMap& map, const LayoutEntry& entry, std:
     ++read->files_visited;
     Result<bool> ended = file->collect({read->key, at, std::max(read->search_after(), entry.covers.floor_lsn()), until_}, read->found);
     if (!ended) HELIUM_TRY(end_with_error(*read, std::move(ended).error()));
-    else if (*ended) end_in_layer(*read);
+    else note_collected(*read, *ended);
   }
   return {};
 }

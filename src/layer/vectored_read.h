@@ -20,7 +20,7 @@ struct KeyRead {
   std::optional<CachedVersion> cached;  // at the end only if it is what lies below `found`
   std::vector<Version> found;           // in layers, newest first
   Status status;
-  bool has_ended = false;
+  bool has_ended = false, is_put_off = false;
   uint32_t files_visited = 0, files_skipped = 0;
 
   Lsn search_after() const { return cached ? std::max(after, cached->checked_lsn) : after; }
@@ -35,6 +35,7 @@ class VectoredRead {
   bool wants(Lsn lsn) const;  // versions there may still matter to some key
 
  private:
+  void note_collected(KeyRead& read, bool has_ended) const;
   void through(const MemLayer& layer);
   Status through(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys);
   Status through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys);

@@ -49,6 +49,23 @@ TEST_F(IngestRecords, ALargeGapIsOneMarkerWhateverTheBlockNumber) {
   EXPECT_FALSE(try_ingest(full_page(kRel, UINT32_MAX, 1)).has_value());
 }
 
+TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
+  Lsn lsn;
+  for (const uint32_t blkno : {0u, 1u, 2u}) ingest(full_page(kRel, blkno, 9));
+  for (size_t i = 0; i < layer::kVersionsAmongOthersMax; ++i)
+    lsn = ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 1001).block(0, kRel, 1, false, Bytes(16)).main(Bytes(3, std::byte{1})));
+  const layer::BlockQuery blocks[] = {{layer::Key::rel_block(kRel, 1), Lsn()}, {layer::Key::rel_block(kRel, 2), Lsn()}};
+  const PageReader& reader = timeline_->reader();
+  for (const char* where : {"in memory", "in a file"}) {
+    const auto histories = timeline_->store()->get_many(blocks, lsn).value();
+    EXPECT_TRUE(histories[0].is_put_off && !histories[1].is_put_off) << where;
+    const auto pages = reader.get_rel_pages(kRel, **reader.rel_size(kRel, lsn), std::array{0u, 1u, 2u}, lsn).value();
+    ASSERT_TRUE(pages[0] && !pages[1] && pages[2]) << where;
+    EXPECT_EQ(pages[1].error().code, ErrorCode::kRedo) << pages[1].error().message;
+    ASSERT_TRUE(timeline_->checkpoint());
+  }
+}
+
 TEST_F(IngestRecords, ARefusedRecordLeavesNothingBehind) {
   const Lsn before = timeline_->last_record_lsn();
   EXPECT_FALSE(try_ingest(full_page(kRel, UINT32_MAX, 1)).has_value());

@@ -120,8 +120,14 @@ Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, cons
   Pages pages;
   pages.reserve(blknos.size());
   for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
-    if (blknos[i] < size.nblocks) pages.push_back(rebuild(histories[next++], floors[i], reading));
-    else pages.push_back(fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks)));
+    if (blknos[i] >= size.nblocks) {
+      pages.push_back(fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks)));
+    } else if (histories[next].is_put_off) {
+      HELIUM_ASSIGN(const auto alone, store_->get_many({&queries[next++], 1}, reading.at));
+      pages.push_back(rebuild(alone.front(), floors[i], reading));
+    } else {
+      pages.push_back(rebuild(histories[next++], floors[i], reading));
+    }
     if (pages.back()) continue;
     Error& error = pages.back().error();
     if (reading.copy_depth == 0) error = std::move(error).context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at));
@@ -251,10 +257,11 @@ Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
   return logged;
 }
 
+// Past the version cache: it is read when a compute or ingest begins, and would cost each branch 8 kB there.
 Result<pg::ControlFile> PageReader::control_file(Lsn at) const {
-  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::control_file(), at));
-  if (!version) return fail(ErrorCode::kCorrupt, "the timeline has no control file at " + to_string(at));
-  return pg::ControlFile::parse(version->bytes, pg_version_);
+  HELIUM_ASSIGN(const auto versions, store_->get_versions(Key::control_file(), at));
+  if (versions.empty()) return fail(ErrorCode::kCorrupt, "the timeline has no control file at " + to_string(at));
+  return pg::ControlFile::parse(versions.front().bytes, pg_version_);
 }
 
 Result<std::vector<PageReader::RelFork>> PageReader::list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const {

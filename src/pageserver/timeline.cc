@@ -66,7 +66,9 @@ bool Timeline::is_archived() const { return store_->index()->archived_lsn == las
 Result<bool> Timeline::data_checksums() const {
   int known = data_checksums_.load(std::memory_order_relaxed);
   if (known < 0) {
-    HELIUM_ASSIGN(const pg::ControlFile control, reader_.control_file(start_lsn()));
+    const Timeline* root = this;  // it never changes, and a read from here would look into the files of all ancestors
+    while (root->ancestor_) root = root->ancestor_.get();
+    HELIUM_ASSIGN(const pg::ControlFile control, root->reader_.control_file(root->start_lsn()));
     known = control.data_checksums();
     data_checksums_.store(known, std::memory_order_relaxed);
   }
