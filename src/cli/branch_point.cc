@@ -105,4 +105,13 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
   return BranchPoint{ancestor.id, lsn, false, {}};
 }
 
+Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, moment));
+  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // it may lie ahead of the pageserver
+  HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
+                                                  nlohmann::json{{"lsn", to_string(point.lsn)}}));
+  HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));
+  return LeasedPoint{lsn, point.lsn < branch.start_lsn ? lsn : std::max(lsn, branch.start_lsn)};
+}
+
 }  // namespace helium::cli

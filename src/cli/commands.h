@@ -94,6 +94,8 @@ struct EndpointCreateOptions {
   std::string name;
   std::string tenant_id;
   std::string branch_name = "main";
+  Moment moment;  // of a static endpoint
+  bool hot_standby = false;
   std::optional<int> pg_version;  // none: that of the branch
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;

@@ -28,7 +28,7 @@ constexpr Timeout kFencedEndTimeout = std::chrono::seconds(10);
 
 // The timeline exists everywhere. Call under the lock.
 Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
-  HELIUM_TRY(check_safekeeper_majority(cluster.config));
+  if (endpoint.writes()) HELIUM_TRY(check_safekeeper_majority(cluster.config));
   HELIUM_TRY(finish_creation(cluster, endpoint.tenant, endpoint.timeline));
   TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
@@ -37,13 +37,13 @@ Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
                                                   "it anew after 'helium endpoint stop {} --destroy'",
                                                   endpoint.name, to_string(endpoint.timeline), endpoint.name));
   }
-  return create_at_safekeepers(cluster, tenant->id, *timeline);
+  return endpoint.mode == EndpointMode::kStatic ? Status() : create_at_safekeepers(cluster, tenant->id, *timeline);
 }
 
 // It is the one that 'helium start' starts: a branch has one writer.
 Status want(const Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage) {
   for (Endpoint& other : load_endpoints(cluster)) {
-    if (other.name == endpoint.name || other.timeline != endpoint.timeline || !other.wanted) continue;
+    if (!other.is_rival_of(endpoint) || !other.wanted) continue;
     other.wanted = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
   }
@@ -114,7 +114,7 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
   const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
   if (!storage) return;
   for (Endpoint& other : load_endpoints(cluster)) {
-    if (other.name == endpoint.name || other.timeline != endpoint.timeline || !other.wanted || find_compute(cluster, other)) continue;
+    if (!other.is_rival_of(endpoint) || !other.wanted || find_compute(cluster, other)) continue;
     if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves)) continue;
     const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
@@ -183,6 +183,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
       if (!endpoint.wanted) HELIUM_TRY(want_if_it_runs(cluster, name, storage));
       say("Starting postgres at '{}'", connection_string(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) say("warning: {}", notice);
+      if (endpoint.writes()) tell_standbys_of(cluster, endpoint);
       return {};
     }
     // An outgoing connection may have taken its port between our look and its start.
@@ -231,6 +232,7 @@ Status set_cache_size(Endpoint& endpoint, const std::string& text) {
 
 // Names and values are the agent's to judge: try_endpoint().
 Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts) {
+  if (!texts.empty() && !endpoint.writes()) return fail(ErrorCode::kInvalid, "a read-only endpoint has no writers to slow: leave --backpressure out");
   for (const std::string& text : texts) {
     const size_t equals = text.find('=');
     if (equals == text.npos)
@@ -238,6 +240,26 @@ Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts)
     endpoint.backpressure[text.substr(0, equals)] = text.substr(equals + 1);
   }
   return {};
+}
+
+Status choose_mode(Cluster& cluster, const EndpointCreateOptions& options, const TimelineConfig& branch, Endpoint& endpoint) {
+  if (options.hot_standby) endpoint.mode = EndpointMode::kStandby;
+  if (options.moment.lsn.empty() && options.moment.time.empty()) return {};
+  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(cluster.config, endpoint.tenant, branch, options.moment));
+  endpoint.mode = EndpointMode::kStatic;
+  endpoint.lsn = point.renewal_lsn;
+  return {};
+}
+
+// What it shows; null if that is not known.
+json listed_lsn(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
+  if (endpoint.mode == EndpointMode::kStatic) return to_string(endpoint.lsn);
+  if (endpoint.mode == EndpointMode::kStandby && state == ComputeState::kRunning) {
+    json status = json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
+    return status.is_object() ? status["lsn"] : json();
+  }
+  const Result<PageserverTimeline> timeline = pageserver_timeline(cluster.config, {endpoint.tenant, endpoint.timeline});
+  return timeline ? json(to_string(timeline->last_record_lsn)) : json();
 }
 
 }  // namespace
@@ -265,6 +287,7 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   endpoint.timeline = timeline->id;
   endpoint.branch_name = timeline->branch_name;
   endpoint.pg_version = timeline->pg_version;
+  HELIUM_TRY(choose_mode(cluster, options, *timeline, endpoint));
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
   HELIUM_TRY(set_cache_size(endpoint, options.cache_size));
@@ -327,34 +350,48 @@ Status set_endpoint(const EndpointSetOptions& options) {
 
 Status start_endpoint(const std::string& name, bool take_over) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN([[maybe_unused]] const Endpoint endpoint, load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
+  if (take_over && !endpoint.writes()) {
+    return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only, and is not promoted: make a primary with 'helium endpoint "
+                                                 "create NAME --branch-name {}', and start that with --take-over",
+                                                 name, endpoint.branch_name));
+  }
   return start_one_endpoint(cluster, name, take_over ? WhenServed::kTakeOver : WhenServed::kRefuse);
 }
 
 Status start_all_endpoints() {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  std::map<TimelineId, std::string> chosen;  // one per branch: the one that ran, else the first
+  std::map<TimelineId, std::string> chosen;  // one primary per branch: the one that ran, else the first
+  std::vector<std::string> names;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    if (!endpoint.writes()) {
+      names.push_back(endpoint.name);
+      continue;
+    }
     const auto [place, is_new] = chosen.emplace(endpoint.timeline, endpoint.name);
     if (is_new) continue;
     if (endpoint.wanted) {
       place->second = endpoint.name;
     }
   }
-  if (chosen.empty()) return fail(ErrorCode::kNotFound, "there is no endpoint yet: create one with 'helium endpoint create NAME'");
+  if (chosen.empty() && names.empty())
+    return fail(ErrorCode::kNotFound, "there is no endpoint yet: create one with 'helium endpoint create NAME'");
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    if (!endpoint.writes()) continue;
     const std::string& other = chosen.at(endpoint.timeline);
     if (other != endpoint.name) say("endpoint {} is left alone: {} serves branch '{}'", endpoint.name, other, endpoint.branch_name);
   }
-  std::vector<std::string> names;
   for (const auto& [timeline, name] : chosen) names.push_back(name);
   std::ranges::sort(names);
   return start_endpoints(cluster, names);
 }
 
 Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names) {
+  // Primaries first: a standby would have to start anew for one whose settings were raised.
+  std::vector<std::string> in_turn = names;
+  std::ranges::stable_partition(in_turn, [&](const std::string& name) { return load_endpoint(cluster, name).value_or(Endpoint()).writes(); });
   Status first;
-  for (const std::string& name : names) keep_first(first, start_one_endpoint(cluster, name, WhenServed::kLeaveAlone));
+  for (const std::string& name : in_turn) keep_first(first, start_one_endpoint(cluster, name, WhenServed::kLeaveAlone));
   return first;
 }
 
@@ -404,11 +441,12 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
   std::vector<std::vector<std::string>> rows;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
     if (only && endpoint.tenant != *only) continue;
-    const Result<PageserverTimeline> timeline = pageserver_timeline(cluster.config, {endpoint.tenant, endpoint.timeline});
-    const std::string lsn = timeline ? to_string(timeline->last_record_lsn) : "-";
+    const ComputeState found = compute_state(cluster, endpoint);
+    const json lsn = listed_lsn(cluster, endpoint, found);
     const std::string address = to_string(HostPort{cluster.config.host, endpoint.pg_port});
-    const std::string state = describe_state(cluster, endpoint, compute_state(cluster, endpoint));
-    rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name, lsn, state});
+    const std::string state = describe_state(cluster, endpoint, found);
+    rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name, lsn.is_string() ? lsn.get<std::string>() : "-",
+                    endpoint.writes() ? state : fmt::format("{} ({})", state, mode_name(endpoint.mode))});
     list.push_back({{"name", endpoint.name},
                     {"address", address},
                     {"http_port", endpoint.http_port},
@@ -417,7 +455,8 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
                     {"timeline_id", to_string(endpoint.timeline)},
                     {"branch_name", endpoint.branch_name},
                     {"pg_version", endpoint.pg_version},
-                    {"lsn", timeline ? json(lsn) : json(nullptr)},
+                    {"mode", mode_name(endpoint.mode)},
+                    {"lsn", lsn},
                     {"settings", endpoint.settings},
                     {"status", state}});
   }

@@ -18,9 +18,10 @@ namespace {
 
 // The endpoints of a branch, or of the whole tenant; kInvalid if one of them runs.
 Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const TenantId& tenant,
-                                                const TimelineConfig* branch = nullptr) {
+                                                const TimelineConfig* branch = nullptr, bool static_ones = true) {
   std::vector<Endpoint> endpoints = load_endpoints(cluster);
   std::erase_if(endpoints, [&](const Endpoint& each) {
+    if (!static_ones && each.mode == EndpointMode::kStatic) return true;
     return each.tenant != tenant || (branch != nullptr && each.timeline != branch->id);
   });
   for (const Endpoint& endpoint : endpoints) {
@@ -210,7 +211,8 @@ Status restore_timeline(const RestoreOptions& options) {
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
-  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch));
+  // Static ones stay with the old timeline, and may run on.
+  HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch, /*static_ones=*/false));
   for (const Endpoint& endpoint : endpoints) HELIUM_TRY(check_subscriptions_rest(cluster, endpoint));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant->id, *from, options.moment));

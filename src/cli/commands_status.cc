@@ -22,6 +22,7 @@ json status_of(const Cluster& cluster, const Endpoint& endpoint) {
   if (!status.is_object()) status = json::object();
   status.update({{"endpoint", endpoint.name},
                  {"status", describe_state(cluster, endpoint, state)},
+                 {"mode", mode_name(endpoint.mode)},
                  {"branch_name", endpoint.branch_name},
                  {"tenant_id", to_string(endpoint.tenant)},
                  {"timeline_id", to_string(endpoint.timeline)}});
@@ -53,15 +54,32 @@ void print_backpressure(json& pressure) {
   fmt::print("\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
 }
 
+void print_position(json& status) {
+  if (status["mode"] == "primary") {
+    return say("WAL          sent up to {}, committed up to {}, in term {}", shown(status["shipped_lsn"]), shown(status["lsn"]),
+               shown(status["term"]));
+  }
+  if (json& standby = status["standby"]; standby.is_object()) {
+    say("WAL          replayed up to {}, received up to {}, committed up to {}", shown(status["lsn"]), shown(standby["received_lsn"]),
+        shown(standby["commit_lsn"]));
+    say("lag          {:.1f} s, {}{}", seconds_of(standby["lag_seconds"]), shown_size(standby["lag_bytes"]),
+        standby["safekeeper"].is_null() ? " at least: it follows no safekeeper" : ", following safekeeper " + shown(standby["safekeeper"]));
+    say("feedback     {}", shown(standby["feedback"]));
+  } else {
+    say("reads at     {}", shown(status["lsn"]));
+  }
+  if (status["lease_valid_until"] != "") say("lease        until {}", shown(status["lease_valid_until"]));
+}
+
 void print_endpoint_status(json status) {
   const auto absence = [](json& peer) { return peer["connected"] == false ? ", not connected" : ""; };
   json& pageserver = status["pageserver"];
   say("endpoint     {}, on branch '{}'", shown(status["endpoint"]), shown(status["branch_name"]));
+  say("mode         {}", shown(status["mode"]));
   say("state        {}", shown(status["status"]));
   say("pageserver   {} at {}{}", shown(pageserver["id"]), shown(pageserver["address"]), absence(pageserver));
   if (!status.contains("lsn")) return;
-  say("WAL          sent up to {}, committed up to {}, in term {}", shown(status["shipped_lsn"]), shown(status["lsn"]),
-      shown(status["term"]));
+  print_position(status);
   for (json& each : status["safekeepers"]) say("safekeeper   {} has {}{}", shown(each["id"]), shown(each["flush_lsn"]), absence(each));
   if (status["waiting_for"] != "") say("waiting for  {}", shown(status["waiting_for"]));
   if (status["error"] != "") say("last error   {}", shown(status["error"]));

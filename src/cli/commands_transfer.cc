@@ -218,16 +218,12 @@ Status export_timeline(const ExportOptions& options) {
   const ClusterConfig& config = cluster.config;
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, options.branch_name));
-  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant->id, *branch, options.moment));
-  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant->id, *branch));  // it may lie ahead of the pageserver
-  HELIUM_ASSIGN(const json lease, call_pageserver(config, "POST", timeline_path({tenant->id, branch->id}) + "/lsn_lease",
-                                                  json{{"lsn", to_string(point.lsn)}}));
-  HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));
+  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(config, tenant->id, *branch, options.moment));
   const PageserverConfig pageserver = config.pageserver_of(tenant->id);
   return become_sibling(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
                                            to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
-                                           to_string(branch->id), std::to_string(branch->pg_version), to_string(lsn),
-                                           to_string(lsn < branch->start_lsn ? point.lsn : lsn)});
+                                           to_string(branch->id), std::to_string(branch->pg_version), to_string(point.lsn),
+                                           to_string(point.renewal_lsn)});
 }
 
 }  // namespace helium::cli

@@ -51,7 +51,8 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
     if (timeline == nullptr)
       return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have",
                                                     endpoint->name, to_string(endpoint->timeline)));
-    if (compute_state(cluster, *endpoint) == ComputeState::kRunning) target.running = endpoint;
+    if (!endpoint->writes()) tell("endpoint '{}' is read-only: the storage of its branch is verified, its cache is not", endpoint->name);
+    else if (compute_state(cluster, *endpoint) == ComputeState::kRunning) target.running = endpoint;
   } else {
     HELIUM_ASSIGN(tenant, find_tenant(cluster.config, options.tenant_id));
     auto branch = find_branch(*tenant, options.name);

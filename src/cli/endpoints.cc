@@ -63,17 +63,33 @@ Readiness compute_readiness(const std::string& body) {
   return word == "failed" ? Readiness::kFailed : Readiness::kNotYet;
 }
 
-json pageserver_fields(const ClusterConfig& config, const TenantId& id) {
-  json fields{{"pageserver", to_string(config.address_for_others(config.pageserver_of(id)))}};
-  if (const TenantConfig* tenant = config.find_tenant(id); tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
-    fields["next_pageserver"] = to_string(config.address_for_others(*config.find_pageserver(*tenant->moving_to)));
+json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
+  json fields;
+  const auto add = [&](const char* field, const PageserverConfig& pageserver) {
+    fields[field] = to_string(config.address_for_others(pageserver));
+    if (!endpoint.writes()) fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
+  };
+  add("pageserver", config.pageserver_of(endpoint.tenant));
+  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+  if (tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
+    add("next_pageserver", *config.find_pageserver(*tenant->moving_to));
   return fields;
+}
+
+// A standby finds out by itself which of them runs.
+std::vector<std::string> primary_apis_for(const Cluster& cluster, const Endpoint& endpoint) {
+  std::vector<std::string> apis;
+  if (endpoint.mode != EndpointMode::kStandby) return apis;
+  for (const Endpoint& other : load_endpoints(cluster)) {
+    if (other.writes() && other.timeline == endpoint.timeline) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+  }
+  return apis;
 }
 
 }  // namespace
 
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
-                            const fs::path& pg_bin_dir, const ClusterIdentity& storage) {
+                            const fs::path& pg_bin_dir, const ClusterIdentity& storage, const std::vector<std::string>& primary_apis) {
   json safekeepers = json::array();
   for (const uint64_t id : timeline.members) {
     if (const SafekeeperConfig* member = config.find_safekeeper(id)) {
@@ -96,7 +112,10 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"settings", endpoint.settings},
                  {"wanted", endpoint.wanted ? "running" : "stopped"},
                  {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
-  out.update(pageserver_fields(config, endpoint.tenant));
+  if (!endpoint.writes()) out["mode"] = mode_name(endpoint.mode);
+  if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
+  if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = primary_apis;
+  out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
   if (storage.is_known()) {
@@ -115,6 +134,10 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     HELIUM_ASSIGN(endpoint.tenant, parse_tenant_id(in.at("tenant_id").get<std::string>()));
     HELIUM_ASSIGN(endpoint.timeline, parse_timeline_id(in.at("timeline_id").get<std::string>()));
     endpoint.branch_name = in.at("branch_name").get<std::string>();
+    HELIUM_ASSIGN(endpoint.mode, parse_endpoint_mode(in.value("mode", "primary")));
+    if (endpoint.mode == EndpointMode::kStatic) {
+      HELIUM_ASSIGN(endpoint.lsn, parse_lsn(in.at("lsn").get<std::string>()));
+    }
     endpoint.pg_version = in.at("pg_version").get<int>();
     endpoint.pg_port = in.at("pg_port").get<uint16_t>();
     endpoint.http_port = in.at("http_port").get<uint16_t>();
@@ -147,9 +170,12 @@ Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) 
         "read '{}/endpoints/{}/endpoint.json' (remove that folder and create the endpoint anew, nothing else is lost)",
         cluster.shown(), name)));
   }
-  // It belongs to the name, which a reset or restore gives to another timeline.
+  // It belongs to the name, which a reset or restore gives to another timeline; but an LSN means something on one timeline only.
   const TenantConfig* tenant = cluster.config.find_tenant(endpoint->tenant);
-  if (const TimelineConfig* branch = tenant ? tenant->find_branch(endpoint->branch_name) : nullptr) {
+  if (tenant == nullptr) return endpoint;
+  const bool is_static = endpoint->mode == EndpointMode::kStatic;
+  if (const TimelineConfig* branch = is_static ? tenant->find_timeline(endpoint->timeline) : tenant->find_branch(endpoint->branch_name)) {
+    endpoint->branch_name = branch->branch_name;
     endpoint->timeline = branch->id;
     endpoint->pg_version = branch->pg_version;
   }
@@ -179,7 +205,7 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
   TimelineConfig described = *timeline;
   // Its WAL begins with its first endpoint's start, at those that are there then.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
-  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage);
+  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage, primary_apis_for(cluster, endpoint));
 }
 
 }  // namespace
@@ -272,23 +298,39 @@ Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint
       http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
 }
 
-Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
+namespace {
+
+Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& of_what, const std::string& body) {
   constexpr std::chrono::seconds kPatience{10};  // an agent opens its HTTP port a moment after it began to exist
   const auto deadline = std::chrono::steady_clock::now() + kPatience;
-  const std::string body = pageserver_fields(cluster.config, endpoint.tenant).dump();
   while (find_compute(cluster, endpoint)) {
-    const auto response = http::request({cluster.config.host, endpoint.http_port}, "PUT", "/v1/pageserver", body, kPatience);
+    const auto response = http::request({cluster.config.host, endpoint.http_port}, "PUT", "/v1/" + of_what, body, kPatience);
     may_die_here();
     const Result<std::string> told = http::expect_ok(response);
     if (told) break;
     if (response || std::chrono::steady_clock::now() >= deadline) {
       return fail(told.error().code,
-                  fmt::format("endpoint '{0}' cannot be told of its pageserver ({1}): 'helium endpoint restart {0}' mends that",
-                              endpoint.name, told.error().code == ErrorCode::kNotFound ? "it is of an earlier release" : told.error().message));
+                  fmt::format("endpoint '{0}' cannot be told of its {2} ({1}): 'helium endpoint restart {0}' mends that",
+                              endpoint.name, told.error().code == ErrorCode::kNotFound ? "it is of an earlier release" : told.error().message,
+                              of_what));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
   return {};
+}
+
+}  // namespace
+
+Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
+  return tell_agent(cluster, endpoint, "pageserver", pageserver_fields(cluster.config, endpoint).dump());
+}
+
+void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
+  for (const Endpoint& standby : load_endpoints(cluster)) {
+    if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
+    const Status told = tell_agent(cluster, standby, "primary", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    if (!told) say("warning: {}", told.error().message);
+  }
 }
 
 ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
@@ -320,7 +362,7 @@ bool Holder::serves() const {
 std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint) {
   std::vector<Holder> holders;
   for (Endpoint& other : load_endpoints(cluster)) {
-    if (other.name == endpoint.name || other.tenant != endpoint.tenant || other.timeline != endpoint.timeline) continue;
+    if (!other.is_rival_of(endpoint)) continue;
     const ComputeState state = compute_state(cluster, other);
     if (state != ComputeState::kStopped && state != ComputeState::kFenced) holders.push_back({std::move(other), state});
   }

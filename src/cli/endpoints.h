@@ -14,6 +14,7 @@
 #include "base/result.h"
 #include "cli/cluster.h"
 #include "cli/daemons.h"
+#include "wire/endpoint_mode.h"
 
 namespace helium::cli {
 
@@ -30,13 +31,21 @@ struct Endpoint {
   bool ports_are_chosen = true; // by the user; others may be exchanged when somebody has them
   std::map<std::string, std::string> backpressure;  // limits by lag, as typed, where they are not the usual ones
   uint64_t cache_bytes = 0;                         // the cache's budget; 0: by the free disk
+  EndpointMode mode = EndpointMode::kPrimary;
+  Lsn lsn{};  // of a static one, which stays with its timeline when that loses the branch's name
 
+  bool writes() const { return mode == EndpointMode::kPrimary; }
+  // Of two such, one runs at a time.
+  bool is_rival_of(const Endpoint& other) const {
+    return name != other.name && tenant == other.tenant && timeline == other.timeline && writes() && other.writes();
+  }
   friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
 // `storage`: the cluster that its storage says it belongs to; none of storage that an earlier release started.
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
-                            const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {});
+                            const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {},
+                            const std::vector<std::string>& primary_apis = {});
 Result<Endpoint> decode_endpoint(std::string_view text);
 
 // kNotFound names the endpoints that exist.
@@ -68,11 +77,13 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint);
 Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
 // Tells one that runs where its tenant is, and where it is moving to. Call under the cluster's lock.
 Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
+// Tells the standbys of its branch that run where their feedback goes. What fails is said.
+void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
 
 // The state, and by whom it was fenced, as far as is known: "fenced by db".
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);
 
-// Other endpoints of the same branch whose agent runs.
+// Its rivals whose agent runs.
 struct Holder {
   Endpoint endpoint;
   ComputeState state;

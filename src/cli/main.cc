@@ -337,6 +337,11 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("name", create.name, "its name")->required();
   command->add_option("--branch-name", create.branch_name, "the branch")->capture_default_str();
   add_tenant_id(command, create.tenant_id);
+  CLI::Option* at_lsn = not_empty(command->add_option("--lsn", create.moment.lsn, "read-only: the branch as it was at this position "
+                                                                                  "(0/16F9A00), rounded down to the end of a transaction"));
+  CLI::Option* at_time =
+      not_empty(command->add_option("--at", create.moment.time, "read-only: as it was at this time: '2026-11-22 06:00:00+00'"))->excludes(at_lsn);
+  command->add_flag("--hot-standby", create.hot_standby, "read-only: it follows what is written to the branch")->excludes(at_lsn, at_time);
   command->add_option("--pg-version", create.pg_version, "major version of PostgreSQL; that of the branch if not given");
   command->add_option("--pg-port", create.pg_port, "port for clients; a free one if not given")->check(CLI::Range(1, 65535).description("PORT"));
   command->add_option("--http-port", create.http_port, "port for status and metrics; a free one if not given")

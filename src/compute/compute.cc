@@ -251,7 +251,7 @@ bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
 
 Compute::Outcome Compute::run_life() {
   stop_cleaner();  // the new life moves its folders to the same place
-  auto life = std::make_shared<ComputeLife>(options_.spec, heritage_, [this] { wake(); });
+  auto life = std::make_shared<ComputeLife>(options_.spec, heritage_, peers_, [this] { wake(); });
   {
     const std::lock_guard lock(mutex_);
     life_ = life;
@@ -307,7 +307,8 @@ Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& pr
     log::info("fenced while starting", {{"error", prepared.error()}});
     return Outcome::kFenced;
   }
-  if (was_ready_) {
+  const bool is_gone = options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
+  if (was_ready_ && !is_gone) {
     log::error("cannot start anew", {{"error", prepared.error()}});
     return Outcome::kCrashed;
   }
@@ -333,6 +334,7 @@ void Compute::look_for_readiness() {
     kill_children();
     return;
   }
+  life()->role().on_ready();
   ready_ = true;
   was_ready_ = true;
   refusals_ = 0;
@@ -398,6 +400,7 @@ Compute::Outcome Compute::supervise(pid_t pid) {
         log::info("PostgreSQL ended", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }
+      if (present->damaged() && present->primary() == nullptr) return Outcome::kCrashed;  // its role has said why
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;
       if (error.empty()) error = fmt::format("PostgreSQL ended ({}); the end of its log:\n{}", describe_exit(*status), tail);

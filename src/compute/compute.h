@@ -66,6 +66,7 @@ class Compute {
   State state() const;
   bool was_elected() const;  // in any of its lives: from the votes on, for then another compute may be told of its log
   std::shared_ptr<ComputeLife> life() const;
+  Peers& peers() { return peers_; }
   const EndpointSpec& spec() const { return options_.spec; }
 
  private:
@@ -88,6 +89,7 @@ class Compute {
   void bring_settings_back();
 
   const Options options_;
+  Peers peers_{options_.spec};
   Fd signals_;
   Fd bell_;
   std::atomic<StopMode> stop_{StopMode::kNone};

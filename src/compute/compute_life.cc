@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 
 #include "base/log.h"
+#include "compute/replica_wal.h"
+#include "compute/static_wal.h"
 
 namespace helium::compute {
 namespace {
@@ -11,13 +13,18 @@ constexpr int kEndSeconds = 10;
 
 }  // namespace
 
-ComputeLife::ComputeLife(const EndpointSpec& spec, Heritage heritage, Wake wake) : spec_(spec), wake_(std::move(wake)) {
+ComputeLife::ComputeLife(const EndpointSpec& spec, Heritage heritage, Peers& peers, Wake wake)
+    : spec_(spec), wake_(std::move(wake)) {
   WalRole::Events events{
       .on_fenced = [this](uint64_t newer_term) { on_fenced(newer_term); },
       .on_damaged = [this] { on_damaged(); },
       .is_fenced = [this] { return fenced(); },
   };
-  role_ = std::make_unique<PrimaryWal>(spec_, std::move(heritage), std::move(events));
+  switch (spec_.mode) {
+    case EndpointMode::kPrimary: role_ = std::make_unique<PrimaryWal>(spec_, std::move(heritage), std::move(events)); break;
+    case EndpointMode::kStandby: role_ = std::make_unique<ReplicaWal>(spec_, peers, std::move(events)); break;
+    case EndpointMode::kStatic: role_ = std::make_unique<StaticWal>(spec_, peers, std::move(events)); break;
+  }
 }
 
 ComputeLife::~ComputeLife() { end(); }
@@ -53,7 +60,7 @@ Status ComputeLife::prepare() {
   bootstrapping_ = false;
   phases_.bootstrapped_ms = since();
 
-  HELIUM_TRY(files_.write(bootstrap, services_.client(), services_.cache()));
+  HELIUM_TRY(files_.write(bootstrap, role_->recovery(), services_.client(), services_.cache()));
   HELIUM_TRY(services_.start(bootstrap, *role_));
   HELIUM_TRY(role_->start(files_, services_.cache(), services_.client()));
   phases_.prepared_ms = since();
@@ -69,8 +76,9 @@ void ComputeLife::cancel() {
 }
 
 std::vector<StorageWait> ComputeLife::waits() const {
-  if (bootstrapping_) return {{"the start of the timeline", fmt::format("the pageserver at {}", to_string(pageserver())), 0}};
   std::vector<StorageWait> waits = role_->waits();
+  if (bootstrapping_ && waits.empty())
+    return {{"the start of the timeline", fmt::format("the pageserver at {}", to_string(pageserver())), 0}};
   if (!prepared_) return waits;
   for (StorageWait& wait : services_.waits()) waits.push_back(std::move(wait));
   return waits;

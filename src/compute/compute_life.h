@@ -24,6 +24,7 @@
 #include "base/result.h"
 #include "compute/endpoint_spec.h"
 #include "compute/local_files.h"
+#include "compute/peers.h"
 #include "compute/primary_wal.h"
 #include "compute/services.h"
 
@@ -34,7 +35,7 @@ class ComputeLife {
   // The main loop's bell: something happened that it must look at (fenced, damaged). From any thread, quick.
   using Wake = std::function<void()>;
 
-  ComputeLife(const EndpointSpec& spec, Heritage heritage, Wake wake);
+  ComputeLife(const EndpointSpec& spec, Heritage heritage, Peers& peers, Wake wake);
   ~ComputeLife();
   ComputeLife(const ComputeLife&) = delete;
   ComputeLife& operator=(const ComputeLife&) = delete;

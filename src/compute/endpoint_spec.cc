@@ -99,6 +99,31 @@ Result<std::vector<HostPort>> pageserver_fields(const json& object) {
   return pageservers;
 }
 
+Result<std::vector<HostPort>> address_list(const json& object, const char* field) {
+  const json list = object.is_object() ? object.value(field, json::array()) : json();
+  if (!list.is_array()) return bad(field, "must be a list of host:port");
+  std::vector<HostPort> addresses;
+  for (const json& each : list) {
+    if (!each.is_string()) return bad(field, "must be a list of host:port");
+    HELIUM_ASSIGN(addresses.emplace_back(), parse_host_port(each.get<std::string>()));
+  }
+  return addresses;
+}
+
+Status read_mode(const json& object, EndpointSpec& spec) {
+  if (!object.contains("mode")) return {};
+  HELIUM_ASSIGN(const std::string mode, text_field(object, "mode"));
+  HELIUM_ASSIGN(spec.mode, parse_endpoint_mode(mode));
+  if (spec.mode == EndpointMode::kPrimary) return {};
+  HELIUM_ASSIGN(spec.pageserver_apis, address_list(object, "pageserver_apis"));
+  if (spec.pageserver_apis.empty()) return bad("pageserver_apis", "is missing");
+  HELIUM_ASSIGN(spec.primary_apis, address_list(object, "primary_apis"));
+  if (spec.mode == EndpointMode::kStandby) return {};
+  HELIUM_ASSIGN(const std::string lsn, text_field(object, "lsn"));
+  HELIUM_ASSIGN(spec.lsn, parse_lsn(lsn));
+  return {};
+}
+
 Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
   const json given = object.value("backpressure", json::object());
   if (!given.is_object()) return bad("backpressure", "must be an object of lags and their limits");
@@ -110,6 +135,10 @@ Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
 }  // namespace
 
 Result<std::vector<HostPort>> parse_pageservers(std::string_view text) { return pageserver_fields(json::parse(text, nullptr, false)); }
+
+Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char* field) {
+  return address_list(json::parse(text, nullptr, false), field);
+}
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   const json object = json::parse(text, nullptr, false);
@@ -123,6 +152,7 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   HELIUM_ASSIGN(spec.timeline.tenant, parse_tenant_id(tenant));
   HELIUM_ASSIGN(spec.timeline.timeline, parse_timeline_id(timeline));
   spec.branch_name = text_field_or(object, "branch_name", "");
+  HELIUM_TRY(read_mode(object, spec));
   HELIUM_ASSIGN(const uint64_t version, number_field(object, "pg_version", kOldestPgVersion, kNewestPgVersion));
   spec.pg_version = static_cast<int>(version);
   const std::string host = text_field_or(object, "host", "127.0.0.1");

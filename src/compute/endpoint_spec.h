@@ -14,9 +14,11 @@
 
 #include "base/cluster_identity.h"
 #include "base/ids.h"
+#include "base/lsn.h"
 #include "base/result.h"
 #include "compute/backpressure.h"
 #include "io/net.h"
+#include "wire/endpoint_mode.h"
 
 namespace helium::compute {
 
@@ -32,6 +34,10 @@ struct EndpointSpec {
   std::string name;
   TenantTimelineId timeline;
   std::string branch_name;
+  EndpointMode mode = EndpointMode::kPrimary;
+  Lsn lsn;                                // of a static one
+  std::vector<HostPort> pageserver_apis;  // of read-only ones: where `pageservers` grant leases
+  std::vector<HostPort> primary_apis;     // of a standby: agents of which one may be the timeline's primary
   int pg_version = 0;      // major
   HostPort pg_address;     // where PostgreSQL listens
   HostPort http_address;   // where compute_ctl listens
@@ -47,5 +53,7 @@ struct EndpointSpec {
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
 // Of an object that has just the fields which name them.
 Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
+// Of an object's field that is a list of "host:port"; none if it is missing.
+Result<std::vector<HostPort>> parse_addresses(std::string_view json, const char* field);
 
 }  // namespace helium::compute

@@ -6,6 +6,8 @@
 
 #include <nlohmann/json.hpp>
 
+#include "compute/replica_wal.h"
+#include "compute/static_wal.h"
 #include "compute/verify.h"
 #include "vfs/eviction.h"
 
@@ -88,6 +90,14 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
     counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", cache.wal_syncs);
 
+    if (const auto* replica = dynamic_cast<const ReplicaWal*>(&life->role())) {
+      const ReplicaWal::Progress standby = replica->progress();
+      gauge("helium_compute_standby_connected", "1 while WAL comes from a safekeeper", standby.safekeeper_id != 0);
+      gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed", static_cast<double>(standby.replayed_lsn.bytes()));
+      gauge("helium_compute_standby_lag_bytes", "Committed WAL that is not replayed",
+            static_cast<double>(standby.commit_lsn - standby.replayed_lsn));
+      gauge("helium_compute_standby_lag_seconds", "Age of the oldest committed WAL that is not replayed", standby.lag.count());
+    }
     const PrimaryWal* primary = life->primary();
     if (primary == nullptr) return families;
     gauge("helium_compute_term", "The term that this compute writes in", static_cast<double>(primary->term()));
@@ -141,12 +151,30 @@ void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpe
   }
 }
 
+void add_read_only_status(json& body, const WalRole& role) {
+  if (const auto* fixed = dynamic_cast<const StaticWal*>(&role)) {
+    body["lsn"] = to_string(role.read_lsn());
+    body["lease_valid_until"] = fixed->lease().valid_until();
+  } else if (const auto* replica = dynamic_cast<const ReplicaWal*>(&role)) {
+    const ReplicaWal::Progress progress = replica->progress();
+    body["lsn"] = to_string(progress.replayed_lsn);
+    body["lease_valid_until"] = replica->lease().valid_until();
+    body["standby"] = {{"commit_lsn", to_string(progress.commit_lsn)},
+                       {"received_lsn", to_string(progress.received_lsn)},
+                       {"lag_bytes", progress.commit_lsn - progress.replayed_lsn},
+                       {"lag_seconds", progress.lag.count()},
+                       {"safekeeper", progress.safekeeper_id != 0 ? json(progress.safekeeper_id) : json()},
+                       {"feedback", progress.feedback}};
+  }
+}
+
 std::string status_json(const Compute& compute) {
   const EndpointSpec& spec = compute.spec();
   const Compute::State state = compute.state();
   json body = {
       {"status", std::string(to_string(state.status))},
       {"endpoint", spec.name},
+      {"mode", mode_name(spec.mode)},
       {"tenant_id", to_string(spec.timeline.tenant)},
       {"timeline_id", to_string(spec.timeline.timeline)},
       {"pg_version", spec.pg_version},
@@ -164,6 +192,7 @@ std::string status_json(const Compute& compute) {
     body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
     body["waiting_for"] = describe(life->waits());
     if (const PrimaryWal* primary = life->primary()) add_primary_status(body, *primary, spec);
+    add_read_only_status(body, life->role());
   }
   return body.dump();
 }
@@ -187,6 +216,7 @@ http::Response verify(Compute& compute, VerifyProgress& progress) {
   if (!life || compute.state().status != ComputeStatus::kRunning) {
     return http::error_response({ErrorCode::kUnavailable, "the compute is not running"});
   }
+  if (life->primary() == nullptr) return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
   Result<VerifyReport> report = verify_pages(*life, compute.spec(), progress);
   if (!report) return http::error_response(report.error());
   return {200, to_json(*report)};
@@ -204,7 +234,16 @@ void add_routes(http::Server& server, Compute& compute) {
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
     if (!pageservers) return http::error_response(pageservers.error());
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "pageserver_apis");
+    if (!apis) return http::error_response(apis.error());
     compute.set_pageservers(std::move(*pageservers));
+    if (!apis->empty()) compute.peers().set_pageserver_apis(std::move(*apis));
+    return http::Response{200, "{}"};
+  });
+  server.route("PUT", "/v1/primary", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "primary_apis");
+    if (!apis) return http::error_response(apis.error());
+    compute.peers().set_primary_apis(std::move(*apis));
     return http::Response{200, "{}"};
   });
   const auto progress = std::make_shared<VerifyProgress>();

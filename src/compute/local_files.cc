@@ -13,15 +13,19 @@
 namespace helium::compute {
 namespace {
 
-// A few at a time: they may be more than fits into memory.
-Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn) {
+// A few at a time: they may be more than fits into memory. Auxiliary files are the primary's.
+Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, EndpointMode mode) {
   BootstrapFiles files(kPgdata);
   Bytes cursor;
   do {
     Result<wire::BootstrapFilesReply> some =
         client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
     if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
-    for (const wire::BootstrapPiece& piece : some->pieces) HELIUM_TRY(files.add(piece));
+    for (const wire::BootstrapPiece& piece : some->pieces) {
+      // Two-phase files come first.
+      if (mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) return files.finish();
+      HELIUM_TRY(files.add(piece));
+    }
     if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
       return fail(ErrorCode::kCorrupt, "the pageserver does not get on with the timeline's files");
     cursor = std::move(some->next);
@@ -43,6 +47,7 @@ Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer&
 
 Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
   SettingsInput input;
+  input.mode = spec_.mode;
   input.user = spec_.settings;
   input.kept = kept_.settings;
   input.pg_version = spec_.pg_version;
@@ -57,18 +62,21 @@ Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& boo
   return input;
 }
 
-Status LocalFiles::write(const wire::BootstrapReply& bootstrap, PageClient& client, vfs::CacheServer& cache) {
+Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
+                         vfs::CacheServer& cache) {
   const int64_t now = static_cast<int64_t>(::time(nullptr));
   HELIUM_ASSIGN(kept_, load_kept_settings("."));
-  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn));
-  HELIUM_ASSIGN(const SettingsInput input, settings_input(bootstrap));
+  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_.mode));
+  HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
+  if (recovery) input.floors.of_primary = recovery->limits;
   HELIUM_ASSIGN(settings_, make_settings(input));
   checkpoint_ = make_start_checkpoint(bootstrap, settings_, now);
   HELIUM_TRY(make_tablespaces(bootstrap, cache));
   HELIUM_TRY(write_data_directory(kPgdata, {bootstrap, checkpoint_, settings_, now}));
+  if (recovery) HELIUM_TRY(write_recovery_files(kPgdata, bootstrap, *recovery));
   for (const wire::SlruSize& slru : bootstrap.slru_segments) HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, spec_.pg_version));
-  cache.set_auxiliary_key(auxiliary_key(control, spec_.timeline.timeline));
+  if (!recovery) cache.set_auxiliary_key(auxiliary_key(control, spec_.timeline.timeline));
   HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
   HELIUM_ASSIGN(hba_, write_endpoint_hba("."));
   return {};
@@ -79,6 +87,7 @@ PostgresCommand LocalFiles::command(const std::string& program, const vfs::Cache
   command.program = program;
   command.arguments = settings_.command_line;
   command.environment = cache.child_environment();
+  if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());
   command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});

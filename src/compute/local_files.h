@@ -14,6 +14,7 @@
 #include "compute/kept_settings.h"
 #include "compute/page_client.h"
 #include "compute/postgres_process.h"
+#include "compute/recovery_files.h"
 #include "vfs/cache_server.h"
 
 namespace helium::compute {
@@ -23,10 +24,12 @@ class LocalFiles {
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
   // Fills pgdata, which is empty, and tells the cache which folders and SLRU segments there are.
-  Status write(const wire::BootstrapReply& bootstrap, PageClient& client, vfs::CacheServer& cache);
+  Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
+               vfs::CacheServer& cache);
 
   PostgresCommand command(const std::string& program, const vfs::CacheServer& cache, int library_fd, int log_fd) const;
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
+  const pg::ServerLimits& limits() const { return settings_.limits; }
   const FileNeeds& needs() const { return needs_; }
   // What ALTER SYSTEM had set and this life runs with, or had to leave out.
   const KeptSettings& kept_settings() const { return kept_; }

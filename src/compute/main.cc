@@ -87,7 +87,8 @@ Result<EndpointSpec> read_spec(const std::string& text) {
 }
 
 SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSetting> kept) {
-  return {.user = spec.settings, .kept = std::move(kept), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .floors = {}};
+  return {.user = spec.settings, .kept = std::move(kept), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .floors = {},
+          .mode = spec.mode};
 }
 
 // Before the term is taken over: a compute that cannot serve must not end the one that does.

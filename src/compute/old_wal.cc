@@ -169,7 +169,7 @@ Status fetch_from(const HostPort& safekeeper, const TenantTimelineId& timeline, 
   HELIUM_ASSIGN(const Connection connection, start_replication(safekeeper, timeline, progress.at, options.canceled));
   Clock::time_point deadline = Clock::now() + kPatience;
   while (progress.at < progress.upto) {
-    HELIUM_ASSIGN(const std::string message, next_message(connection, deadline, options.canceled));
+    HELIUM_ASSIGN(const std::string& message, next_message(connection, deadline, options.canceled));
     constexpr size_t kWalHead = 1 + 8 + 8 + 8;  // 'w', start, end of WAL, time
     if (!message.starts_with('w')) continue;
     if (message.size() < kWalHead) return fail(ErrorCode::kUnavailable, "a malformed message of WAL");

@@ -50,7 +50,7 @@ Lsn record_end_at_or_before(Lsn insert_position) {
 }
 
 wire::ReadAt PageserverSource::read_at(Lsn not_modified_since) const {
-  const Lsn needed = std::max(record_end_at_or_before(not_modified_since), options_.start_lsn);
+  const Lsn needed = std::max(options_.in_storage(record_end_at_or_before(not_modified_since)), options_.start_lsn);
   return {std::max(needed, options_.shipped_lsn()), needed};
 }
 
@@ -88,6 +88,8 @@ void PageserverSource::get_pages(const vfs::BlockFile& file, std::vector<uint32_
 
 // A pageserver takes committed WAL only.
 bool PageserverSource::serves(Lsn lsn) {
+  if (!options_.writes_are_stored()) return false;
+  lsn = options_.in_storage(lsn);
   if (lsn <= options_.start_lsn || lsn <= options_.client->progress().received_lsn) return true;
   options_.client->ask_progress({});
   return false;

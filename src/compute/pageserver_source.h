@@ -34,6 +34,8 @@ class PageserverSource : public vfs::PageSource {
     PageClient* client = nullptr;
     Lsn start_lsn;                     // X
     std::function<Lsn()> shipped_lsn;  // own highest position; may be below X
+    std::function<Lsn(Lsn)> in_storage = std::identity();  // these two as WalRole has them
+    std::function<bool()> writes_are_stored = [] { return true; };
   };
   struct Metrics {
     uint64_t pages_fetched = 0;

@@ -80,15 +80,8 @@ Status PrimaryWal::claim() {
 }
 
 Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
-  Result<wire::BootstrapReply> reply = client.call<wire::BootstrapReply>(
-      wire::BootstrapRequest{0, elected_.start_lsn, to_string(elected_.donor)});
-  if (!reply) return fail(std::move(reply).error().context(fmt::format("get the start of the timeline at {}",
-                                                                       to_string(elected_.start_lsn))));
-  if (reply->lsn != elected_.start_lsn || reply->pg_version != static_cast<uint32_t>(spec_.pg_version)) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("the pageserver starts PostgreSQL {} at {}, wanted {} at {}", reply->pg_version,
-                            to_string(reply->lsn), spec_.pg_version, to_string(elected_.start_lsn)));
-  }
+  Result<wire::BootstrapReply> reply = ask_for_bootstrap(client, spec_, elected_.start_lsn, to_string(elected_.donor));
+  if (!reply) return reply;
   if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("system identifier {} at the pageserver, {} at the safekeepers: they do not belong together",

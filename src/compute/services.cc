@@ -65,6 +65,7 @@ Status Services::connect(uint64_t term, std::function<void()> on_fenced) {
       .term = term,
       .pg_version = spec_.pg_version,
       .on_fenced = std::move(on_fenced),
+      .primary = spec_.mode == EndpointMode::kPrimary,
   });
   return {};
 }
@@ -74,6 +75,8 @@ Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& rol
       .client = client_.get(),
       .start_lsn = bootstrap.lsn,
       .shipped_lsn = [&role] { return role.read_lsn(); },
+      .in_storage = [&role](Lsn lsn) { return role.in_storage(lsn); },
+      .writes_are_stored = [&role] { return role.writes_are_stored(); },
   });
   if (prewarm_wanted()) source_->prewarm(databases_to_prewarm(bootstrap));
   return cache_->start(source_.get());

@@ -113,7 +113,26 @@ std::vector<Floor> floors_of(const SettingsInput& input) {
     floors.push_back({"max_active_replication_origins", 10, false, input.floors.replication_origins, "replication origins"});
   else if (input.floors.replication_origins > input.floors.replication_slots)
     floors.back() = {"max_replication_slots", 10, false, input.floors.replication_origins, "replication origins"};
+  if (input.mode != EndpointMode::kStandby) return floors;
+  constexpr pg::ServerLimits kUsual = {100, 8, 10, 0, 64};
+  floors.erase(floors.begin());  // the primary has room for all prepared transactions
+  for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "at its primary"});
   return floors;
+}
+
+// What keeps a read-only endpoint in recovery, and a standby at its agent.
+std::map<std::string, std::string> recovery_settings(const SettingsInput& input) {
+  if (input.mode == EndpointMode::kPrimary) return {};
+  std::map<std::string, std::string> settings = {
+      {"hot_standby", "on"}, {"recovery_target_timeline", "current"}, {"wal_retrieve_retry_interval", "1d"}};
+  if (input.pg_version <= 15) settings["promote_trigger_file"] = "";
+  if (input.mode == EndpointMode::kStatic) return settings;
+  settings["primary_conninfo"] = "host=/proc/self/cwd/.. port=1 user=cloud_admin";  // kRelaySocket
+  settings["wal_retrieve_retry_interval"] = "100ms";
+  settings["wal_receiver_status_interval"] = "1s";
+  settings["wal_receiver_timeout"] = "0";
+  settings["wal_receiver_create_temp_slot"] = "off";
+  return settings;
 }
 
 // Whether a list of names, as shared_preload_libraries is one, has this name.
@@ -197,7 +216,17 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     result.command_line.push_back("-c");
     result.command_line.push_back(fmt::format("{}={}", name, value));
   };
+  for (const auto& [name, value] : recovery_settings(input)) {
+    if (const auto own = input.user.find(name); own != input.user.end() && own->second != value) {
+      return fail(ErrorCode::kInvalid, fmt::format("setting {} is refused: Helium manages the recovery of a read-only endpoint; "
+                                                   "leave it out", name));
+    }
+    force(name, value);
+  }
   for (const Floor& floor : effective.floors) {
+    for (size_t i = 0; i < result.limits.size(); ++i) {
+      if (floor.name == pg::kServerLimitNames[i]) result.limits[i] = static_cast<int32_t>(std::max(floor.present, floor.least));
+    }
     if (floor.present >= floor.least) continue;
     conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", floor.least, floor.what, floor.name, floor.least);
     if (floor.kept) force(floor.name, std::to_string(floor.least));

@@ -20,9 +20,14 @@
 
 #include "base/result.h"
 #include "io/net.h"
+#include "pg/control_file.h"
 #include "pg/system_settings.h"
+#include "wire/endpoint_mode.h"
 
 namespace helium::compute {
+
+// Where a standby's agent serves WAL, in the endpoint's folder (wal_relay.h).
+inline constexpr const char* kRelaySocket = ".s.PGSQL.1";
 
 // What the timeline demands.
 struct SettingFloors {
@@ -30,6 +35,7 @@ struct SettingFloors {
   int32_t replication_slots = 0;
   bool logical_decoding = false;      // one of them is logical
   int32_t prepared_transactions = 0;  // two-phase files at the start: they must all be recovered
+  pg::ServerLimits of_primary{};      // for a standby
 };
 
 struct SettingsInput {
@@ -38,6 +44,7 @@ struct SettingsInput {
   int pg_version = 15;
   HostPort pg_address;
   SettingFloors floors;
+  EndpointMode mode = EndpointMode::kPrimary;
   uint64_t max_wal_bytes = uint64_t{1} << 30;  // default of max_wal_size: what the disk has room for
   bool is_branch = false;  // the subscriptions in its catalogs may be its parent's
 };
@@ -48,6 +55,7 @@ struct PgSettings {
   std::vector<std::string> command_line;  // "-c", "name=value", …
   bool full_page_writes = false;          // these two go into the synthetic checkpoint
   int32_t wal_level = 1;                  // 1 replica, 2 logical
+  pg::ServerLimits limits{};              // of a standby
 };
 
 // Refuses a setting by name or value; the message is one line that says what to do.

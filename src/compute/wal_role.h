@@ -36,24 +36,34 @@ class WalRole {
   virtual Status claim() = 0;
   // The timeline where this life starts.
   virtual Result<wire::BootstrapReply> bootstrap(PageClient& client) = 0;
+  // Where PostgreSQL's recovery begins; none: it writes.
+  virtual std::optional<RecoveryStart> recovery() const { return std::nullopt; }
   // The data directory is written and the cache answers; PostgreSQL comes next.
   virtual Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) = 0;
 
   // --- any thread, at any time
-  virtual void cancel() = 0;          // the three above return soon
-  virtual uint64_t term() const = 0;  // 0: none
+  virtual void cancel() = 0;  // those above return soon
+  virtual uint64_t term() const { return 0; }
   virtual Lsn start_lsn() const = 0;
   virtual Lsn read_lsn() const = 0;  // what pages are read at; it never falls
+  // Storage's name for a position of PostgreSQL: a synthetic checkpoint that was not shipped does not count.
+  virtual Lsn in_storage(Lsn local_lsn) const { return local_lsn; }
+  // False while PostgreSQL may write blocks that storage does not have any more: none of them may leave the cache then.
+  virtual bool writes_are_stored() const { return true; }
   // For which answers it waits at this moment, pages apart.
   virtual std::vector<StorageWait> waits() const = 0;
 
   // --- the main thread, after start()
   virtual void look_after(std::chrono::steady_clock::time_point) {}  // about once a second
+  virtual void on_ready() {}  // PostgreSQL takes connections
   virtual void on_stop_asked() {}
   virtual void on_stopped() {}  // PostgreSQL has exited, as it was asked to
 
   // --- the main thread, at any time after cancel()
   virtual void stop() = 0;  // ends its threads
 };
+
+// The timeline at exactly `lsn`. `wal_source`: a safekeeper that has WAL up to there, or empty.
+Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
 
 }  // namespace helium::compute

@@ -2,6 +2,7 @@
 
 #include "pageserver/api_support.h"
 #include "pageserver/lsn_at_time.h"
+#include "pg/wal_position.h"
 
 namespace helium::pageserver {
 namespace {
@@ -68,7 +69,14 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   HELIUM_ASSIGN(const json body, parse_body(request));
   HELIUM_ASSIGN(const std::string text, text_field(body, "lsn"));
-  HELIUM_ASSIGN(const Lsn asked, parse_lsn(text));
+  HELIUM_ASSIGN(Lsn asked, parse_lsn(text));
+  const bool is_standby = body.contains("standby");
+  // Its holder must tell "not yet" from "not any more": after a crash we are behind what we have granted.
+  if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(asked) > end) {
+    if (!is_standby || !timeline->inherits_all())
+      return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
+    asked = end;
+  }
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline->branch_point(asked, Timeline::Rounding::kDown));
   // A record's end that only memory knows could be neither renewed nor started from later.
   HELIUM_ASSIGN(const auto stored, timeline->store()->get_latest(layer::Key::wal_position(), point.lsn));
@@ -77,7 +85,12 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   std::shared_ptr<layer::TimelineStore> holder = timeline->store();
   while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
   const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
-  HELIUM_TRY(holder->lease({lsn, until}));
+  if (is_standby) {
+    HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
+    HELIUM_TRY(timeline->lease_to_standby(name, {lsn, until}));
+  } else {
+    HELIUM_TRY(holder->lease({lsn, until}));
+  }
   return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
 }
 

@@ -198,7 +198,25 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
   std::lock_guard lock(forgetting_mutex_);
   if (history_keepers_.use_count() > 1)
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
+  std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; });
+  for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
   return store_->forget_before(cutoff_lsn, now);
+}
+
+Status Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
+  std::lock_guard lock(forgetting_mutex_);
+  if (lease.lsn < store_->gc_cutoff_lsn())
+    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the window of history of timeline {}, which begins at {}", lease.lsn,
+                                                   id_.timeline, store_->gc_cutoff_lsn()));
+  standby_leases_[name] = lease;
+  return {};
+}
+
+std::optional<std::string> Timeline::standby_at_cutoff() const {
+  std::lock_guard lock(forgetting_mutex_);
+  for (const auto& [name, lease] : standby_leases_)
+    if (lease.lsn == store_->gc_cutoff_lsn()) return name;
+  return std::nullopt;
 }
 
 std::shared_ptr<void> Timeline::keep_history() {

@@ -15,6 +15,7 @@
 #include <atomic>
 #include <condition_variable>
 #include <filesystem>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <set>
@@ -132,6 +133,10 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // As the store has it; kUnavailable while anybody keeps the history: as long as the result of keep_history() lives.
   Status forget_before(Lsn cutoff_lsn, layer::UnixSeconds now);
   std::shared_ptr<void> keep_history();
+  // The cutoff stays at or before the lease's LSN, in place of what that standby asked for before. In memory only.
+  // Errors: kLsnTooOld.
+  Status lease_to_standby(const std::string& name, layer::LsnAndTime lease);
+  std::optional<std::string> standby_at_cutoff() const;  // one that keeps it from rising
 
   Fence& fence() const { return fence_; }
 
@@ -170,7 +175,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Oracle oracle_;
   std::atomic<uint64_t> last_record_lsn_;
   mutable Fence fence_;
-  std::mutex forgetting_mutex_;
+  mutable std::mutex forgetting_mutex_;
+  std::map<std::string, layer::LsnAndTime> standby_leases_;  // guarded by it
   const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();  // by its count of uses
   std::atomic<bool> closing_{false}, owes_memory_{false};
   mutable std::atomic<bool> inherits_all_{false};  // was seen once

@@ -26,7 +26,8 @@ Status lower_to_slot(const Timeline& timeline, Lsn compute_start_lsn, ByteView s
 // Of the window, and of the slots as they are at `at`.
 Result<WalNeed> need_of_users(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) {
   const TermHistory history = cut_history(timeline.term_history(), at);
-  WalNeed need{cutoff_lsn, "window"};
+  const std::optional<std::string> standby = timeline.standby_at_cutoff();
+  WalNeed need{cutoff_lsn, standby ? "standby " + *standby : "window"};
   Status read;
   const auto visit = [&](const layer::Key&, const layer::Version& version) {
     read = lower_to_slot(timeline, log_term_at(history, at) == 0 ? Lsn() : history.back().lsn, version.bytes.view(), need);

@@ -16,6 +16,7 @@ constexpr size_t kFileSize = 8192;  // PG_CONTROL_FILE_SIZE
 constexpr size_t kNonceSize = 32;   // MOCK_AUTH_NONCE_LEN
 constexpr size_t kCheckpointSize = 88;
 constexpr uint32_t kStateShutDown = 1;  // DB_SHUTDOWNED
+constexpr uint32_t kStateShutDownInRecovery = 2;
 
 // struct CheckPoint; the same in all versions, but for wal_level, which 17 put into padding.
 namespace checkpoint_at {
@@ -197,6 +198,21 @@ int32_t ControlFile::max_wal_senders() const { return load<int32_t>(bytes_.data(
 int32_t ControlFile::max_prepared_xacts() const { return load<int32_t>(bytes_.data() + control_at::kMaxPreparedXacts); }
 int32_t ControlFile::max_locks_per_xact() const { return load<int32_t>(bytes_.data() + control_at::kMaxLocksPerXact); }
 
+ServerLimits ControlFile::limits() const { return *decode_server_limits(ByteView(bytes_).subspan(control_at::kMaxConnections)); }
+
+void ControlFile::allow_hot_standby(const ServerLimits& limits) {
+  for (size_t i = 0; i < limits.size(); ++i) store(bytes_.data() + control_at::kMaxConnections + i * sizeof(int32_t), limits[i]);
+  store(bytes_.data() + control_at::kWalLevel, std::max(wal_level(), 1));
+}
+
+Result<ServerLimits> decode_server_limits(ByteView main_data) {
+  ByteReader reader(main_data);
+  ServerLimits limits;
+  for (int32_t& limit : limits) limit = static_cast<int32_t>(reader.u32());
+  if (reader.failed()) return fail(ErrorCode::kCorrupt, fmt::format("parameter change record: only {} bytes", main_data.size()));
+  return limits;
+}
+
 Status ControlFile::apply_parameter_change(ByteView main_data) {
   namespace at = control_at;
   // struct xl_parameter_change: five limits, wal_level, two flags (and padding).
@@ -237,6 +253,13 @@ void ControlFile::set_shutdown_checkpoint(Lsn record_start, const Checkpoint& ch
   put(at::kBackupStartPoint, uint64_t{0});
   put(at::kBackupEndPoint, uint64_t{0});
   put(at::kBackupEndRequired, uint8_t{0});
+}
+
+void ControlFile::set_restartpoint(Lsn record_start, const Checkpoint& checkpoint, Lsn consistent_lsn) {
+  set_shutdown_checkpoint(record_start, checkpoint, checkpoint.time);
+  store(bytes_.data() + control_at::kState, kStateShutDownInRecovery);
+  store(bytes_.data() + control_at::kMinRecoveryPoint, consistent_lsn.bytes());
+  store(bytes_.data() + control_at::kMinRecoveryPointTli, checkpoint.this_tli);
 }
 
 Bytes ControlFile::encode() const {

@@ -3,6 +3,8 @@
 
 #pragma once
 
+#include <array>
+
 #include "base/bytes.h"
 #include "base/lsn.h"
 #include "base/result.h"
@@ -36,6 +38,13 @@ size_t checkpoint_size(int pg_version);
 Bytes encode_checkpoint(const Checkpoint& checkpoint, int pg_version);
 Result<Checkpoint> decode_checkpoint(ByteView bytes, int pg_version);
 
+// Settings that a hot standby must have at least as high as its primary, in the order of pg_control and xl_parameter_change.
+inline constexpr std::array kServerLimitNames = {"max_connections", "max_worker_processes", "max_wal_senders",
+                                                 "max_prepared_transactions", "max_locks_per_transaction"};
+using ServerLimits = std::array<int32_t, kServerLimitNames.size()>;
+// Of an XLOG_PARAMETER_CHANGE record's main data. Errors: kCorrupt.
+Result<ServerLimits> decode_server_limits(ByteView main_data);
+
 // pg_control: its bytes (8192 in the file) with typed access to what Helium reads and writes; the rest stays as it is.
 class ControlFile {
  public:
@@ -57,6 +66,9 @@ class ControlFile {
   int32_t max_wal_senders() const;
   int32_t max_prepared_xacts() const;
   int32_t max_locks_per_xact() const;
+  ServerLimits limits() const;
+  // With these limits, and a wal_level of replica at least.
+  void allow_hot_standby(const ServerLimits& limits);
   // From an XLOG_PARAMETER_CHANGE record's main data (xl_parameter_change).
   Status apply_parameter_change(ByteView main_data);
   // 32 random bytes of the cluster, which PostgreSQL shows to nobody.
@@ -65,6 +77,8 @@ class ControlFile {
 
   // State "shut down" at this checkpoint; clears the fields that matter only in recovery (minRecoveryPoint, backup…).
   void set_shutdown_checkpoint(Lsn record_start, const Checkpoint& checkpoint, int64_t now_seconds);
+  // State "shut down in recovery": replay begins with this checkpoint, and must come to `consistent_lsn`.
+  void set_restartpoint(Lsn record_start, const Checkpoint& checkpoint, Lsn consistent_lsn);
 
   // The file: 8192 bytes, CRC right.
   Bytes encode() const;

@@ -1,7 +1,7 @@
 add_component(vfs DEPS base io pg FUZZED path_map.cc)
 
 # The library that LD_PRELOAD puts into PostgreSQL: C-level needs only, no names but the calls it replaces.
-add_library(helium_vfs SHARED
+add_library(helium_vfs SHARED preload/read_only.cc
   preload/real.cc preload/process.cc preload/place.cc preload/blocks.cc preload/files.cc preload/wal.cc
   preload/auxiliary.cc preload/system_settings.cc preload/room.cc preload/fd_place.cc preload/hooks.cc preload/other_ways.cc
   preload/block_writes.cc preload/errand.cc block_slots.cc futex.cc

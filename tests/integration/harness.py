@@ -234,9 +234,10 @@ class Cluster:
         found = re.search(r"Created timeline '([0-9a-f]{32})' at Lsn (\S+) for tenant", output)
         return found.group(1), found.group(2)
 
-    def endpoint(self, name="main", branch=None, settings=None, start=True, take_over=False):
+    def endpoint(self, name="main", branch=None, settings=None, start=True, take_over=False, options=()):
         """Creates (and starts) an endpoint on the branch of the same name, or on the one named."""
         endpoint = Endpoint(self, name, branch or name, settings or {})
+        endpoint.options = options
         endpoint.create()
         self.endpoints[name] = endpoint
         if start:
@@ -344,6 +345,7 @@ class Cluster:
 
 class Endpoint:
     user = USER
+    options = ()  # of `endpoint create`
 
     def __init__(self, cluster, name, branch, settings):
         self.cluster = cluster
@@ -356,7 +358,7 @@ class Endpoint:
         return self.cluster.repo / "endpoints" / self.name
 
     def create(self):
-        arguments = ["endpoint", "create", self.name, "--branch-name", self.branch]
+        arguments = ["endpoint", "create", self.name, "--branch-name", self.branch, *self.options]
         for setting, value in self.settings.items():
             arguments += ["-c", f"{setting}={value}"]
         self.cluster.helium(*arguments)

@@ -9,6 +9,7 @@
 
 #include "vfs/preload/blocks.h"
 #include "vfs/preload/fd_place.h"
+#include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
 #include "vfs/preload/room.h"
 #include "vfs/tablespace_files.h"
@@ -336,7 +337,7 @@ int remove_tablespace_folder(const char* name, const MappedPath& path) {
 DIR* open_merged(const char* name, const MappedPath& path) {
   DIR* stream = REAL(opendir)(name);
   // A postmaster looks for temporary files, and those are in pgdata.
-  if (stream == nullptr || is_postmaster()) return stream;
+  if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;
   const int error = list_database(path);
   DIR* second = error == 0 ? open_cache_folder(path) : nullptr;
   MergedStream* place = nullptr;

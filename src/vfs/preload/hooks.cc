@@ -23,6 +23,7 @@
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
 #include "vfs/preload/place.h"
+#include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
 #include "vfs/preload/room.h"
 #include "vfs/preload/system_settings.h"
@@ -42,6 +43,7 @@ bool active() {
 bool borrows_memory() { return static_cast<uint32_t>(getpid()) != g_process.pid; }
 
 int open_any(int directory, const char* name, int flags, mode_t mode) {
+  if (flags & O_CREAT) refuse_if_for_primary(name);
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const Place place(name);
     if (place.is_file()) return open_blocks(place.path, flags, mode);

@@ -22,6 +22,7 @@
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
 #include "vfs/preload/place.h"
+#include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
 
 using namespace helium::vfs;
@@ -115,6 +116,7 @@ FILE* no_stream(int error) {
 }  // namespace
 
 HOOK_AS(FILE*, fopen, (const char* name, const char* mode)) {
+  if (!only_reads(mode)) refuse_if_for_primary(name);
   const Place place(name);
   if (!g_process.active() || place.is(PathKind::kRelDir)) return REAL(fopen)(place.name, mode);
   // Nothing is opened to be written, which may cut it, before it is known what it is.

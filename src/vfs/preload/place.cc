@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "vfs/preload/process.h"
+#include "vfs/preload/read_only.h"
 #include "vfs/tablespace_files.h"
 
 namespace helium::vfs {
@@ -12,6 +13,7 @@ namespace helium::vfs {
 Place::Place(const char* given) : name(given) {
   if (!g_process.active() || given == nullptr) return;
   check_fence();
+  if (is_hidden(given)) name = "";
   path = map(given);
   absolute_ = *given == '/' && path.kind == PathKind::kPlain;
   if (absolute_ && lead_to_tablespace()) {

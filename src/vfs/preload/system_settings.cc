@@ -1,6 +1,5 @@
 #include "vfs/preload/system_settings.h"
 
-#include <dlfcn.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 
 #include "pg/system_settings.h"
 #include "vfs/preload/process.h"
+#include "vfs/preload/raise_error.h"
 #include "vfs/preload/real.h"
 
 namespace helium::vfs {
@@ -19,8 +19,6 @@ constexpr const char* kTemporary = "postgresql.auto.conf.tmp";
 constexpr const char* kKept = "../postgresql.auto.conf";
 constexpr const char* kKeptTemporary = "../postgresql.auto.conf.new";
 constexpr off_t kSizeMax = 16 << 20;
-constexpr int kErrorLevel = 21;                        // ERROR
-constexpr int kCantChangeRuntimeParam = 33'685'829;    // ERRCODE_CANT_CHANGE_RUNTIME_PARAM, 55P02
 
 // PostgreSQL's working directory is the data directory.
 bool names_file(int fd, const char* link_target, const char* name) {
@@ -61,22 +59,6 @@ Refusal look_for_refusal() {
     break;
   }
   return refusal;
-}
-
-// ereport(ERROR, …): does not return where PostgreSQL is around us.
-void report(const char* text) {
-  using Start = bool (*)(int, const char*);
-  using Code = int (*)(int);
-  using Message = int (*)(const char*, ...);
-  using Finish = void (*)(const char*, int, const char*);
-  const auto start = reinterpret_cast<Start>(dlsym(RTLD_DEFAULT, "errstart"));
-  const auto code = reinterpret_cast<Code>(dlsym(RTLD_DEFAULT, "errcode"));
-  const auto message = reinterpret_cast<Message>(dlsym(RTLD_DEFAULT, "errmsg_internal"));
-  const auto finish = reinterpret_cast<Finish>(dlsym(RTLD_DEFAULT, "errfinish"));
-  if (start == nullptr || code == nullptr || message == nullptr || finish == nullptr || !start(kErrorLevel, nullptr)) return;
-  code(kCantChangeRuntimeParam);
-  message("%s", text);
-  finish("helium_vfs", 0, "ALTER SYSTEM");
 }
 
 int write_copy(const std::string& content) {
@@ -137,7 +119,7 @@ bool sync_system_settings(int fd, int& result) {
       if (result == 0) errno = saved;
       return true;
     }
-    report(refusal.text);
+    raise_error("55P02", refusal.text);
     errno = EPERM;
     result = -1;
     return true;

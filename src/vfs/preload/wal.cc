@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <string.h>
 
+#include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
 #include "vfs/preload/room.h"
 #include "vfs/wal_reserve.h"
@@ -107,6 +108,7 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
 }
 
 int sync_wal(int fd) {
+  if (is_read_only()) return sync_received_wal();
   ArenaHeader& header = g_process.arena.header();
   if (segment_start(g_process.file(fd)) >= header.wal_written_upto.load()) return 0;  // a new segment, still empty
   uint64_t wanted = header.wal_seq.load();

@@ -1,0 +1,56 @@
+// Peers: whom a read-only compute talks to, and what it has heard of the timeline's WAL. It outlasts lives: safekeepers are
+// replaced, tenants and primaries move while a compute runs.
+//
+// Safekeepers say themselves who the members are; of pageservers and primaries the control plane tells.
+// Errors: none; who does not answer is passed over. Threads: any. Who asks blocks, for two seconds at most for each peer.
+
+#pragma once
+
+#include <mutex>
+#include <optional>
+#include <vector>
+
+#include "base/lsn.h"
+#include "compute/endpoint_spec.h"
+
+namespace helium::compute {
+
+class Peers {
+ public:
+  explicit Peers(const EndpointSpec& spec);
+
+  void set_pageserver_apis(std::vector<HostPort> apis);
+  std::vector<HostPort> pageserver_apis() const;
+
+  struct Primary {
+    HostPort pg_address;
+    Lsn commit_lsn;
+  };
+  void set_primary_apis(std::vector<HostPort> apis);
+  std::optional<Primary> ask_for_primary() const;  // of those that run on our timeline, the one with the latest term
+
+  struct Safekeeper {
+    uint64_t id = 0;
+    HostPort wal;
+    Lsn commit_lsn;
+  };
+  struct WalService {
+    std::vector<Safekeeper> answering;  // when they were asked last; who had most comes first
+    Lsn start_lsn;                      // where the timeline's own WAL begins
+    Lsn commit_lsn;                     // the highest that was ever heard of
+  };
+  void ask_safekeepers();
+  void note_commit(Lsn commit_lsn);
+  WalService wal_service() const;
+
+ private:
+  const TenantTimelineId timeline_;
+
+  mutable std::mutex mutex_;  // guards what follows; never held while somebody is asked
+  std::vector<HostPort> pageserver_apis_, primary_apis_;
+  std::vector<SafekeeperAddress> members_;
+  uint32_t generation_;
+  WalService wal_service_;
+};
+
+}  // namespace helium::compute

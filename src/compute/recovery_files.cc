@@ -1,0 +1,60 @@
+#include "compute/recovery_files.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cstdlib>
+
+#include "compute/data_directory.h"
+#include "io/durable_file.h"
+#include "pg/wal_position.h"
+
+namespace helium::compute {
+namespace {
+
+// In place of the synthetic checkpoint: the page headers that PostgreSQL looks at in front of the first record.
+Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::BootstrapReply& bootstrap) {
+  const uint64_t synthetic = pg::wal_segment_number(bootstrap.lsn);
+  for (const uint64_t segno : {synthetic, synthetic + 1}) {
+    const std::filesystem::path segment = pg_wal / pg::wal_segment_name(1, segno);
+    if (::unlink(segment.c_str()) != 0 && errno != ENOENT) return fail_errno("remove " + segment.string(), errno);
+  }
+  return write_wal_segments(pg_wal, pg::build_sparse_pieces(pg::as_record_end(redo), {}, bootstrap.system_identifier,
+                                                            static_cast<int>(bootstrap.pg_version)));
+}
+
+// Replay makes those of transactions that began behind the checkpoint. PostgreSQL would remove them itself, but from 17 on it
+// does so under a wrong name; then it skips the record for the file's sake, and later takes its subtransactions for aborted.
+Status remove_later_prepared(const std::filesystem::path& pg_twophase, const pg::Checkpoint& checkpoint) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(pg_twophase, error), end; !error && it != end; it.increment(error)) {
+    const uint64_t xid = std::strtoull(it->path().filename().c_str(), nullptr, 16);  // with its epoch or without
+    if (static_cast<int32_t>(xid - checkpoint.next_full_xid) < 0) continue;
+    if (::unlink(it->path().c_str()) != 0) return fail_errno("remove " + it->path().string(), errno);
+  }
+  if (error) return fail_errno("list " + pg_twophase.string(), error.value());
+  return {};
+}
+
+}  // namespace
+
+Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start) {
+  const std::filesystem::path control_path = pgdata / "global" / "pg_control";
+  HELIUM_ASSIGN(const std::string written, read_text_file(control_path));
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(as_bytes(written), static_cast<int>(bootstrap.pg_version)));
+  control.allow_hot_standby(start.limits);
+  if (start.checkpoint) {
+    control.set_restartpoint(start.checkpoint->record_start, start.checkpoint->content, bootstrap.lsn);
+    HELIUM_TRY(begin_wal_at(pgdata / "pg_wal", start.checkpoint->content.redo, bootstrap));
+    HELIUM_TRY(remove_later_prepared(pgdata / "pg_twophase", start.checkpoint->content));
+  }
+  HELIUM_ASSIGN(const Fd file, open_file(control_path, O_WRONLY));
+  HELIUM_TRY(pwrite_all(file, control.encode(), 0));
+  HELIUM_TRY(open_file(pgdata / "standby.signal", O_CREAT | O_WRONLY, 0600));
+  // So that `pg_ctl promote` fails at once. PostgreSQL does not see it (vfs/preload/read_only.h).
+  if (::mkdir((pgdata / "promote").c_str(), 0500) != 0) return fail_errno("create folder 'promote'", errno);
+  return {};
+}
+
+}  // namespace helium::compute

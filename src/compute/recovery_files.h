@@ -1,0 +1,31 @@
+// What makes the data directory of a read-only compute differ from a primary's: PostgreSQL begins in recovery, and stays there.
+//
+// Errors: kIo, kNoSpace, kCorrupt (the control file). Threads: one.
+// Source: PostgreSQL 15 xlogrecovery.c (InitWalRecovery, CheckRecoveryConsistency), xlog.c (CheckRequiredParameterValues).
+
+#pragma once
+
+#include <filesystem>
+#include <optional>
+
+#include "base/result.h"
+#include "pg/control_file.h"
+#include "wire/page_service.h"
+
+namespace helium::compute {
+
+struct RecoveryStart {
+  // A checkpoint of the timeline's WAL that replay begins with. The pages are newer, as those of a base backup: they are
+  // consistent from the bootstrap's position on. Without one it is the synthetic checkpoint, which says that nothing runs.
+  struct Checkpoint {
+    Lsn record_start;
+    pg::Checkpoint content;
+  };
+  std::optional<Checkpoint> checkpoint;
+  pg::ServerLimits limits{};  // of the primaries whose WAL is replayed
+};
+
+// Over what write_data_directory() has written.
+Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start);
+
+}  // namespace helium::compute

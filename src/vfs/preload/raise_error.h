@@ -1,0 +1,28 @@
+// PostgreSQL's ereport(ERROR, …) from inside the file layer, for calls whose callers would raise one of their own, with fewer words.
+
+#pragma once
+
+#include <dlfcn.h>
+
+namespace helium::vfs {
+
+// Does not return where PostgreSQL is around us.
+inline void raise_error(const char (&sqlstate)[6], const char* text) {
+  constexpr int kErrorLevel = 21;  // ERROR
+  using Start = bool (*)(int, const char*);
+  using Code = int (*)(int);
+  using Message = int (*)(const char*, ...);
+  using Finish = void (*)(const char*, int, const char*);
+  const auto start = reinterpret_cast<Start>(dlsym(RTLD_DEFAULT, "errstart"));
+  const auto code = reinterpret_cast<Code>(dlsym(RTLD_DEFAULT, "errcode"));
+  const auto message = reinterpret_cast<Message>(dlsym(RTLD_DEFAULT, "errmsg_internal"));
+  const auto finish = reinterpret_cast<Finish>(dlsym(RTLD_DEFAULT, "errfinish"));
+  if (start == nullptr || code == nullptr || message == nullptr || finish == nullptr || !start(kErrorLevel, nullptr)) return;
+  int packed = 0;  // MAKE_SQLSTATE
+  for (int i = 0; i < 5; ++i) packed |= (sqlstate[i] - '0') << (6 * i);
+  code(packed);
+  message("%s", text);
+  finish("helium_vfs", 0, "raise_error");
+}
+
+}  // namespace helium::vfs
