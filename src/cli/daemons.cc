@@ -229,7 +229,10 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
     if (readiness == Readiness::kReady && !has_exited(pid)) return {};
     if (answer && waits_for != nullptr) wait_news.look(name, waits_for(*answer));
     if (has_exited(pid)) return fail(with_log(name + " ended while it started", files, log_from));
-    if (readiness == Readiness::kFailed) return fail(with_log(name + " failed to start", files, log_from));
+    if (readiness == Readiness::kFailed) {
+      while (!has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);  // it says why last
+      return fail(with_log(name + " failed to start", files, log_from));
+    }
     if (std::chrono::steady_clock::now() >= deadline) {
       return fail(with_log(fmt::format("{} does not answer at {} after {} s", name, to_string(status),
                                        std::chrono::duration_cast<std::chrono::seconds>(timeout).count()),
