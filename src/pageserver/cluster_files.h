@@ -1,6 +1,6 @@
 // ClusterFiles: which files of a stock data directory a timeline is made of, in the order of their keys.
 //
-// Left out: free space maps (a compute starts without them), temporary relations, and of unlogged ones all but the init fork.
+// Left out: free space maps (VACUUM makes them anew), temporary relations, and of unlogged ones all but the init fork.
 // Memory: some bytes for each file. Errors: kCorrupt: a relation lacks a part; kIo. Threads: any.
 
 #pragma once

@@ -8,6 +8,7 @@
 //   ingest_database.cc  databases, tablespaces, relation maps
 //   ingest_origins.cc   progress of replication origins
 //   ingest_auxiliary.cc files that logical messages of the compute's carry
+//   ingest_pages.cc     pages that they carry: free space maps, index builds
 //   ingest_files.cc     two-phase files, the control file, WAL positions, the checkpoint
 //   counters.h          the checkpoint's counters; rel_sizes.h: sizes, extension, gaps
 // Which record does what: docs/ingest.md.
@@ -33,6 +34,7 @@
 #include "pageserver/rel_sizes.h"
 #include "pageserver/values.h"
 #include "pg/auxiliary_file.h"
+#include "pg/page_message.h"
 #include "pg/wal_record.h"
 #include "pg/wal_stream.h"
 
@@ -118,6 +120,11 @@ class Ingest {
   };
   Result<AuxiliaryPlace> find_auxiliary(std::string_view path, uint64_t piece_index) const;
   Status drop_auxiliary_pieces(std::string_view path, uint64_t first_index);
+
+  // ingest_pages.cc
+  Status put_carried_page(const pg::PageMessage& message);
+  Result<bool> awaits_first_record(const pg::RelTag& rel, uint32_t blkno);
+  Status truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblocks);
 
   // ingest_files.cc
   Status on_xlog(const Context& context);

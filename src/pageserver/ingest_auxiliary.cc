@@ -16,17 +16,18 @@ constexpr uint8_t kKeySlots = 4;  // names whose hashes collide are told apart b
 
 Status Ingest::on_logical_message(const Context& context) {
   HELIUM_ASSIGN(const redo::LogicalMessage record, redo::parse_logical_message(context.record));
-  if (record.prefix != pg::kAuxiliaryPrefix) return {};
-  pg::AuxiliaryMessage message;
-  pg::AuxiliaryVerdict verdict = pg::AuxiliaryVerdict::kForged;
-  // Whoever runs SQL is connected to a database.
-  if (record.dbnode == 0 && !record.transactional)
-    verdict = pg::decode_auxiliary_message(record.payload, auxiliary_key_, message);
-  if (verdict != pg::AuxiliaryVerdict::kGood) {
-    refused_message_ = verdict;
-    return {};
+  const auto is_good = [&](auto decode, auto& message) {
+    const bool by_sql = record.dbnode != 0 || record.transactional;  // whoever runs SQL is connected to a database
+    const auto verdict = by_sql ? pg::AuxiliaryVerdict::kForged : decode(record.payload, auxiliary_key_, message);
+    if (verdict != pg::AuxiliaryVerdict::kGood) refused_message_ = verdict;
+    return verdict == pg::AuxiliaryVerdict::kGood;
+  };
+  if (record.prefix == pg::kAuxiliaryPrefix) {
+    if (pg::AuxiliaryMessage message; is_good(pg::decode_auxiliary_message, message)) return put_auxiliary(context, message);
+  } else if (record.prefix == pg::kPageMessagePrefix) {
+    if (pg::PageMessage message; is_good(pg::decode_page_message, message)) return put_carried_page(message);
   }
-  return put_auxiliary(context, message);
+  return {};
 }
 
 // The key of a file's piece, and a free one for it.

@@ -20,7 +20,7 @@ bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
 
 Status Ingest::put_blocks(const Context& context) {
   for (const pg::BlockRef& ref : context.record.blocks) {
-    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // free space maps are not kept
+    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // they come by page messages, clamped
     if (redo::redo_has_no_effect(context.record, ref)) continue;
     HELIUM_TRY(put_block(context, ref));
   }

@@ -44,7 +44,7 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
     size.nblocks = fork.size.nblocks;
     if (size.nblocks > 0)
       size.copied_from = RelSizeValue::CopiedFrom{from_spcnode, from_dbnode, source_lsn, size.nblocks};
-    rel_sizes_.set({to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum}, size);
+    rel_sizes_.reshape({to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum}, size);
   }
   return {};
 }

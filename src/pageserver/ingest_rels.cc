@@ -12,7 +12,7 @@ Status Ingest::on_smgr(const Context& context) {
     HELIUM_TRY(make_database_folder(rel));
     if (rel.forknum == pg::Fork::kFsm) return {};
     HELIUM_ASSIGN(const auto known, rel_sizes_.get(rel));
-    if (!known) rel_sizes_.set(rel, {});
+    rel_sizes_.reshape(rel, known.value_or(RelSizeValue{}));
     return {};
   }
   if (context.record.op() != redo::kSmgrTruncate) return {};
@@ -20,22 +20,20 @@ Status Ingest::on_smgr(const Context& context) {
   HELIUM_ASSIGN(const redo::SmgrTruncate truncate, redo::parse_smgr_truncate(context.record));
   if (truncate.main) {
     HELIUM_ASSIGN(const auto known, rel_sizes_.get(truncate.rel));
-    if (!known) rel_sizes_.set(truncate.rel, {});  // PostgreSQL creates it first
+    rel_sizes_.reshape(truncate.rel, known.value_or(RelSizeValue{}));  // PostgreSQL creates it first
     HELIUM_TRY(rel_sizes_.truncate(truncate.rel, truncate.nblocks));
   }
+  if (truncate.fsm) HELIUM_TRY(truncate_free_space_map(with_fork(truncate.rel, pg::Fork::kFsm), truncate.nblocks));
   if (truncate.vm) {
     // The tail of the last map page that stays is put_vm_effects()' part.
-    pg::RelTag map = truncate.rel;
-    map.forknum = pg::Fork::kVm;
-    HELIUM_TRY(rel_sizes_.truncate(map, redo::vm_truncation(truncate.nblocks).nblocks));
+    HELIUM_TRY(rel_sizes_.truncate(with_fork(truncate.rel, pg::Fork::kVm), redo::vm_truncation(truncate.nblocks).nblocks));
   }
   return {};
 }
 
 Status Ingest::drop_rel(const pg::RelTag& any_fork) {
-  for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kVm, pg::Fork::kInit}) {
-    pg::RelTag rel = any_fork;
-    rel.forknum = fork;
+  for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kFsm, pg::Fork::kVm, pg::Fork::kInit}) {
+    const pg::RelTag rel = with_fork(any_fork, fork);
     HELIUM_ASSIGN(const auto known, rel_sizes_.get(rel));
     if (known) rel_sizes_.drop(rel);
   }

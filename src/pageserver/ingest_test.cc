@@ -117,7 +117,7 @@ TEST_F(IngestRecords, ADroppedRelationIsGoneAndItsNumberStartsAnew) {
   EXPECT_EQ(fill_of(kRel, 0, grown), 0);
 }
 
-TEST_F(IngestRecords, FreeSpaceMapsAreNotKeptAndInitForksAre) {
+TEST_F(IngestRecords, ImagesOfFreeSpaceMapsAreNotKeptAndThoseOfInitForksAre) {
   pg::RelTag fsm = kRel, init = kRel;
   fsm.forknum = pg::Fork::kFsm;
   init.forknum = pg::Fork::kInit;

@@ -1,6 +1,6 @@
 // PageCheck: can every page of a timeline be rebuilt at an LSN, and does it look like one of PostgreSQL's?
 //
-// Looks at every block of every fork that storage keeps (free space maps are not) and at every SLRU page. What is
+// Looks at every block of every fork but free space maps, which are hints, and at every SLRU page. What is
 // checked: redo gives the page at all; it is zeros, or its header holds together; its LSN is not ahead of where it was
 // read; a heap page whose bit in the visibility map says all-visible carries PD_ALL_VISIBLE.
 // What a page should contain is not known here: that is oracle.h, and the agent's comparison with PostgreSQL's files.

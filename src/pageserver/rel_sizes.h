@@ -16,6 +16,8 @@
 
 namespace helium::pageserver {
 
+inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) { return {rel.spcnode, rel.dbnode, rel.relnode, fork}; }
+
 class RelSizes {
  public:
   static constexpr size_t kMaxEntries = 64 * 1024;
@@ -32,6 +34,11 @@ class RelSizes {
   // Nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
   void set(const pg::RelTag& rel, const RelSizeValue& value) { change(rel, value); }
+  // The same, by a record that creates or truncates the fork: pages that were copied before it are void.
+  void reshape(const pg::RelTag& rel, RelSizeValue value) {
+    value.reshaped_lsn = at_;
+    set(rel, value);
+  }
   void drop(const pg::RelTag& rel) { change(rel, std::nullopt); }  // it does not exist any more
 
   // True if the block lies behind the end: then the fork is made that long, and the gap before the block zero.

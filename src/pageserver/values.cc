@@ -7,6 +7,7 @@ namespace {
 
 constexpr uint8_t kHasZeroRanges = 1;
 constexpr uint8_t kIsCopy = 2;
+constexpr uint8_t kIsReshaped = 4;
 constexpr uint16_t kMetadataVersion = 1;
 
 std::unexpected<Error> malformed(std::string_view what) {
@@ -44,13 +45,15 @@ Result<IngestState> get_ingest_state(ByteReader& in, int pg_version) {
 Bytes encode(const RelSizeValue& value) {
   ByteWriter out;
   out.u32(value.nblocks);
-  out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0));
+  out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0) |
+         (value.reshaped_lsn.is_valid() ? kIsReshaped : 0));
   if (value.copied_from) {
     out.u32(value.copied_from->spcnode);
     out.u32(value.copied_from->dbnode);
     out.lsn(value.copied_from->lsn);
     out.u32(value.copied_from->nblocks);
   }
+  if (value.reshaped_lsn.is_valid()) out.lsn(value.reshaped_lsn);
   return out.take();
 }
 
@@ -74,7 +77,9 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
     from.nblocks = in.u32();
     value.copied_from = from;
   }
-  if (!in.done() || (flags & ~(kHasZeroRanges | kIsCopy)) != 0) return malformed("relation size");
+  if (flags & kIsReshaped) value.reshaped_lsn = in.lsn();
+  const int known = kHasZeroRanges | kIsCopy | (value.reshaped_lsn.is_valid() ? kIsReshaped : 0);
+  if (!in.done() || (flags & ~known) != 0) return malformed("relation size");
   return value;
 }
 

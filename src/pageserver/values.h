@@ -31,6 +31,7 @@ struct RelSizeValue {
   uint32_t nblocks = 0;
   bool has_zero_ranges = false;  // look at rel_zero_range, too
   std::optional<CopiedFrom> copied_from;
+  Lsn reshaped_lsn{};  // end of the record that created it or, of a main fork, truncated it last; invalid: not known
   friend bool operator==(const RelSizeValue&, const RelSizeValue&) = default;
 };
 Bytes encode(const RelSizeValue& value);

@@ -40,7 +40,7 @@ void plan_forks(const std::vector<wire::RelSize>& ascending, std::vector<ForkCop
     const auto as_fork = [&](pg::Fork other) { return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other}; };
     if (fork.rel.forknum == pg::Fork::kInit) plan.push_back({fork, as_fork(pg::Fork::kMain)});
     else if (std::ranges::binary_search(ascending, as_fork(pg::Fork::kInit), {}, &wire::RelSize::rel)) continue;
-    if (fork.rel.forknum != pg::Fork::kFsm) plan.push_back({fork, fork.rel});
+    plan.push_back({fork, fork.rel});
   }
 }
 

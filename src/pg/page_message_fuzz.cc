@@ -1,0 +1,23 @@
+// Goal: no payload makes the decoder of page messages, or the clamping of its page, go outside.
+// Method: decode, also with the code made right; what is good then is encoded and decoded to the same.
+
+#include "base/check.h"
+#include "pg/free_space_map.h"
+#include "pg/page_message.h"
+
+using namespace helium;
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const pg::AuxiliaryKey key{std::byte{7}};
+  Bytes bytes(reinterpret_cast<const std::byte*>(data), reinterpret_cast<const std::byte*>(data) + size);
+  pg::PageMessage message, again;
+  (void)pg::decode_page_message(bytes, key, message);
+  const auto code = pg::auxiliary_code(key, as_bytes(pg::kPageMessagePrefix), bytes);
+  bytes.insert(bytes.end(), code.begin(), code.end());
+  if (pg::decode_page_message(bytes, key, message) != pg::AuxiliaryVerdict::kGood) return 0;
+  const pg::EncodedPageMessage encoded = pg::encode_page_message(message, key);
+  CHECK(pg::decode_page_message(encoded.view().subspan(pg::kPageMessagePayloadAt), key, again) == pg::AuxiliaryVerdict::kGood);
+  CHECK(again == message);
+  pg::clamp_fsm_page(message.page, message.blkno, message.rel.relnode);
+  return 0;
+}
