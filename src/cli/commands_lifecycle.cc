@@ -76,17 +76,6 @@ std::string free_name(const TenantConfig& tenant, const std::string& name, std::
   }
 }
 
-// Or the subscriptions of another branch, or of an earlier time, would go on at the publisher's slots.
-Status check_subscriptions_rest(const Cluster& cluster, const Endpoint& endpoint) {
-  constexpr const char* kWorkers = "max_logical_replication_workers";
-  const std::string kept = read_text_file(cluster.endpoint_files(endpoint.name).folder / "postgresql.auto.conf").value_or("");
-  if (!endpoint.settings.contains(kWorkers) && !kept.contains(kWorkers)) return {};
-  return fail(ErrorCode::kInvalid,
-              fmt::format("endpoint '{0}' sets {1}, and would run subscriptions that are not its own: take it back "
-                          "with 'helium endpoint set {0} --unset {1}', or ALTER SYSTEM RESET",
-                          endpoint.name, kWorkers));
-}
-
 }  // namespace
 
 Status delete_timeline_command(const BranchName& which) {
@@ -213,7 +202,6 @@ Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
   // Static ones stay with the old timeline, and may run on.
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch, /*static_ones=*/false));
-  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(check_subscriptions_rest(cluster, endpoint));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant->id, *from, options.moment));
   HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, free_name(*tenant, name, "new"), point));

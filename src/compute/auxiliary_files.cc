@@ -18,22 +18,11 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The statistics come last: they count as long as nothing goes on behind them.
 constexpr const char* kFolders[] = {"pg_logical/snapshots", "pg_logical/mappings", "pg_replslot", "pg_stat"};
 
 std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
   std::vector<std::string> paths;
-  for (const char* folder : kFolders) {
-    std::vector<std::string> found;
-    std::error_code error;
-    for (const fs::directory_entry& entry : fs::directory_iterator(pgdata / folder, error)) {
-      std::string path = fmt::format("{}/{}", folder, entry.path().filename().string());
-      if (entry.is_directory(error)) path += "/state";
-      if (pg::auxiliary_kind(path) != pg::AuxiliaryKind::kNone) found.push_back(std::move(path));
-    }
-    std::ranges::sort(found);
-    paths.insert(paths.end(), found.begin(), found.end());
-  }
+  for (const char* folder : kFolders) std::ranges::move(auxiliary_paths_in(pgdata, folder), std::back_inserter(paths));
   return paths;
 }
 
@@ -57,6 +46,29 @@ pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId&
   return pg::auxiliary_key(control.mock_authentication_nonce(), std::as_bytes(std::span(timeline.bytes)));
 }
 
+std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* folder) {
+  std::vector<std::string> found;
+  std::error_code error;
+  for (const fs::directory_entry& entry : fs::directory_iterator(pgdata / folder, error)) {
+    std::string path = fmt::format("{}/{}", folder, entry.path().filename().string());
+    if (entry.is_directory(error)) path += "/state";
+    if (pg::auxiliary_kind(path) != pg::AuxiliaryKind::kNone) found.push_back(std::move(path));
+  }
+  std::ranges::sort(found);
+  return found;
+}
+
+std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKey& key) {
+  std::vector<Bytes> messages;
+  const auto add = [&](const pg::AuxiliaryMessage& message) { messages.push_back(pg::encode_auxiliary_message(message, key)); };
+  for (const auto& [path, content] : changes) {
+    // Or a crash between two pieces would mix them with those of an earlier file of that size.
+    if (!content || content->size() > pg::kAuxiliaryPieceMax) add({path, true, {}});
+    if (content) pg::visit_auxiliary_messages(path, *content, add);
+  }
+  return messages;
+}
+
 Status check_auxiliary_path(const std::string& path, uint64_t size) {
   const auto below = [&](std::string_view folder) { return path.starts_with(folder); };
   if ((!below("pg_replslot/") && !below("pg_logical/") && !below("pg_stat/")) || path == pg::kOriginFile) return {};
@@ -69,7 +81,7 @@ Status check_auxiliary_path(const std::string& path, uint64_t size) {
 }
 
 Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version, const TimelineId& timeline,
-                               const std::vector<SequenceState>& sequences) {
+                               const std::vector<SequenceState>& sequences, const std::vector<Bytes>& messages) {
   HELIUM_ASSIGN(const Bytes control_bytes, read_file(pgdata / "global" / "pg_control"));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
   LastWal last{{}, end_of_wal};
@@ -93,13 +105,15 @@ Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_ve
     append(pg::build_sequence_record(sequence.rel, sequence.tuple, prev));
     ++last.sequences;
   }
+  const auto append_message = [&](ByteView main_data) {
+    append(pg::build_record(static_cast<uint8_t>(pg::Rmgr::kLogicalMsg), 0, 0, prev, main_data));
+  };
+  for (const Bytes& message : messages) append_message(message);
   const pg::AuxiliaryKey key = auxiliary_key(control, timeline);
   for (const std::string& path : auxiliary_paths(pgdata)) {
     HELIUM_ASSIGN(const std::optional<Bytes> content, not_yet_told(pgdata, path));
     if (!content) continue;
-    pg::visit_auxiliary_messages(path, *content, [&](const pg::AuxiliaryMessage& message) {
-      append(pg::build_record(static_cast<uint8_t>(pg::Rmgr::kLogicalMsg), 0, 0, prev, pg::encode_auxiliary_message(message, key)));
-    });
+    for (const Bytes& message : messages_of({{path, content}}, key)) append_message(message);
     ++last.files;
   }
   return last;

@@ -23,7 +23,6 @@ Status BootstrapFiles::take_slot(const wire::BootstrapPiece& piece, bool& keep) 
   if (!keep) return {};
   ++needs_.slots;
   needs_.logical = needs_.logical || slot->logical();
-  if (slot->restart_lsn.is_valid()) needs_.wal_from = std::min(needs_.wal_from.value_or(Lsn::max()), slot->restart_lsn);
   return {};
 }
 
@@ -53,7 +52,9 @@ Status BootstrapFiles::add(const wire::BootstrapPiece& piece) {
   if (kind == pg::AuxiliaryKind::kNone && !piece.path.starts_with("pg_twophase/"))
     return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", piece.path));
   HELIUM_TRY(check_auxiliary_path(piece.path, piece.file_size));
-  bool keep = true;
+  if (piece.path == pg::kArchivePositionFile) needs_.archive_lsn = ByteReader(piece.content).lsn();
+  if (piece.path == pg::kOwnSubscriptionsFile) needs_.owns_subscriptions = true;
+  bool keep = kind != pg::AuxiliaryKind::kNote;
   if (kind == pg::AuxiliaryKind::kSlot) HELIUM_TRY(take_slot(piece, keep));
   if (!keep) return {};
   HELIUM_TRY(write(piece));

@@ -23,7 +23,8 @@ struct FileNeeds {
   int32_t prepared_transactions = 0;
   int32_t slots = 0;
   bool logical = false;         // one of them is
-  std::optional<Lsn> wal_from;  // the oldest WAL that a slot needs
+  std::optional<Lsn> archive_lsn;  // the agent's notes: pg/auxiliary_file.h
+  bool owns_subscriptions = false;
 };
 
 class BootstrapFiles {

@@ -61,7 +61,6 @@ TEST_F(BootstrapFilesTest, SlotsSayWhatTheyNeed) {
   const auto needs = files.finish();
   EXPECT_EQ(needs->slots, 2);
   EXPECT_TRUE(needs->logical);
-  EXPECT_LE(*needs->wal_from, Lsn(0x15007C8));
   EXPECT_TRUE(marked("pg_replslot/logi/state"));
 
   Bytes temporary = slot_fixture("pg15/slot_physical");

@@ -334,6 +334,7 @@ void Compute::look_for_readiness() {
     kill_children();
     return;
   }
+  if (!life()->role().is_ready()) return;
   life()->role().on_ready();
   ready_ = true;
   was_ready_ = true;

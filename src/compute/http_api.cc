@@ -80,6 +80,7 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_blocks_evicted_total", "Blocks that left the cache", cache.blocks_evicted);
     counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks that left while their transactions ran",
             cache.blocks_evicted_unsettled);
+    counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that left by way of WAL", cache.blocks_carried);
     counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
     counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
@@ -146,9 +147,6 @@ void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpe
   }
   body["safekeepers"] = members;
   if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
-  if (const auto old_wal = primary.old_wal_progress(); old_wal.all != 0) {
-    body["waiting_for"] = fmt::format("the WAL that replication slots need: {} of {} MB", old_wal.done >> 20, old_wal.all >> 20);
-  }
 }
 
 void add_read_only_status(json& body, const WalRole& role) {

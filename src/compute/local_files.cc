@@ -52,7 +52,6 @@ Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& boo
   input.kept = kept_.settings;
   input.pg_version = spec_.pg_version;
   input.pg_address = spec_.pg_address;
-  input.is_branch = bootstrap.is_branch;
   HELIUM_ASSIGN(const uint64_t free_bytes, free_disk_bytes("."));
   input.max_wal_bytes = vfs::max_wal_size_for(free_bytes);
   HELIUM_ASSIGN(input.floors.replication_origins, count_replication_origins(bootstrap));
@@ -76,7 +75,9 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   if (recovery) HELIUM_TRY(write_recovery_files(kPgdata, bootstrap, *recovery));
   for (const wire::SlruSize& slru : bootstrap.slru_segments) HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, spec_.pg_version));
-  if (!recovery) cache.set_auxiliary_key(auxiliary_key(control, spec_.timeline.timeline));
+  is_branch_ = bootstrap.is_branch;
+  message_key_ = auxiliary_key(control, spec_.timeline.timeline);
+  if (!recovery) cache.set_auxiliary_key(message_key_);
   HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
   HELIUM_ASSIGN(hba_, write_endpoint_hba("."));
   return {};

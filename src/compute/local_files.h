@@ -31,6 +31,9 @@ class LocalFiles {
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
   const pg::ServerLimits& limits() const { return settings_.limits; }
   const FileNeeds& needs() const { return needs_; }
+  const Sha256::Digest& message_key() const { return message_key_; }  // pg/auxiliary_file.h
+  const PgSettings& settings() const { return settings_; }
+  bool is_branch() const { return is_branch_; }
   // What ALTER SYSTEM had set and this life runs with, or had to leave out.
   const KeptSettings& kept_settings() const { return kept_; }
 
@@ -42,6 +45,8 @@ class LocalFiles {
   FileNeeds needs_;
   PgSettings settings_;
   pg::SyntheticCheckpoint checkpoint_;
+  Sha256::Digest message_key_{};
+  bool is_branch_ = false;
   Fd pgdata_;
   Fd hba_;  // the endpoint's pg_hba.conf
 };

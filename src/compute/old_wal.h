@@ -1,45 +1,74 @@
-// Old WAL: what lies before a compute's start, fetched for replication slots that still need it.
+// OldWal: puts what lies before a compute's start into pg_wal when a process wants to read it (docs/kept_state.md).
 //
-// A compute begins with an empty pg_wal; PostgreSQL reads WAL from a slot's restart_lsn on out of segment files. Safekeepers
-// keep the WAL that slots need (what was offloaded they fetch back), so the agent asks one of them, as a standby does
-// (START_REPLICATION PHYSICAL). Which slots there are is known at the elected position only, so this comes behind the
-// election; it is bounded by the room on the disk, and ends when somebody wants the compute to stop.
-// Unit: LSNs, bytes. Owns nothing. Errors: kUnavailable, kLsnTooOld: none of them gave it all, with the last one's reason; kIo;
-// kNoSpace: the rest of the room belongs to the compute itself, what was fetched is removed again; kCanceled.
-// Threads: one.
+// Earlier segments come whole, by a rename, and the latest few stay. The start's own segment is filled in place. The start's
+// own page must be whole before PostgreSQL reads it into its buffers, out of which it writes and sends it.
+// Errors: logged, and given to who waits as errno: ENOENT: that WAL is gone; EAGAIN: it is not committed yet; ENOSPC; EIO.
+// Threads: it has one, which fetches; ask() and archive_segno() from any, and they never wait for it.
 
 #pragma once
 
-#include <cstdint>
+#include <condition_variable>
+#include <deque>
 #include <filesystem>
 #include <functional>
-#include <vector>
+#include <mutex>
+#include <optional>
+#include <thread>
 
-#include "base/ids.h"
+#include "base/bytes.h"
 #include "base/lsn.h"
 #include "base/result.h"
-#include "walclient/wal_proposer.h"
+#include "vfs/wal_request.h"
 
 namespace helium::compute {
 
-// What stays free on the disk of a compute that fetches old WAL: for its own WAL, its cache and temporary files.
-inline constexpr uint64_t kKeptFreeBytes = uint64_t{256} << 20;
+class OldWal {
+ public:
+  static constexpr size_t kSegmentsKept = 4;
 
-struct OldWalOptions {
-  std::filesystem::path pg_wal;
-  uint64_t keep_free_bytes = kKeptFreeBytes;
-  std::function<bool()> canceled;                                // asked several times a second
-  std::function<void(uint64_t done, uint64_t all)> on_progress;  // bytes; after each message; quick
+  struct Options {
+    std::filesystem::path pg_wal;
+    Lsn start_lsn;
+    std::function<Result<Bytes>(Lsn from, Lsn upto)> fetch;  // errors as fetch_wal
+    std::function<Lsn()> commit_lsn;
+    uint64_t keep_free_bytes = uint64_t{64} << 20;
+  };
+  explicit OldWal(Options options);
+
+  // --- before PostgreSQL runs
+  void fill_first_page();
+  Status bring(uint64_t segno);
+  // The archiver is to begin at `from`; PostgreSQL itself tells it of `upto` and later ones.
+  Status resume_archive(uint64_t from, uint64_t upto);
+
+  void ask(vfs::WalRequest request);
+  // The first segment that is not archived. After resume_archive().
+  uint64_t archive_segno() const;
+  void stop();  // when a fetch returns; who waits gets no answer
+
+ private:
+  void run(const std::stop_token& stop);
+  bool lacks(uint64_t segno) const;  // under mutex_
+  Status fill_start_segment(Lsn from);
+  Status add_segment(uint64_t segno);
+  void drop_segments();
+  std::filesystem::path segment_path(uint64_t segno) const;
+  std::filesystem::path status_path(uint64_t segno, const char* suffix) const;
+
+  const Options options_;
+  const uint64_t start_segno_;
+  const Lsn first_page_lsn_;
+  bool has_first_page_ = false;
+  std::deque<uint64_t> fetched_;  // oldest first
+  std::optional<uint64_t> complained_of_;
+
+  mutable std::mutex mutex_;  // guards what follows
+  std::condition_variable_any asked_;
+  std::deque<vfs::WalRequest> requests_;
+  bool has_start_segment_ = false;
+  uint64_t archive_from_ = 0;
+  std::optional<uint64_t> with_archiver_;  // the last one that it asked for; it takes them in order
+  std::jthread thread_;
 };
-
-// Where the WAL before `upto` begins that fits into `available` bytes: the start of the segment of `from`, or of a later one.
-// Slots that need what lies before it are refused by PostgreSQL, the others are served. `upto`: nothing fits.
-Lsn old_wal_that_fits(Lsn from, Lsn upto, uint64_t available, uint64_t keep_free);
-
-// Writes the bytes of [start of the segment that holds `from`, upto), or as many of the last ones as exist and have room, into
-// segment files of `pg_wal`; a file that is there keeps its other bytes. Returns where they begin. `upto` is committed.
-// Safekeepers are asked in their order, the next one goes on where one failed.
-Result<Lsn> fetch_old_wal(const std::vector<walclient::Safekeeper>& safekeepers, const TenantTimelineId& timeline, Lsn from,
-                          Lsn upto, const OldWalOptions& options);
 
 }  // namespace helium::compute

@@ -1,5 +1,5 @@
-// Goal: fetching WAL for replication slots neither holds a compute that shall stop nor takes the room that it needs itself.
-// Method: the choice of what fits is a pure function; safekeepers that answer nothing are plain listeners.
+// Goal: old WAL comes when it is asked for, within bounds of disk and patience; the archiver gets committed segments alone.
+// Method: a folder, and a function in the place of safekeepers; those that answer nothing are plain listeners.
 
 #include "compute/old_wal.h"
 
@@ -7,64 +7,88 @@
 
 #include <atomic>
 #include <cstdlib>
-#include <thread>
+#include <fstream>
+#include <future>
 
-#include "io/net.h"
+#include "compute/wal_fetch.h"
+#include "io/durable_file.h"
 #include "pg/constants.h"
 
 namespace helium::compute {
 namespace {
-
-constexpr uint64_t kOldWalSegment = pg::kWalSegmentSize;
-
-TEST(OldWal, AsMuchIsFetchedAsThereIsRoomFor) {
-  const Lsn from(3 * kOldWalSegment + 5000), upto(10 * kOldWalSegment + 800);
-  const uint64_t keep = 1000;
-  EXPECT_EQ(old_wal_that_fits(from, upto, UINT64_MAX, keep), Lsn(3 * kOldWalSegment));
-  EXPECT_EQ(old_wal_that_fits(from, upto, 7 * kOldWalSegment + keep, keep), Lsn(3 * kOldWalSegment));
-  EXPECT_EQ(old_wal_that_fits(from, upto, 7 * kOldWalSegment + keep - 1, keep), Lsn(4 * kOldWalSegment));
-  EXPECT_EQ(old_wal_that_fits(from, upto, kOldWalSegment + keep, keep), Lsn(9 * kOldWalSegment));
-  EXPECT_EQ(old_wal_that_fits(from, upto, keep, keep), upto);
-  EXPECT_EQ(old_wal_that_fits(from, upto, 0, keep), upto);
-  EXPECT_EQ(old_wal_that_fits(Lsn(10 * kOldWalSegment + 80), upto, 0, keep), Lsn(10 * kOldWalSegment)) << "no segment more";
-}
 
 class OldWalTest : public testing::Test {
  protected:
   OldWalTest() {
     char name[] = "/tmp/helium-oldwal-XXXXXX";
     folder_ = ::mkdtemp(name);
+    std::filesystem::create_directory(folder_ / "archive_status");
+    std::ofstream(segment(10)) << std::string(9000, '\0') << "new";
   }
   ~OldWalTest() override { std::filesystem::remove_all(folder_); }
+
+  std::filesystem::path segment(uint64_t segno) const { return folder_ / pg::wal_segment_name(1, segno); }
+  OldWal::Options options(uint64_t keep_free_bytes = 0) {
+    const auto fetch = [](Lsn from, Lsn upto) -> Result<Bytes> {
+      if (from < pg::wal_segment_start(2)) return fail(ErrorCode::kLsnTooOld, "expired");
+      return Bytes(std::min<uint64_t>(upto - from, 10000), std::byte{'o'});
+    };
+    return {folder_, pg::wal_segment_start(10) + 9000, fetch, [this] { return committed_.load(); }, keep_free_bytes};
+  }
+  static int ask(OldWal& wal, uint64_t segno, bool to_archive = false) {
+    const auto answer = std::make_shared<std::promise<int>>();
+    std::future<int> answered = answer->get_future();
+    wal.ask({segno, to_archive, [answer](int error) { answer->set_value(error); }});
+    return answered.get();
+  }
+
   std::filesystem::path folder_;
+  std::atomic<Lsn> committed_{pg::wal_segment_start(10) + 9000};
 };
+
+TEST_F(OldWalTest, TheLatestSegmentsStayAndTheOneThatIsBeingArchived) {
+  OldWal wal(options());
+  ASSERT_TRUE(wal.resume_archive(2, 10));
+  EXPECT_EQ(ask(wal, 1), ENOENT);
+  for (uint64_t segno = 2; segno < 10; ++segno) EXPECT_EQ(ask(wal, segno, segno == 2), 0);
+  for (uint64_t segno = 1; segno < 10; ++segno) EXPECT_EQ(exists(segment(segno)), segno == 2 || segno >= 7) << segno;
+  EXPECT_EQ(wal.archive_segno(), 2u);
+  std::filesystem::remove(folder_ / "archive_status" / (pg::wal_segment_name(1, 2) + ".ready"));
+  EXPECT_EQ(wal.archive_segno(), 3u);
+}
+
+TEST_F(OldWalTest, AFirstPageThatPostgresBeganWithoutIsFilledOnceItIsLeft) {
+  OldWal wal(options());
+  EXPECT_EQ(ask(wal, 10), EIO);
+  committed_ = committed_.load() + 8192;
+  EXPECT_EQ(ask(wal, 10), 0);
+  EXPECT_EQ(*read_text_file(segment(10)), std::string(9000, 'o') + "new");
+}
+
+TEST_F(OldWalTest, ASegmentIsArchivedWhenItsLastRecordIsCommitted) {
+  OldWal wal(options());
+  committed_ = Lsn(pg::wal_segment_start(12).bytes() - 8);
+  EXPECT_EQ(ask(wal, 11, true), EAGAIN);
+  EXPECT_EQ(ask(wal, 11), 0);
+  committed_ = pg::wal_segment_start(12);
+  EXPECT_EQ(ask(wal, 11, true), 0);
+}
+
+TEST_F(OldWalTest, NothingIsFetchedOntoADiskWithoutRoom) {
+  OldWal wal(options(uint64_t{1} << 60));
+  EXPECT_EQ(ask(wal, 5), ENOSPC);
+  EXPECT_FALSE(exists(segment(5)));
+}
 
 TEST_F(OldWalTest, AStopIsSeenWhileASafekeeperSaysNothing) {
   Result<Fd> silent = tcp_listen({"127.0.0.1", 0});
   ASSERT_TRUE(silent);
-  const std::vector<walclient::Safekeeper> safekeepers = {{1, {"127.0.0.1", local_port(*silent)}}, {2, {"127.0.0.1", local_port(*silent)}}};
-  std::atomic<int> asked{0};
-  const Result<Lsn> fetched = fetch_old_wal(safekeepers, {}, Lsn(kOldWalSegment), Lsn(3 * kOldWalSegment), {
-      .pg_wal = folder_,
-      .keep_free_bytes = 0,
-      .canceled = [&] { return ++asked > 3; },
-      .on_progress = {},
-  });
+  const HostPort address{"127.0.0.1", local_port(*silent)};
+  int asked = 0;
+  const Result<Bytes> fetched = fetch_wal({address, address}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), [&] { return ++asked > 3; }});
   ASSERT_FALSE(fetched);
   EXPECT_EQ(fetched.error().code, ErrorCode::kCanceled) << fetched.error().message;
   EXPECT_EQ(asked, 4) << "the second safekeeper is not asked any more";
-}
-
-TEST_F(OldWalTest, NothingIsFetchedOntoADiskWithoutRoom) {
-  const Result<Lsn> fetched = fetch_old_wal({{1, {"127.0.0.1", 1}}}, {}, Lsn(kOldWalSegment), Lsn(3 * kOldWalSegment), {
-      .pg_wal = folder_,
-      .keep_free_bytes = uint64_t{1} << 60,
-      .canceled = {},
-      .on_progress = {},
-  });
-  ASSERT_FALSE(fetched);
-  EXPECT_EQ(fetched.error().code, ErrorCode::kNoSpace);
-  EXPECT_TRUE(std::filesystem::is_empty(folder_));
 }
 
 }  // namespace

@@ -6,8 +6,8 @@
 
 #include "base/log.h"
 #include "compute/auxiliary_files.h"
-#include "compute/old_wal.h"
 #include "compute/sequences.h"
+#include "compute/wal_fetch.h"
 
 namespace helium::compute {
 namespace {
@@ -16,7 +16,6 @@ using std::chrono::milliseconds;
 
 constexpr milliseconds kElectionPatience{5000};  // of one attempt
 constexpr milliseconds kAbandonedPatience{10000};  // a member that starts anew, or whoever wants the timeline, takes less
-constexpr milliseconds kOldWalLogged{5000};
 constexpr milliseconds kWalWait{200};            // bounds how long stopping the shipper takes
 constexpr milliseconds kLastFilesPatience{5000};
 constexpr size_t kLastFilesBytesPerMs = 4096;  // and so much longer for each of them
@@ -90,43 +89,32 @@ Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
   return reply;
 }
 
-// Without it the compute serves all but these slots: PostgreSQL refuses to read a segment that is missing or zeros.
-void PrimaryWal::fetch_wal_for_slots(Lsn from, Lsn start) {
-  if (from >= start) return;
-  const auto began = std::chrono::steady_clock::now();
-  std::vector<walclient::Safekeeper> safekeepers = heritage().wal_service;
-  std::ranges::stable_partition(safekeepers, [this](const auto& each) { return each.address == elected_.donor; });
-  old_wal_logged_ = began;
-  const Result<Lsn> fetched = fetch_old_wal(safekeepers, spec_.timeline, from, start, {
-      .pg_wal = std::filesystem::path(kPgdata) / "pg_wal",
-      .canceled = [this] { return canceled() || fenced(); },
-      .on_progress = [this](uint64_t done, uint64_t all) { note_old_wal(done, all); },
-  });
-  old_wal_all_ = 0;
-  const auto ms = std::chrono::duration_cast<milliseconds>(std::chrono::steady_clock::now() - began).count();
-  if (fetched && *fetched > from) {
-    log::error("replication slots that need earlier WAL lack it until the next start: make room on the disk, or drop "
-               "those whose WAL has expired",
-               {{"needed_from", from}, {"from", *fetched}, {"kept_free_bytes", kKeptFreeBytes}});
-  } else if (fetched) {
-    log::info("replication slots have the WAL that they need", {{"from", from}, {"to", start}, {"ms", ms}});
-  } else {
-    log::error("replication slots lack WAL until the next start", {{"from", from}, {"error", fetched.error()}});
-  }
+Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
+  auto members = safekeepers();
+  std::ranges::stable_sort(members, std::greater(), [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
+  std::vector<HostPort> addresses;
+  for (const auto& member : members) addresses.push_back(member.address);
+  const std::chrono::seconds patience(upto - from < pg::kWalPageSize ? 2 : 10);  // a start can do without its first page
+  return fetch_wal(addresses, {spec_.timeline, from, upto, patience, [this] { return canceled() || fenced(); }});
 }
 
-void PrimaryWal::note_old_wal(uint64_t done, uint64_t all) {
-  old_wal_done_ = done;
-  old_wal_all_ = all;
-  const auto now = std::chrono::steady_clock::now();
-  if (now - old_wal_logged_ < kOldWalLogged) return;
-  old_wal_logged_ = now;
-  log::info("fetching the WAL that replication slots need", {{"megabytes", done >> 20}, {"of", all >> 20}});
+Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
+  old_wal_ = std::make_unique<OldWal>(OldWal::Options{
+      .pg_wal = std::filesystem::path(kPgdata) / "pg_wal",
+      .start_lsn = start_lsn(),
+      .fetch = [this](Lsn from, Lsn upto) { return fetch_old_wal(from, upto); },
+      .commit_lsn = [this] { return commit_lsn(); },
+  });
+  old_wal_->fill_first_page();
+  keeper_ = std::make_unique<StateKeeper>(spec_, files, *cache_, *old_wal_);
+  HELIUM_TRY(keeper_->start(client, start_lsn()));
+  cache_->set_wal_handler(&wal_handler_);
+  return {};
 }
 
 Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
   cache_ = &cache;
-  if (files.needs().wal_from) fetch_wal_for_slots(*files.needs().wal_from, start_lsn());
+  HELIUM_TRY(start_keeping(files, client));
   proposer_->append(start_lsn(), files.checkpoint().wal);
   throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, *proposer_);
   shipper_ = std::make_unique<WalShipper>(WalShipper::Options{
@@ -225,8 +213,10 @@ void PrimaryWal::on_stopped() {
   cache_->wal().wake_waiter();
   shipper_->stop();  // whatever PostgreSQL synced has been shipped
   const Lsn end_of_wal = shipper_->shipped_lsn();
+  keeper_->stop();
+  const std::vector<Bytes> messages = keeper_->last_messages(end_of_wal);
   const Result<LastWal> last =
-      build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_));
+      build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
   if (!last) {
     log::warn("the last state of statistics, slots and sequences is not kept", {{"error", last.error()}});
     return;
@@ -255,6 +245,8 @@ void PrimaryWal::cancel() {
 
 void PrimaryWal::stop() {
   if (!started_) return;
+  keeper_->stop();
+  old_wal_->stop();
   throttle_->lift();
   cache_->wal().wake_waiter();
   shipping_.store(nullptr, std::memory_order_release);

@@ -1,7 +1,8 @@
 // PrimaryWal: the role of the compute that writes. It wins a term, starts at the agreed end of WAL (X), ships the synthetic
 // checkpoint as the first WAL of the term and then what PostgreSQL writes, and reads at what it has shipped.
 //
-// Ownership: owns the proposer, the shipper and the throttle. Errors, threads: as WalRole; the getters from any.
+// Ownership: owns the proposer, the shipper, the throttle, OldWal and StateKeeper.
+// Errors, threads: as WalRole; the getters from any.
 
 #pragma once
 
@@ -12,6 +13,7 @@
 #include <string>
 
 #include "compute/endpoint_spec.h"
+#include "compute/state_keeper.h"
 #include "compute/wal_role.h"
 #include "compute/wal_shipper.h"
 #include "compute/wal_throttle.h"
@@ -42,6 +44,7 @@ class PrimaryWal final : public WalRole {
 
   // Ends a life whose term is not followed any more, and nobody else's is.
   void look_after(std::chrono::steady_clock::time_point now) override;
+  bool is_ready() override { return keeper_->is_ready(); }
   void on_stop_asked() override { throttle_->lift(); }
   // What no SQL could carry any more (statistics, the last state of slots, where sequences really are) goes into WAL behind
   // the shutdown checkpoint. Waits a few seconds for the quorum; what fails is logged.
@@ -54,12 +57,6 @@ class PrimaryWal final : public WalRole {
   std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
   // As the members told last; before that, as it was inherited.
   Heritage heritage() const;
-  // The WAL that start() fetches for replication slots at this moment; `all` 0: none.
-  struct OldWalProgress {
-    uint64_t done = 0;
-    uint64_t all = 0;
-  };
-  OldWalProgress old_wal_progress() const { return {old_wal_done_.load(), old_wal_all_.load()}; }
 
   // Null before start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
@@ -67,8 +64,8 @@ class PrimaryWal final : public WalRole {
 
  private:
   Result<walclient::WalProposer::Elected> elect();
-  void fetch_wal_for_slots(Lsn from, Lsn start);
-  void note_old_wal(uint64_t done, uint64_t all);
+  Status start_keeping(const LocalFiles& files, PageClient& client);
+  Result<Bytes> fetch_old_wal(Lsn from, Lsn upto) const;
   std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
   bool canceled() const { return canceled_.load(); }
   bool fenced() const { return events_.is_fenced(); }
@@ -81,11 +78,9 @@ class PrimaryWal final : public WalRole {
   std::atomic<bool> started_{false};
   std::atomic<uint64_t> term_{0};
   std::atomic<uint64_t> start_lsn_{0};
-  std::atomic<uint64_t> old_wal_done_{0}, old_wal_all_{0};
 
   // The thread that prepares.
   walclient::WalProposer::Elected elected_;
-  std::chrono::steady_clock::time_point old_wal_logged_;
 
   // The main thread.
   Lsn abandoned_at_;  // what was committed then
@@ -96,6 +91,9 @@ class PrimaryWal final : public WalRole {
   std::shared_ptr<walclient::WalProposer> proposer_;
 
   vfs::CacheServer* cache_ = nullptr;
+  std::unique_ptr<OldWal> old_wal_;
+  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) { old_wal_->ask(std::move(request)); };
+  std::unique_ptr<StateKeeper> keeper_;
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
   std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_

@@ -171,6 +171,10 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
   } else if (name == "wal_level") {
     result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
     effective.wal_level_kept = kept;
+  } else if (name == "archive_mode") {
+    result.archives = parse_bool(value).value_or(true);  // or "always"
+  } else if (name == "summarize_wal") {
+    result.summarizes = parse_bool(value).value_or(false);
   } else if (name == "io_method") {
     effective.io_method = value;  // PostgreSQL says whether it knows it
   } else if (name == "shared_preload_libraries") {
@@ -192,10 +196,6 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   for (const auto& [name, value] : kDefaults) conf += fmt::format("{} = {}\n", name, pg::quote_setting(value));
 
   conf += fmt::format("max_wal_size = {}MB\n", input.max_wal_bytes >> 20);
-  if (input.is_branch) {
-    conf += "\n# Subscriptions of the branch's parent would go on here, with the parent's slots at the publishers\n"
-            "max_logical_replication_workers = 0\n";
-  }
   conf += "\n# The endpoint's own\n";
   Effective effective;
   effective.floors = floors_of(input);
@@ -251,8 +251,10 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   force("wal_init_zero", "off");
   force("wal_recycle", "off");
   force("logging_collector", "off");
-  force("archive_mode", "off");
-  if (input.pg_version >= 17) force("summarize_wal", "off");
+  if (input.mode != EndpointMode::kPrimary) {  // only a primary can note how far these have come
+    force("archive_mode", "off");
+    if (input.pg_version >= 17) force("summarize_wal", "off");
+  }
   if (input.pg_version >= 18) force("io_method", effective.io_method);
   return result;
 }

@@ -46,7 +46,6 @@ struct SettingsInput {
   SettingFloors floors;
   EndpointMode mode = EndpointMode::kPrimary;
   uint64_t max_wal_bytes = uint64_t{1} << 30;  // default of max_wal_size: what the disk has room for
-  bool is_branch = false;  // the subscriptions in its catalogs may be its parent's
 };
 
 struct PgSettings {
@@ -56,6 +55,8 @@ struct PgSettings {
   bool full_page_writes = false;          // these two go into the synthetic checkpoint
   int32_t wal_level = 1;                  // 1 replica, 2 logical
   pg::ServerLimits limits{};              // of a standby
+  bool archives = false;
+  bool summarizes = false;
 };
 
 // Refuses a setting by name or value; the message is one line that says what to do.

@@ -25,12 +25,10 @@ TEST(Settings, TheFileLayersNeedsAreOnTheCommandLine) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);
   for (const char* text : {"fsync=on", "wal_sync_method=fdatasync", "restart_after_crash=off", "port=55432",
-                           "listen_addresses=127.0.0.1", "unix_socket_directories=", "wal_init_zero=off",
-                           "archive_mode=off"}) {
+                           "listen_addresses=127.0.0.1", "unix_socket_directories=", "wal_init_zero=off"}) {
     EXPECT_TRUE(forced(*settings, text)) << text;
   }
   EXPECT_FALSE(settings->full_page_writes);
-  EXPECT_FALSE(forced(*settings, "summarize_wal=off")) << "15 does not know it";
 }
 
 TEST(Settings, UserSettingsComeBehindTheDefaultsAndAreQuoted) {
@@ -43,7 +41,7 @@ TEST(Settings, UserSettingsComeBehindTheDefaultsAndAreQuoted) {
 TEST(Settings, WhatWouldBreakTheFileLayerIsRefusedWithTheReason) {
   const std::vector<std::pair<const char*, const char*>> bad = {
       {"fsync", "off"},           {"fsync", "0"},         {"wal_sync_method", "open_sync"}, {"wal_level", "minimal"},
-      {"archive_mode", "always"}, {"summarize_wal", "1"}, {"restart_after_crash", "true"},  {"data_directory", "/x"},
+      {"restart_after_crash", "true"},  {"data_directory", "/x"},
       {"port", "1"},              {"debug_io_direct", "wal"}, {"io_method", "io_uring"},    {"restore_command", "cp"},
   };
   for (const auto& [name, value] : bad) {
@@ -82,7 +80,7 @@ TEST(Settings, TheFilesAreSafeForAStockServer) {
   ASSERT_TRUE(settings);
   EXPECT_TRUE(forced(*settings, "full_page_writes=off"));
   for (const std::string& text : {settings->postgresql_conf, settings->auto_conf}) {
-    for (const char* name : {"full_page_writes", "restart_after_crash", "wal_init_zero", "archive_mode", "listen_addresses", "hba_file"})
+    for (const char* name : {"full_page_writes", "restart_after_crash", "wal_init_zero", "listen_addresses", "hba_file"})
       EXPECT_EQ(text.find(std::string(name) + " ="), std::string::npos) << name;
   }
   EXPECT_NE(settings->postgresql_conf.find("work_mem = '7MB'"), std::string::npos);
@@ -140,7 +138,6 @@ TEST(Settings, EachVersionGetsWhatItKnows) {
     input.pg_version = version;
     const Result<PgSettings> settings = make_settings(input);
     ASSERT_TRUE(settings);
-    EXPECT_EQ(forced(*settings, "summarize_wal=off"), version >= 17) << version;
     EXPECT_EQ(forced(*settings, "io_method=worker"), version >= 18) << version;
   }
   input.user = {{"io_method", "sync"}};
@@ -168,16 +165,6 @@ TEST(Settings, PreparedTransactionsRaiseTheirLimit) {
   input.user["max_prepared_transactions"] = "7";
   EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_prepared_transactions = 5\n"), std::string::npos);
   EXPECT_FALSE(make_settings(with({{"max_prepared_transactions", "many"}})));
-}
-
-TEST(Settings, ABranchRunsNoSubscriptionsUnlessToldTo) {
-  SettingsInput input = with({});
-  EXPECT_EQ(make_settings(input)->postgresql_conf.find("max_logical_replication_workers"), std::string::npos);
-  input.is_branch = true;
-  EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_logical_replication_workers = 0\n"), std::string::npos);
-  input.user["max_logical_replication_workers"] = "4";
-  const std::string conf = make_settings(input)->postgresql_conf;
-  EXPECT_GT(conf.find("max_logical_replication_workers = '4'"), conf.find("max_logical_replication_workers = 0")) << "the last one counts";
 }
 
 TEST(Settings, ReplicationOriginsRaiseTheirLimit) {

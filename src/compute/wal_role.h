@@ -55,7 +55,8 @@ class WalRole {
 
   // --- the main thread, after start()
   virtual void look_after(std::chrono::steady_clock::time_point) {}  // about once a second
-  virtual void on_ready() {}  // PostgreSQL takes connections
+  virtual bool is_ready() { return true; }  // asked from when PostgreSQL takes connections, until it is
+  virtual void on_ready() {}
   virtual void on_stop_asked() {}
   virtual void on_stopped() {}  // PostgreSQL has exited, as it was asked to
 

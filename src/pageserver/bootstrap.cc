@@ -106,12 +106,11 @@ struct Collector {
   }
 };
 
-// Slots and what belongs to them: of a branch only its own, see ingest_auxiliary.cc. Statistics are written behind the
-// last checkpoint of a clean stop, and void once anything went on from there, as PostgreSQL voids them after a crash.
-Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, Lsn redo, ByteView stored) {
+// A branch inherits statistics alone: see ingest_auxiliary.cc.
+Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
-  const Lsn valid_from = kind == pg::AuxiliaryKind::kStatistics ? redo : timeline.birth_lsn();
+  const Lsn valid_from = kind == pg::AuxiliaryKind::kStatistics ? Lsn() : timeline.birth_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
   return wire::BootstrapPiece{std::move(value.path), 0600, value.offset, file_size, std::move(value.content)};
@@ -121,7 +120,7 @@ Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& time
 
 Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline, Lsn lsn, ByteView cursor,
                                                         size_t enough_bytes) {
-  HELIUM_ASSIGN(const Timeline::StartPoint start, timeline.start_point(lsn));
+  HELIUM_TRY(timeline.start_point(lsn));
   KeyRange range{KeyRange::all_of(KeyKind::kTwophase).start, KeyRange::all_of(KeyKind::kAuxFile).end};
   static_assert(static_cast<int>(KeyKind::kTwophase) + 1 == static_cast<int>(KeyKind::kAuxFile));
   if (!cursor.empty()) {
@@ -144,7 +143,7 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
       piece = {"pg_twophase/" + redo::twophase_file_name(key.number(), timeline.pg_version()), 0600, 0, content.size(), {}};
       piece->content = std::move(content);
     } else {
-      auto kept = auxiliary_piece(timeline, start.checkpoint.redo, version.bytes.view());
+      auto kept = auxiliary_piece(timeline, version.bytes.view());
       if (!kept) {
         status = fail(std::move(kept).error());
         return false;

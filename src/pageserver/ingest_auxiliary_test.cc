@@ -147,7 +147,7 @@ TEST_F(IngestAuxiliary, WhatSomebodyElseWroteChangesNothing) {
   EXPECT_EQ(files(ingest(RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(other_prefix))), (Files{{kSlot, "mine"}}));
 }
 
-TEST_F(IngestAuxiliary, StatisticsCountUntilSomethingGoesOn) {
+TEST_F(IngestAuxiliary, TheLatestStatisticsCountAlsoOnABranch) {
   ingest(checkpoint());
   ingest(message(kSlot, "one"));
   const Lsn stopped = ingest(message(kStatistics, "counted"));
@@ -155,7 +155,7 @@ TEST_F(IngestAuxiliary, StatisticsCountUntilSomethingGoesOn) {
   const auto child = branch(timeline_, *timeline_->branch_point(stopped, Timeline::Rounding::kExact), "child");
   // The next compute's first record.
   const Lsn started = ingest(checkpoint());
-  EXPECT_EQ(files(started), (Files{{kSlot, "one"}}));
+  EXPECT_EQ(files(started), files(stopped));
   ASSERT_TRUE(child->start_ingest().has_value());
   EXPECT_EQ(files(*child, stopped), (Files{{kStatistics, "counted"}})) << "a branch's first compute begins where they were";
 }

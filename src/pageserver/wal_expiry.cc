@@ -14,7 +14,10 @@ namespace {
 
 Status lower_to_slot(const Timeline& timeline, Lsn compute_start_lsn, ByteView stored, WalNeed& need) {
   HELIUM_ASSIGN(const AuxFileValue file, decode_aux_file(stored));
-  if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot || file.local_lsn <= timeline.birth_lsn()) return {};
+  if (file.local_lsn <= timeline.birth_lsn()) return {};
+  if (file.path == pg::kArchivePositionFile)
+    if (const Lsn lsn = ByteReader(file.content).lsn(); lsn < need.from_lsn) need = {lsn, "archiver"};
+  if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot) return {};
   const Result<pg::SlotFile> slot = pg::decode_slot_file(file.content);
   if (!slot) return fail(Error(slot.error()).context(fmt::format("all WAL of timeline {} stays for '{}'", timeline.id().timeline, file.path)));
   // One that is being made becomes persistent later, unless its compute ends before.

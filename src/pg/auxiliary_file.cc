@@ -47,6 +47,9 @@ bool is_good_piece(const AuxiliaryMessage& message) {
 AuxiliaryKind auxiliary_kind(std::string_view path) {
   if (take(path, "pg_replslot/"))
     return take(path, is_name, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
+  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile) return AuxiliaryKind::kNote;
+  if (take(path, "pg_wal/summaries/"))
+    return path.size() == 48 && take(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;
   if (take(path, "pg_stat/"))
     return take(path, is_name, 63) && path == ".stat" ? AuxiliaryKind::kStatistics : AuxiliaryKind::kNone;
   if (take(path, "pg_logical/snapshots/"))
@@ -61,6 +64,8 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind) {
   switch (kind) {
     case AuxiliaryKind::kNone: return 0;
     case AuxiliaryKind::kSlot: return 4096;
+    case AuxiliaryKind::kNote: return 8;
+    case AuxiliaryKind::kSummary:
     case AuxiliaryKind::kSnapshot:
     case AuxiliaryKind::kMapping:
     case AuxiliaryKind::kStatistics: return INT64_MAX;

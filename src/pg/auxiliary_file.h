@@ -39,7 +39,11 @@ enum class AuxiliaryKind : uint8_t {
   kSnapshot,    // pg_logical/snapshots/HI-LO.snap
   kMapping,     // pg_logical/mappings/map-…
   kStatistics,  // pg_stat/NAME.stat
+  kSummary,     // pg_wal/summaries/HEX.summary
+  kNote,        // of the agent to its successor; PostgreSQL never sees them:
 };
+inline constexpr const char* kArchivePositionFile = "helium/archive_position";    // u64: WAL from here on is not archived
+inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";  // empty: inherited ones are detached
 AuxiliaryKind auxiliary_kind(std::string_view path);
 // The most bytes that such a file may have to be carried: PostgreSQL's own size of a slot, no limit for the others.
 uint64_t auxiliary_size_max(AuxiliaryKind kind);

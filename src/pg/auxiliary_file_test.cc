@@ -28,6 +28,10 @@ Bytes payload_of(const AuxiliaryMessage& message, const AuxiliaryKey& key = kKey
 TEST(AuxiliaryFile, TheShortListOfNames) {
   const std::pair<const char*, AuxiliaryKind> names[] = {
       {"pg_replslot/s/state", AuxiliaryKind::kSlot},
+      {"helium/archive_position", AuxiliaryKind::kNote},
+      {"helium/other", AuxiliaryKind::kNone},
+      {"pg_wal/summaries/00000001000000000100002800000000010B1D78.summary", AuxiliaryKind::kSummary},
+      {"pg_wal/summaries/1.summary", AuxiliaryKind::kNone},
       {"pg_replslot/a_slot_9/state", AuxiliaryKind::kSlot},
       {"pg_replslot/s.tmp/state", AuxiliaryKind::kNone},
       {"pg_replslot/s/state.tmp", AuxiliaryKind::kNone},

@@ -13,7 +13,7 @@
 //       42   64n  those
 //   42+64n    32  HMAC-SHA256 of the prefix and of all that is before, with the timeline's key (auxiliary_file.h)
 //
-// Integers are little-endian. Pure, without allocation. Threads: any.
+// Integers are little-endian. Pure, and but for to_bytes without allocation. Threads: any.
 
 #pragma once
 
@@ -43,6 +43,7 @@ struct EncodedPageMessage {
   std::array<std::byte, kPageMessagePayloadAt + kPageMessageHead + kBlockSize + Sha256::kSize> bytes;
   size_t size = 0;
   ByteView view() const { return ByteView(bytes).first(size); }
+  Bytes to_bytes() const { return Bytes(bytes.data(), bytes.data() + size); }
 };
 EncodedPageMessage encode_page_message(const PageMessage& message, const AuxiliaryKey& key);
 

@@ -39,7 +39,7 @@ TEST(SystemSettings, WhatIsQuotedIsReadBack) {
 
 TEST(SystemSettings, WhatBelongsToHeliumIsRefusedInOneLine) {
   for (const auto& [name, value] : std::initializer_list<std::pair<const char*, const char*>>{
-           {"fsync", "off"}, {"FSYNC", "0"}, {"archive_mode", "on"}, {"port", "5432"}, {"wal_level", "Minimal"}, {"hba_file", "x"}}) {
+           {"fsync", "off"}, {"FSYNC", "0"}, {"port", "5432"}, {"wal_level", "Minimal"}, {"hba_file", "x"}}) {
     const std::string why = refuse_system_setting(name, value);
     EXPECT_FALSE(why.empty()) << name;
     EXPECT_EQ(why.find('\n'), std::string::npos);

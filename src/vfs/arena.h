@@ -34,6 +34,7 @@
 
 #include "vfs/block_slots.h"
 #include "vfs/block_state.h"
+#include "vfs/outbox_words.h"
 #include "vfs/path_map.h"
 
 namespace helium::vfs {
@@ -55,6 +56,8 @@ enum class MailKind : uint32_t {
   kFetch = 2,    // entry: a file; make block `blkno` present
   kList = 3,     // entry: a database; make all of its relations known
   kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
+  kWalToRead = 8,     // segment `blkno` of WAL: wal_request.h
+  kWalToArchive = 9,
   kSlot = 16,    // free a slot for the Need `blkno`; EAGAIN: soon
 };
 struct MailWord {
@@ -222,6 +225,8 @@ struct ArenaHeader {
   // What auxiliary files are signed with (pg/auxiliary_file.h); written by the agent before the first process.
   alignas(64) std::byte auxiliary_key[32];
   std::atomic<uint32_t> auxiliary_ready;  // not zero: the key is there
+
+  alignas(64) OutboxWords outbox;
 };
 inline constexpr uint64_t kHeaderBytes = 4096;
 static_assert(sizeof(ArenaHeader) <= kHeaderBytes);

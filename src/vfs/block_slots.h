@@ -29,7 +29,7 @@ inline constexpr uint32_t kFullMargins = 4;  // and frees so many
 // How often a block was read. PostgreSQL's buffers take the reads that belong together, so a scan reads each once.
 enum Heat : uint8_t { kUnread = 0, kCold = 1, kHot = 2, kHottest = 3 };
 inline constexpr uint8_t kHeatMask = 3;
-inline constexpr uint8_t kNoResidueMark = 4;  // the evictor has looked at these bytes: they wait until they are settled
+inline constexpr uint8_t kTriedMark = 4;  // these bytes have no residue, or the carrier has had them: no second try
 
 class BlockSlots {
  public:

@@ -170,6 +170,7 @@ void CacheKeeper::add_metrics(CacheMetrics& metrics) const {
   metrics.oldest_virtual_xid = virtual_xid(oldest_running_.load());
   metrics.blocks_evicted = evictor_.evicted();
   metrics.blocks_evicted_unsettled = evictor_.evicted_unsettled();
+  metrics.blocks_carried = evictor_.evicted_carried();
   metrics.residue_bytes = residues_.bytes();
   metrics.room_waits = room_.waits();
   metrics.samples = samples_.load();

@@ -32,6 +32,7 @@ struct CacheMetrics {
   std::string oldest_virtual_xid;           // that ran at the last sample
   uint64_t blocks_evicted = 0;
   uint64_t blocks_evicted_unsettled = 0;    // of those
+  uint64_t blocks_carried = 0;              // of those: by a page message
   uint64_t residue_bytes = 0;
   uint64_t room_waits = 0;                  // pauses, of up to 20 ms each
   uint64_t samples = 0;

@@ -19,6 +19,7 @@
 #include "vfs/cache_stress.h"
 #include "vfs/disk_room.h"
 #include "vfs/file_names.h"
+#include "vfs/page_carrier.h"
 #include "vfs/request_server.h"
 
 namespace helium::vfs {
@@ -120,12 +121,15 @@ class Server final : public CacheServer {
     source_ = source;
     requests_.start(source);
     keeper_.start(source);
+    carrier_.start(source);
     return {};
   }
 
   bool interception_proven() const override { return arena_.header().interception.load() != 0; }
 
   WalWords& wal() override { return wal_; }
+  Outbox& outbox() override { return outbox_; }
+  void set_wal_handler(const WalRequestHandler* handler) override { requests_.set_wal_handler(handler); }
   const CacheInspector& inspector() const override { return inspector_; }
   Lsn replayed_lsn() const override { return keeper_.replayed_lsn(); }
 
@@ -153,6 +157,7 @@ class Server final : public CacheServer {
     for (const pid_t pid : processes()) kill(pid, SIGKILL);
   }
   void stop() override {
+    carrier_.stop();
     keeper_.stop();
     requests_.stop();
   }
@@ -193,6 +198,8 @@ class Server final : public CacheServer {
   Residues residues_;
   Evictor evictor_{arena_, blocks_, residues_};
   DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, blocks_, evictor_};
+  Outbox outbox_{arena_.header(), cache_dir_.get()};
+  PageCarrier carrier_{arena_, blocks_, evictor_, room_, outbox_, options_.stress != nullptr};
   CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_};
   CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
   CacheKeeper keeper_{arena_, blocks_, residues_, evictor_, room_, keeper_options()};

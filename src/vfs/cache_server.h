@@ -32,7 +32,9 @@
 #include "pg/rel.h"
 #include "vfs/cache_inspector.h"
 #include "vfs/cache_metrics.h"
+#include "vfs/outbox.h"
 #include "vfs/page_source.h"
+#include "vfs/wal_request.h"
 #include "vfs/wal_reserve.h"
 #include "vfs/wal_words.h"
 
@@ -96,6 +98,9 @@ class CacheServer {
   virtual bool interception_proven() const = 0;
 
   virtual WalWords& wal() = 0;
+  virtual Outbox& outbox() = 0;
+  // Without one, pg_wal is read as it is. It outlives stop().
+  virtual void set_wal_handler(const WalRequestHandler* handler) = 0;
   virtual const CacheInspector& inspector() const = 0;
   // Of a server in recovery: where replay was at the last sample, which is taken each second. Invalid before the first.
   virtual Lsn replayed_lsn() const = 0;

@@ -21,6 +21,7 @@ enum class Verdict : uint8_t {
   kKept,  // see BlockWord
   kHeld,  // until transactions have ended
   // It leaves.
+  kOnceCarried,  // page_carrier.h
   kSoon,  // once storage has caught up
   kWithResidue,
   kNow,
@@ -43,6 +44,7 @@ inline Verdict judge(const EntryKey& file, bool is_unlogged, BlockWord word, uin
 struct Census {
   std::array<uint32_t, kReasonsToStay.size()> stay{};  // by Verdict
   uint32_t soon = 0;
+  uint32_t to_carry = 0;  // of those
   uint32_t unread = 0;
   uint32_t hot = 0;
 

@@ -25,8 +25,10 @@ Verdict Evictor::verdict_on(const Resident& block) {
   const BlockWord word = block.seen.word;
   const Verdict verdict =
       judge(block.file.key, word.written() && arena_.is_unlogged(block.file.key), word, block.seen.cell->stamp.load(), horizon_);
+  const bool was_tried = arena_.block_slots().heat(block.seen.slot).load(std::memory_order_relaxed) & kTriedMark;
+  if (verdict == Verdict::kKept && has_carrier_.load() && block.file.key.sub == 0 && !was_tried) return Verdict::kOnceCarried;
   if (verdict != Verdict::kWithResidue) return verdict;
-  if (arena_.block_slots().heat(block.seen.slot).load(std::memory_order_relaxed) & kNoResidueMark) return Verdict::kHeld;
+  if (was_tried) return Verdict::kHeld;
   if ((arena_.entry(block.file.ref.index).flags.load() & (kFlagLocal | kFlagStored)) != kFlagLocal) return verdict;
   Doubt& doubt = doubts_[block.file.ref];
   if (doubt == Doubt::kDeniedEarlier) doubt = Doubt::kAskAgain;
@@ -50,20 +52,48 @@ Verdict Evictor::try_to_evict(const Resident& block) {
     residue = keep_residue(block);
     verdict = residue ? Verdict::kNow : Verdict::kHeld;
     if (residue) ++evicted_unsettled_;
-    else arena_.block_slots().heat(block.seen.slot).fetch_or(kNoResidueMark);
+    else arena_.block_slots().heat(block.seen.slot).fetch_or(kTriedMark);
   }
   if (verdict != Verdict::kNow) {
     cell.word.store(cancel_evict(*evicting).raw);
     return verdict;
   }
-  if (evicting->written()) cell.stamp.store(*residue);  // else it has the one that it came with
-  cell.slot.store(static_cast<uint32_t>(++evicted_));
-  cell.word.store(end_evict(*evicting).raw);
-  arena_.block_slots().give(block.seen.slot);
+  finish_eviction(block, *evicting, *residue);
   return verdict;
 }
 
+void Evictor::finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue) {
+  BlockCell& cell = *block.seen.cell;
+  if (evicting.written()) cell.stamp.store(residue);  // else it has the one that it came with
+  cell.slot.store(static_cast<uint32_t>(++evicted_));
+  cell.word.store(end_evict(evicting).raw);
+  arena_.block_slots().give(block.seen.slot);
+}
+
+bool Evictor::take_to_carry(const Resident& block) {
+  const std::lock_guard lock(mutex_);
+  if (verdict_on(block) != Verdict::kOnceCarried) return false;
+  arena_.block_slots().heat(block.seen.slot).fetch_or(kTriedMark);
+  return true;
+}
+
+void Evictor::evict_if_equal(const Resident& block, ByteView stored, Lsn lsn) {
+  const std::lock_guard lock(mutex_);
+  const std::optional<BlockWord> evicting = begin_evict(block.seen.word);
+  if (!evicting || !block.seen.swap_in(*evicting)) return;
+  std::byte page[kBlockSize];
+  if (!file_.read(block.seen.slot, page) || !std::ranges::equal(page, stored))
+    return block.seen.cell->word.store(cancel_evict(*evicting).raw);
+  horizon_lsn_.store(std::max(horizon_lsn_.load(), lsn.bytes()));
+  ++evicted_carried_;
+  finish_eviction(block, *evicting, 0);
+}
+
 void Evictor::tally(Census& census, Verdict verdict, uint8_t heat) {
+  if (verdict == Verdict::kOnceCarried) {
+    ++census.to_carry;
+    verdict = Verdict::kSoon;
+  }
   if (verdict == Verdict::kSoon || verdict == Verdict::kHeld) wants_horizon_.store(true, std::memory_order_relaxed);
   if (verdict < Verdict::kSoon) ++census.stay[static_cast<size_t>(verdict)];
   else if (verdict == Verdict::kSoon) ++census.soon;

@@ -48,6 +48,12 @@ class Evictor {
   std::vector<Arena::Named> files_in_doubt() const;
   void note_stored(EntryRef file, bool is_stored);
 
+  // --- from the carrier ---
+  void expect_carrier(bool works) { has_carrier_.store(works); }  // then writers wait for it, and the cache does not grow
+  bool take_to_carry(const Resident& block);                      // true once for each write of a kept block
+  void evict_if_equal(const Resident& block, ByteView stored, Lsn lsn);  // to what storage has there, and serves
+  uint64_t evicted_carried() const { return evicted_carried_.load(); }
+
   // not_modified_since of a block that was seen absent before this call.
   Lsn horizon_lsn() const { return Lsn(horizon_lsn_.load()); }
   // The heat with which such a block comes back: one that a cache half as large again had kept is read for the second time.
@@ -61,6 +67,7 @@ class Evictor {
   // Under mutex_, all of them.
   Verdict verdict_on(const Resident& block);
   Verdict try_to_evict(const Resident& block);  // kNow: it has left
+  void finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue);
   std::optional<uint32_t> keep_residue(const Resident& block);
   bool visit(uint32_t slot, Take take);  // true: it is free now
   bool end_turn();                       // false: the next one would find nothing new
@@ -69,8 +76,8 @@ class Evictor {
   const Arena arena_;
   const BlocksFile& file_;
   Residues& residues_;
-  std::atomic<uint64_t> horizon_lsn_ = 0, evicted_ = 0, evicted_unsettled_ = 0;
-  std::atomic<bool> wants_horizon_ = false;
+  std::atomic<uint64_t> horizon_lsn_ = 0, evicted_ = 0, evicted_unsettled_ = 0, evicted_carried_ = 0;
+  std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
 
   mutable std::mutex mutex_;  // guards what follows
   Horizon horizon_;

@@ -139,6 +139,11 @@ void RequestServer::handle(const Request& request) {
     return reply(request.from, errno_of(room_.make_room_to_grow(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kSlot)
     return reply(request.from, errno_of(room_.make_slot(std::min(Need{request.blkno}, Need::kStaying))));
+  if (request.kind == MailKind::kWalToRead || request.kind == MailKind::kWalToArchive) {
+    const auto answer = [this, from = request.from](int error) { reply(from, error); };
+    const WalRequestHandler* handler = wal_handler_.load();
+    return handler == nullptr ? answer(0) : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, answer});
+  }
   // PostgreSQL runs user code: what it wrote into shared memory is not trusted with our own.
   if (request.entry.index >= arena_.header().entries_used.load()) return reply(request.from, EINVAL);
   const Arena::Named what = arena_.named(request.entry.index);
@@ -154,6 +159,8 @@ void RequestServer::handle(const Request& request) {
       if (what.key.kind == EntryKind::kRelFile || what.key.kind == EntryKind::kSlruFile) return fetch(request, what);
       break;
     case MailKind::kSlot:
+    case MailKind::kWalToRead:
+    case MailKind::kWalToArchive:
     case MailKind::kRoom: break;
   }
   reply(request.from, EINVAL);

@@ -24,6 +24,7 @@
 #include "vfs/cache_files.h"
 #include "vfs/cache_server.h"
 #include "vfs/disk_room.h"
+#include "vfs/wal_request.h"
 
 namespace helium::vfs {
 
@@ -39,6 +40,7 @@ class RequestServer {
 
   void start(PageSource* source);
   void stop();
+  void set_wal_handler(const WalRequestHandler* handler) { wal_handler_.store(handler); }
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
@@ -92,6 +94,7 @@ class RequestServer {
   DiskRoom& room_;
   const Options options_;
   PageSource* source_ = nullptr;
+  std::atomic<const WalRequestHandler*> wal_handler_ = nullptr;
   std::vector<std::thread> threads_;
   std::atomic<bool> stopping_ = false;
   std::atomic<int> in_flight_calls_ = 0;  // callbacks that the source still owes us

@@ -8,7 +8,7 @@ import tempfile
 
 import pytest
 
-from harness import Cluster
+from harness import PG_DISTRIB_DIR, Cluster
 from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 
@@ -57,6 +57,14 @@ def make_cluster_of(folder, request):
 def cluster(make_cluster):
     """Running storage with a default tenant."""
     return make_cluster()
+
+
+@pytest.fixture
+def cluster_of_version(make_cluster, version):
+    """The same, for a test with the parameter `version`."""
+    if not (PG_DISTRIB_DIR / f"v{version}").exists():
+        pytest.skip(f"no PostgreSQL {version}: see scripts/pg_versions")
+    return make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
 
 
 @pytest.fixture(params=["daily", pytest.param("full", marks=pytest.mark.long)])

@@ -385,6 +385,18 @@ class Endpoint:
         shutil.rmtree(self.folder)
         self.create()
 
+    def kill(self):
+        """Ends the agent, and so every process of PostgreSQL."""
+        pids = [self.agent_pid, *self.postgres_pids()]
+        os.kill(pids[0], signal.SIGKILL)
+        wait_until(lambda: not any(map(pid_alive, pids)), what="the end of the compute")
+
+    def lose(self):
+        """As if its machine had gone, and another one took its place."""
+        self.kill()
+        self.forget()
+        self.start()
+
     @property
     def agent_pid(self):
         return int((self.folder / "compute_ctl.pid").read_text())

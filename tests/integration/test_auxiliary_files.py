@@ -251,10 +251,10 @@ def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
     endpoint.start()
     assert endpoint.value(inserted) == 100
     assert changes(endpoint) == [], "the shutdown's state of the slot was lost"
-    # Statistics are of a clean stop, as in stock PostgreSQL: not after something went on from there.
+    # After a crash they are the last ones that were kept.
     kill(endpoint)
     endpoint.start()
-    assert endpoint.value("SELECT coalesce(sum(n_tup_ins), 0) FROM pg_stat_user_tables") == 0
+    assert endpoint.value(inserted) == 100
     assert slots(endpoint) == ["s"]
 
 

@@ -303,7 +303,7 @@ def test_a_damaged_configuration_is_told(make_cluster):
 
 
 def test_forbidden_settings_are_refused_with_a_reason(cluster):
-    for name, value in (("archive_mode", "on"), ("fsync", "off"), ("port", "1"), ("wal_level", "minimal")):
+    for name, value in (("restart_after_crash", "on"), ("fsync", "off"), ("port", "1"), ("wal_level", "minimal")):
         assert name in cluster.refused("endpoint", "create", "bad", "-c", f"{name}={value}")
     assert not (cluster.repo / "endpoints" / "bad").exists()
 

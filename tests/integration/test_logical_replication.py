@@ -156,15 +156,17 @@ def test_a_branch_of_a_subscriber_leaves_its_parents_slot_alone(cluster):
     cluster.branch("copy")
     subscriber.stop()
     copy = cluster.endpoint("copy", settings=SUBSCRIBER)
-    assert copy.value("SELECT subenabled FROM pg_subscription")
+    assert copy.sql("SELECT subenabled, subslotname FROM pg_subscription") == [(False, None)]
     assert copy.value("SELECT count(*) FROM pg_replication_origin_status") == 0
-    assert copy.value("SELECT count(*) FROM pg_stat_activity WHERE backend_type LIKE 'logical replication%'") == 0
+    assert "apply worker" not in (copy.folder / "postgres.log").read_text()
     publisher.sql("INSERT INTO t VALUES (2, 0)")
-    # Its own from here on: detached, dropped, and subscribed anew under another name.
-    copy.sql("ALTER SUBSCRIPTION s DISABLE")
-    copy.sql("ALTER SUBSCRIPTION s SET (slot_name = NONE)")
     copy.sql("DROP SUBSCRIPTION s")
     assert publisher.value("SELECT count(*) FROM pg_replication_slots") == 1
+    # One of its own stays as it is, even before it has applied anything.
+    copy.sql(f"CREATE SUBSCRIPTION own CONNECTION '{publisher.dsn()}' PUBLICATION p WITH (copy_data = false, enabled = false)")
+    copy.restart("immediate")
+    copy.sql("ALTER SUBSCRIPTION own ENABLE")
+    publisher.sql("INSERT INTO t VALUES (3, 0)")
     subscriber.start()
     check_rows(publisher, subscriber)
-    assert copy.sql("SELECT i FROM t") == [(1,)]
+    wait_until(lambda: copy.sql("SELECT i FROM t ORDER BY i") == [(1,), (3,)], 60, "the branch's own subscription")

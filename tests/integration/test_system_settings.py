@@ -36,7 +36,7 @@ def test_alter_system_is_kept(cluster):
         endpoint.sql(f"ALTER SYSTEM SET {statement}")
     wanted = ["77MB", "60", "3210ms"]
     # What is Helium's is refused, with the reason, and changes nothing.
-    for setting in ("fsync = off", "full_page_writes = on", "archive_mode = on", "restart_after_crash = on", "wal_level = minimal",
+    for setting in ("fsync = off", "full_page_writes = on", "restart_after_crash = on", "wal_level = minimal",
                     "port = 5432", "restore_command = 'cp'"):
         state, message = refused(endpoint, f"ALTER SYSTEM SET {setting}")
         assert state == "55P02" and "is refused: " in message, message

@@ -107,7 +107,6 @@ def test_a_member_skips_when_what_the_proposer_has_begins_in_its_own_expired_seg
 @pytest.mark.parametrize("backend", ["folder", pytest.param("s3", marks=pytest.mark.long)])
 def test_the_window_and_slots_hold_wal_and_a_rebuild_needs_it(request, backend):
     cluster = request.getfixturevalue("make_s3_cluster" if backend == "s3" else "make_cluster")(init_options=["--keep-wal-mb", "0"])
-    cluster.expect_log("replication slots that need earlier WAL")
     kid_id, _ = cluster.branch("kid")
     kid = cluster.endpoint("kid", settings={"wal_level": "logical", "autovacuum": "off"})
 

@@ -79,13 +79,6 @@ bool postmaster_is_stopping() {
   return strstr(text, "\nstopping") != nullptr;
 }
 
-// A walsender may outlive the backends, up to the shutdown checkpoint, behind which no record may come.
-bool may_write_wal() {
-  if (!g_process.active() || g_process.arena.header().auxiliary_ready.load() == 0 || is_postmaster()) return false;
-  const WalFunctions& wal = wal_functions();
-  return wal.complete() && in_production() && !(*wal.am_walsender && postmaster_is_stopping());
-}
-
 // Inserts the record and returns its end.
 uint64_t insert(const pg::AuxiliaryMessage& message) {
   const pg::AuxiliaryHead head = pg::auxiliary_head(message);
@@ -94,16 +87,8 @@ uint64_t insert(const pg::AuxiliaryMessage& message) {
   const Sha256::Digest code = pg::auxiliary_code(key, head.view(), message.content);
   constexpr size_t kPrefixSize = pg::kAuxiliaryPrefix.size() + 1;
   const auto record_head = pg::logical_message_head(kPrefixSize, head.size + message.content.size() + code.size());
-
-  const WalFunctions& wal = wal_functions();
-  wal.begin_insert();
-  wal.register_data(record_head.data(), record_head.size());
-  wal.register_data(pg::kAuxiliaryPrefix.data(), kPrefixSize);  // a literal: its zero byte is there
-  wal.register_data(head.bytes.data(), static_cast<uint32_t>(head.size));
-  if (!message.content.empty()) wal.register_data(message.content.data(), static_cast<uint32_t>(message.content.size()));
-  wal.register_data(code.data(), code.size());
-  wal.set_record_flags(kMarkUnimportant);
-  return wal.insert(kRmgrLogicalMessage, 0);
+  const ByteView prefix = as_bytes(std::string_view(pg::kAuxiliaryPrefix.data(), kPrefixSize));  // a literal: its zero byte is there
+  return insert_logical_message({record_head, prefix, head.view(), message.content, code});
 }
 
 bool same_file(int fd, const char* name) {
@@ -164,6 +149,24 @@ int carry(const char* path, int fd) {
 }
 
 }  // namespace
+
+// A walsender may outlive the backends, up to the shutdown checkpoint, behind which no record may come.
+bool may_write_wal() {
+  if (!g_process.active() || g_process.arena.header().auxiliary_ready.load() == 0 || is_postmaster()) return false;
+  const WalFunctions& wal = wal_functions();
+  return wal.complete() && in_production() && !(*wal.am_walsender && postmaster_is_stopping());
+}
+
+uint64_t insert_logical_message(std::initializer_list<ByteView> main_data) {
+  const WalFunctions& wal = wal_functions();
+  wal.begin_insert();
+  for (const ByteView part : main_data)
+    if (!part.empty()) wal.register_data(part.data(), static_cast<uint32_t>(part.size()));
+  wal.set_record_flags(kMarkUnimportant);
+  return wal.insert(kRmgrLogicalMessage, 0);
+}
+
+void flush_wal(uint64_t lsn) { wal_functions().flush(lsn); }
 
 int sync_auxiliary(int fd) {
   const int saved = errno;

@@ -14,7 +14,16 @@
 
 #pragma once
 
+#include <initializer_list>
+
+#include "base/bytes.h"
+
 namespace helium::vfs {
+
+// Whether this process may call the next two now. The first returns the record's end.
+bool may_write_wal();
+uint64_t insert_logical_message(std::initializer_list<ByteView> main_data);
+void flush_wal(uint64_t lsn);
 
 // fsync of a file or folder that is neither blocks nor WAL. 0, or -1 and errno.
 int sync_auxiliary(int fd);

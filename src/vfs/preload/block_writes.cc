@@ -51,7 +51,7 @@ int write_slot(const BlockWrite& write, const SeenBlock& seen, WriteStep step, N
     return error;
   }
   seen.cell->slot.store(*slot);
-  slots.heat(*slot).fetch_and(static_cast<uint8_t>(~kNoResidueMark), std::memory_order_relaxed);
+  slots.heat(*slot).fetch_and(static_cast<uint8_t>(~kTriedMark), std::memory_order_relaxed);
   stamp(*seen.cell);
   g_process.arena.raise_size(write.file, write.size);
   uint64_t raw = seen.cell->word.load();

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "vfs/preload/outbox.h"
 #include "vfs/preload/process.h"
 
 namespace helium::vfs {
@@ -57,14 +58,6 @@ void answer(uint32_t epoch, uint64_t lsn, uint32_t oldest_xid, uint32_t count, R
   g_process.arena.block_slots().call_keeper();
 }
 
-// The insert position steps over the header of a page that no record has reached; nobody can flush that.
-uint64_t end_of_last_record() {
-  constexpr uint64_t kWalPage = 8192, kShortHeader = 24, kLongHeader = 40;
-  const uint64_t lsn = insert_position();
-  const bool is_behind_header = lsn % kWalPage == kShortHeader || lsn % g_process.arena.header().wal_segment_bytes == kLongHeader;
-  return is_behind_header ? lsn - lsn % kWalPage : lsn;
-}
-
 void sample_primary(const Sampling& pg, uint32_t epoch) {
   int found = 0;
   VirtualXid* running = pg.running(0, false, true, 0, &found);
@@ -91,10 +84,19 @@ void sample_recovery(const Sampling& pg, uint32_t epoch) {
 
 }  // namespace
 
+// The insert position steps over the header of a page that no record has reached; nobody can flush that.
+uint64_t end_of_last_record() {
+  constexpr uint64_t kWalPage = 8192, kShortHeader = 24, kLongHeader = 40;
+  const uint64_t lsn = insert_position();
+  const bool is_behind_header = lsn % kWalPage == kShortHeader || lsn % g_process.arena.header().wal_segment_bytes == kLongHeader;
+  return is_behind_header ? lsn - lsn % kWalPage : lsn;
+}
+
 void take_sample_if_asked() {
   const uint32_t epoch = g_process.arena.header().epoch.load();
   if (g_process.arena.sample().claimed.load() == epoch) return;
-  if (process_kind() == ProcessKind::kOther || process_kind() == ProcessKind::kStartup) return;
+  const ProcessKind kind = process_kind();
+  if (kind == ProcessKind::kOther || kind == ProcessKind::kStartup || kind == ProcessKind::kArchiver) return;
   const Sampling& pg = sampling();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
   std::atomic_thread_fence(std::memory_order_seq_cst);  // the writer's has its other half here
@@ -109,7 +111,12 @@ void do_errands() {
   const int saved = errno;
   std::atomic<uint32_t>& known = g_process.arena.header().errand_pids[kind == ProcessKind::kWalWriter ? 0 : 1];
   if (known.load() != g_process.pid) known.store(g_process.pid);
-  if (sampling().is_complete && *sampling().holdoffs == 0) take_sample_if_asked();
+  if (const Sampling& pg = sampling(); pg.is_complete && *pg.holdoffs == 0) {
+    const uint32_t wait_event = **pg.wait_event;
+    take_sample_if_asked();
+    if (kind == ProcessKind::kWalWriter) empty_outbox();
+    **pg.wait_event = wait_event;
+  }
   errno = saved;
 }
 

@@ -5,6 +5,8 @@
 
 #pragma once
 
+#include <cstdint>
+
 namespace helium::vfs {
 
 // From epoll_wait, in every process.
@@ -13,5 +15,8 @@ void do_errands();
 // The write clock's sample (vfs/write_clock.h), if this is a process without transactions of its own. It may hold a buffer's
 // lock: nobody waits for one under the locks that a sample takes.
 void take_sample_if_asked();
+
+// On a primary: of all that has been inserted.
+uint64_t end_of_last_record();
 
 }  // namespace helium::vfs

@@ -22,6 +22,7 @@
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
+#include "vfs/preload/old_wal.h"
 #include "vfs/preload/place.h"
 #include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
@@ -47,8 +48,9 @@ int open_any(int directory, const char* name, int flags, mode_t mode) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const Place place(name);
     if (place.is_file()) return open_blocks(place.path, flags, mode);
-    // Who only reads WAL needs nothing of us, and may close it behind our back (fclose).
+    // Who only reads WAL is not tracked: it may close it behind our back (fclose).
     if (place.is_wal() && (flags & O_ACCMODE) != O_RDONLY) return open_wal(name, place.path, flags, mode);
+    if (const int error = place.is(PathKind::kWalFile) ? await_wal_to_read(name, place.path) : 0) return refuse(error);
     return write_plain(-1, 0, [&] { return open_plain(AT_FDCWD, place.name, flags, mode); });
   }
   return open_plain(directory, name, flags, mode);
@@ -349,6 +351,7 @@ HOOK_AS(int, stat, (const char* name, struct stat* result)) {
   const Place place(name);
   if (place.is_file()) return stat_blocks(place.path, result);
   if (place.new_version_folder() != nullptr) return refuse(ENOENT);
+  if (const int error = place.is(PathKind::kWalFile) ? await_wal_to_archive(place.path) : 0) return refuse(error);
   return REAL(stat)(place.name, result);
 }
 HOOK_ALIAS(stat64, stat)

@@ -21,6 +21,7 @@
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
+#include "vfs/preload/launcher.h"
 #include "vfs/preload/place.h"
 #include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
@@ -121,6 +122,7 @@ HOOK_AS(FILE*, fopen, (const char* name, const char* mode)) {
   if (!g_process.active() || place.is(PathKind::kRelDir)) return REAL(fopen)(place.name, mode);
   // Nothing is opened to be written, which may cut it, before it is known what it is.
   if (!only_reads(mode)) return is_ours(place) ? no_stream(EOPNOTSUPP) : REAL(fopen)(place.name, mode);
+  hold_launcher(name);
   // By open(), which sees where the name leads.
   const int fd = open(name, O_RDONLY | (strchr(mode, 'e') != nullptr ? O_CLOEXEC : 0));
   if (fd < 0) return nullptr;

@@ -345,6 +345,7 @@ ProcessKind process_kind() {
           : is("background writer") ? ProcessKind::kBackgroundWriter
           : is("checkpointer")      ? ProcessKind::kCheckpointer
           : is("startup")           ? ProcessKind::kStartup
+          : is("archiver")          ? ProcessKind::kArchiver
                                     : ProcessKind::kOther;
   return known;
 }

@@ -1,0 +1,25 @@
+#include "vfs/preload/launcher.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "vfs/preload/process.h"
+#include "vfs/preload/real.h"
+
+namespace helium::vfs {
+
+// Each process looks for this file once, before it reads any catalog, with no lock held.
+void hold_launcher(const char* name) {
+  if (name == nullptr || strcmp(name, "global/pg_internal.init") != 0) return;
+  bool (*is_launcher)();
+  void (*process_interrupts)();
+  symbol(is_launcher, "IsLogicalLauncher");
+  symbol(process_interrupts, "ProcessInterrupts");
+  while (is_launcher != nullptr && is_launcher() && REAL(access)(kLauncherHold, F_OK) == 0) {
+    usleep(50'000);
+    check_alive();
+    process_interrupts();
+  }
+}
+
+}  // namespace helium::vfs
