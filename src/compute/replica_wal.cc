@@ -124,8 +124,9 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
   return {};
 }
 
-Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient&) {
+Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
   cache_ = &cache;
+  const uint64_t distance_bytes = std::max(cache.metrics().budget_bytes / 2, WalRelay::kAheadBytes);
   limits_ = files.limits();
   if (!recovery_.checkpoint) synthetic_end_lsn_ = files.checkpoint().end_lsn;
   relay_ = std::make_unique<WalRelay>(spec_, peers_, WalRelay::Options{
@@ -133,6 +134,7 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       .from_lsn = replay_from_lsn_,
       .consistent_lsn = start_lsn(),
       .on_record = [this](const pg::WalRecordView& record) { return check_record(record); },
+      .may_send = [this, distance_bytes, &client](Lsn lsn) { return is_near_pageserver(lsn, distance_bytes, client); },
   });
   HELIUM_TRY(relay_->listen());
   read_trail_.note(LsnTrail::Clock::now(), start_lsn());
@@ -158,6 +160,15 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
     return fail(ErrorCode::kInvalid, fmt::format("the primary has raised {} to {}", pg::kServerLimitNames[i], needed[i]));
   }
   return {};
+}
+
+// Replay never waits for room, and what it writes beyond the pageserver's position cannot leave the cache: it would fill the disk.
+bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
+  const Lsn there = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
+  pageserver_lsn_ = there.bytes();
+  if (lsn > there + distance_bytes / 2) client.ask_progress({});
+  is_held_back_ = lsn > there + distance_bytes;
+  return !is_held_back_;
 }
 
 void ReplicaWal::start_anew(const Error& why) {
@@ -225,7 +236,9 @@ std::vector<StorageWait> ReplicaWal::waits() const {
   }
   const WalRelay::State relay = relay_->state();
   const Lsn replayed = std::max(relay.replayed_lsn, replay_from_lsn_);
-  if (relay.safekeeper_id == 0) {
+  if (is_held_back_) {
+    waits.push_back({"the pageserver", "replay is too far ahead of it", pageserver_lsn_.load()});
+  } else if (relay.safekeeper_id == 0) {
     waits.push_back({"WAL", relay.trouble, 0});
   } else if (!is_ready_ && replayed < start_lsn()) {
     waits.push_back({"replay", fmt::format("{} MB to go", (start_lsn() - replayed) >> 20), replayed.bytes()});

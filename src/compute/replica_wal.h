@@ -52,6 +52,7 @@ class ReplicaWal final : public WalRole {
   Result<wire::BootstrapReply> bootstrap_at_end(PageClient& client);
   Status find_checkpoint(Lsn redo, Lsn upto);
   Status check_record(const pg::WalRecordView& record);
+  bool is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client);
   Lsn replayed_lsn() const;
   void renew_lease();
   void feed_back();
@@ -64,7 +65,8 @@ class ReplicaWal final : public WalRole {
   std::stop_source stop_;
   Lease lease_;
   std::atomic<uint64_t> start_lsn_{0};
-  std::atomic<bool> is_started_{false}, is_ready_{false};
+  std::atomic<bool> is_started_{false}, is_ready_{false}, is_held_back_{false};
+  std::atomic<uint64_t> pageserver_lsn_{0};  // the furthest that it was
 
   // The thread that prepares writes them before is_started_.
   RecoveryStart recovery_;

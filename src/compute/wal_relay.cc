@@ -90,8 +90,9 @@ Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std:
   while (!stop.stop_requested() && hear(receiver) && ask_and_tell(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
     // By whole records: one may be longer than that.
+    const Lsn whole = decoder_.record_end_lsn();
     const bool wants_more = start < decoder_.fed_lsn() ||
-                            decoder_.record_end_lsn() < std::max(replayed, options_.consistent_lsn) + kAheadBytes;
+                            (whole < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(whole));
     HELIUM_ASSIGN(const ByteView wal, wants_more ? source.next() : ByteView());
     if (wal.empty()) {
       pollfd fds[] = {{receiver.fd().get(), POLLIN, 0}, {wants_more ? source.fd() : -1, POLLIN, 0}};

@@ -24,6 +24,7 @@ class WalRelay {
     Lsn from_lsn;        // a record's end; PostgreSQL needs nothing before it
     Lsn consistent_lsn;  // it may need all up to there before it replays anything
     RecordVisitor on_record;  // once for each, before PostgreSQL has it; an error ends run()
+    std::function<bool(Lsn)> may_send;  // WAL from there on; asked again soon
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 

@@ -81,6 +81,9 @@ void CacheKeeper::take_sample() {
   if (!is_asking_ || sample.epoch.load() != epoch_) return;
   is_asking_ = false;
   const std::vector<uint64_t> running(sample.running, sample.running + std::min(sample.count.load(), kProcessSlots));
+  // Replay that stands inside a record may be waiting for the very query that waits for room.
+  const bool replay_stands = in_recovery_ && !running.empty() && sample.lsn.load() == replayed_lsn_.load();
+  if (replay_stands && clock_.unserved() == 0) room_.expect_horizon(Clock::now());
   clock_.add_sample(epoch_, running, Lsn(sample.lsn.load()), sample.oldest_xid.load());
   in_recovery_ = sample.oldest_xid.load() == 0;
   if (in_recovery_) replayed_lsn_.store(sample.lsn.load());

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 
 from harness import parse_lsn, pid_alive, wait_until
-from test_cache import BUDGET, largest_size, wide_table
+from test_cache import BUDGET, wide_table
 from test_versions import INSTALLED, each_version, make_cluster_with, outer_versions_daily  # noqa: F401
 
 
@@ -101,6 +101,7 @@ def test_both_begin_amid_open_transactions_and_are_never_promoted(make_cluster_w
         for endpoint in (standby, static):
             assert numbers(endpoint) == [1, 6] and endpoint.sql("TABLE short") == [(7,)]
             assert endpoint.sql("TABLE pg_replication_slots") == []
+            assert not list((endpoint.folder / "cache" / "base" / "1").glob("*")), "recovery has listed every database"
             check_stays_read_only(endpoint)
         with pytest.raises(psycopg.errors.LockNotAvailable):
             standby.sql("SET lock_timeout = 10; TABLE locked")
@@ -356,7 +357,40 @@ def test_both_read_and_replay_many_times_their_cache(make_cluster_with, version)
     for endpoint in [following, *others]:
         for _ in range(2):  # the first writes hints
             assert endpoint.value("SELECT sum(i) FROM t") == sum(range(2, 30002))
-        assert largest_size(endpoint) <= 2 * BUDGET and endpoint.status()["restarts"] == 0, endpoint.name
+        wait_until(lambda: endpoint.metric("cache_size_bytes") <= BUDGET, 120, f"the budget of {endpoint.name}")  # replay does not wait
+        assert endpoint.status()["restarts"] == 0
+
+
+@pytest.mark.long
+def test_a_query_that_replay_waits_for_gets_room(cluster):
+    cluster.expect_log("beyond its budget")
+    main = cluster.endpoint(settings={"autovacuum": "off"})
+    with main.connect() as session:
+        wide_table(session, "t", 1500)
+    main.sql("CHECKPOINT")
+    standby = standby_of(cluster, settings={"shared_buffers": "1MB", "max_standby_streaming_delay": -1}, options=["--cache-size", "4MB"])
+    with standby.connect(autocommit=False) as reader:
+        reader.execute("SET max_parallel_workers_per_gather = 0; LOCK t IN ACCESS SHARE MODE")
+        main.sql("DROP TABLE t")
+        wait_until(lambda: standby.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), what="replay to wait")
+        assert reader.execute("SELECT count(*) FROM t").fetchone() == (15000,)  # which writes hints
+    catch_up(standby, main)
+
+
+@pytest.mark.long
+def test_replay_does_not_run_far_ahead_of_the_pageserver(cluster):
+    main = cluster.endpoint(settings={"autovacuum": "off"})
+    standby = standby_of(cluster, options=["--cache-size", "16MB"])
+    segment = "SELECT pg_logical_emit_message(true, '', ''), pg_switch_wal()"
+    with main.connect() as session:
+        session.execute(segment)
+        catch_up(standby, main)
+        with frozen(cluster.pid("pageserver")):
+            for _ in range(3):
+                session.execute(segment)
+            wait_until(lambda: "too far ahead" in standby.status()["waiting_for"], what="a word of the wait")
+            wait_until(lambda: standby.status()["standby"]["lag_bytes"] > 0, what="lag")
+    catch_up(standby, main)
 
 
 @pytest.mark.long
