@@ -35,7 +35,7 @@ void PageCarrier::run(const std::stop_token& stop) {
   for (auto pause = 0ms; !bell.wait_for(lock, stop, pause, [&] { return stop.stop_requested(); });) {
     const bool has_wal_writer = arena_.header().errand_pids[0].load() != 0;
     evictor_.expect_carrier(has_wal_writer);
-    pause = is_eager_ || evictor_.census().to_carry > 0 ? 20ms : 200ms;
+    pause = is_eager_ || !has_wal_writer || evictor_.census().to_carry > 0 ? 20ms : 200ms;
     const Batch batch = has_wal_writer && is_needed() ? choose() : Batch();
     if (batch.empty()) continue;
     const Status carried = carry(batch, stop);
