@@ -1,4 +1,4 @@
-add_component(vfs DEPS base io pg FUZZED path_map.cc)
+add_component(vfs DEPS base io pg FUZZED path_map.cc cache_manifest.cc hot_blocks.cc)
 
 # The library that LD_PRELOAD puts into PostgreSQL: C-level needs only, no names but the calls it replaces.
 add_library(helium_vfs SHARED preload/read_only.cc

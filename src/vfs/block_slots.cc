@@ -11,10 +11,14 @@ std::optional<uint32_t> BlockSlots::take(Need need, Owner owner, Heat first_heat
     if (count <= left_by(need)) return {};
   } while (!head().free.compare_exchange_weak(count, count - 1));
   const uint32_t slot = take_bit();
-  heat(slot).store(first_heat, std::memory_order_relaxed);
-  owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
+  assign(slot, owner, first_heat);
   if (count == kLowMargins * head().margin.load(std::memory_order_relaxed)) call_keeper();
   return slot;
+}
+
+void BlockSlots::assign(uint32_t slot, Owner owner, Heat first_heat) const {
+  heat(slot).store(first_heat, std::memory_order_relaxed);
+  owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
 }
 
 // Who has lowered the count finds one.

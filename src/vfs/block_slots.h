@@ -55,6 +55,7 @@ class BlockSlots {
   uint32_t left_by(Need need) const { return static_cast<uint32_t>(need) * head().margin.load(std::memory_order_relaxed); }
 
   std::optional<uint32_t> take(Need need, Owner owner, Heat heat) const;
+  void assign(uint32_t slot, Owner owner, Heat heat) const;  // one that the caller has
   void give(uint32_t slot) const;
   Owner owner(uint32_t slot) const;
 

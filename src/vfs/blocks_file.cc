@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
 #include <vector>
 
 #include "vfs/arena.h"
@@ -27,7 +28,27 @@ Status whole_block(ssize_t moved, const char* what) {
 
 }  // namespace
 
+Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
+  if (end > slots_.capacity()) return fail(ErrorCode::kNoSpace, "the shared arena is too small for the kept cache");
+  fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CLOEXEC));
+  if (!fd_) return fail_errno("open the kept blocks", errno);
+  holes_ = std::move(holes);
+  slots_.head().end.store(size_ = end_ = end);
+  for (const auto& [first, count] : holes_) size_ -= count;
+  return {};
+}
+
+Status BlocksFile::finish(uint32_t end, const Holes& holes) {
+  if (ftruncate(fd_.get(), slot_bytes(end)) != 0) return fail_errno("shorten the cache's blocks", errno);
+  // Each may take a millisecond. One that is not made costs its room, no more.
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(5);
+  for (const auto& [first, count] : holes)
+    if (std::chrono::steady_clock::now() < deadline) punch(fd_.get(), first, count);
+  return fdatasync(fd_.get()) == 0 ? Status() : fail_errno("write the cache's blocks to the disk", errno);
+}
+
 Status BlocksFile::create(int cache_dir_fd) {
+  if (fd_) return {};
   fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
   if (!fd_) return fail_errno("create the cache's blocks", errno);
   // Where a file system copies on write, overwriting would need room.

@@ -19,7 +19,12 @@ namespace helium::vfs {
 class BlocksFile {
  public:
   explicit BlocksFile(BlockSlots slots) : slots_(slots) {}
-  Status create(int cache_dir_fd);
+  using Holes = std::map<uint32_t, uint32_t>;  // first slot, how many
+
+  Status adopt(int cache_dir_fd, uint32_t end, Holes holes);  // a file that is there; none of its slots is free
+  Status create(int cache_dir_fd);                            // unless one was adopted
+  // The last call: gives all other room back, and makes the file durable.
+  Status finish(uint32_t end, const Holes& holes);
 
   uint32_t size() const { return size_.load(); }  // slots that have room
   uint32_t end() const { return end_.load(); }    // and the holes between them
@@ -36,7 +41,7 @@ class BlocksFile {
   const BlockSlots slots_;
   Fd fd_;
   std::atomic<uint32_t> size_ = 0, end_ = 0;
-  std::map<uint32_t, uint32_t> holes_;  // first slot, how many
+  Holes holes_;
 };
 
 }  // namespace helium::vfs

@@ -139,7 +139,8 @@ Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSize
       done += here;
     }
   }
-  if (init) HELIUM_TRY(make_unlogged_main(named.key, *init, init_pages));
+  HELIUM_ASSIGN(const bool is_complete, adopt(named.key, init.has_value()));
+  if (!is_complete) HELIUM_TRY(make_unlogged_main(named.key, *init, init_pages));
   relation.flags.fetch_or(kFlagResolved);
   return {};
 }

@@ -32,8 +32,9 @@ struct FillTicket {
 class CacheFiles {
  public:
   CacheFiles(Arena arena, int cache_dir_fd, const BlocksFile& blocks, const Residues& residues, const Evictor& evictor,
-             DiskRoom& room)
-      : arena_(arena), cache_dir_fd_(cache_dir_fd), blocks_(blocks), residues_(residues), evictor_(evictor), room_(room) {}
+             DiskRoom& room, KeptCache& kept)
+      : arena_(arena), cache_dir_fd_(cache_dir_fd), blocks_(blocks), residues_(residues), evictor_(evictor), room_(room),
+        kept_(kept) {}
 
   Status make_folders();
   Status make_tablespace(uint32_t oid, const std::string& location, const std::string& link_path);
@@ -63,12 +64,18 @@ class CacheFiles {
   Status write_with_residue(const FillTicket& ticket, uint32_t slot, ByteView page);
   Status make_unlogged_main(const EntryKey& relation, uint32_t nblocks, const InitPages& init_pages);
 
+  // What an adopted cache has of a relation whose logged files are made. False: it is unlogged, and starts empty.
+  Result<bool> adopt(const EntryKey& relation, bool is_unlogged);
+  void adopt_logged(const KeptRelation& kept);
+  Status adopt_unlogged(const KeptRelation& kept);
+
   const Arena arena_;
   const int cache_dir_fd_;
   const BlocksFile& blocks_;
   const Residues& residues_;
   const Evictor& evictor_;
   DiskRoom& room_;
+  KeptCache& kept_;
   std::mutex known_mutex_;  // one relation becomes known, or is forgotten, at a time
 };
 

@@ -8,6 +8,14 @@
 
 namespace helium::vfs {
 
+enum class PrewarmState : uint8_t { kNone, kRunning, kDone, kFull };
+struct PrewarmProgress {
+  PrewarmState state{};
+  uint64_t listed = 0;   // blocks
+  uint64_t done = 0;     // of those
+  uint64_t fetched = 0;  // of those; the others were here, or are gone
+};
+
 // Counters since the start; hits are not counted (they do not leave the PostgreSQL process).
 struct CacheMetrics {
   uint64_t requests = 0;           // mailbox requests answered
@@ -39,6 +47,9 @@ struct CacheMetrics {
   uint64_t chunks_folded = 0;
   uint64_t stress_compared = 0;
   uint64_t stress_differences = 0;
+
+  uint64_t adopted_bytes = 0;  // at a warm start
+  PrewarmProgress prewarm;
 };
 
 }  // namespace helium::vfs

@@ -16,10 +16,12 @@
 #include "vfs/arena.h"
 #include "vfs/cache_files.h"
 #include "vfs/cache_keeper.h"
+#include "vfs/cache_packing.h"
 #include "vfs/cache_stress.h"
 #include "vfs/disk_room.h"
 #include "vfs/file_names.h"
 #include "vfs/page_carrier.h"
+#include "vfs/prewarmer.h"
 #include "vfs/request_server.h"
 
 namespace helium::vfs {
@@ -133,6 +135,31 @@ class Server final : public CacheServer {
   const CacheInspector& inspector() const override { return inspector_; }
   Lsn replayed_lsn() const override { return keeper_.replayed_lsn(); }
 
+  // --- from one life to the next ---
+
+  Status adopt(KeptFolder kept) override {
+    if (options_.budget_bytes != 0) HELIUM_TRY(kept.cut(options_.budget_bytes / kBlockSize));
+    HELIUM_TRY(kept.move_to(cache_dir_.get()));
+    HELIUM_TRY(blocks_.adopt(cache_dir_.get(), kept.end(), kept.layout().holes));
+    kept_.adopt(std::move(kept));
+    adopted_bytes_ = uint64_t{blocks_.size()} * kBlockSize;
+    return {};
+  }
+
+  Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) override {
+    if (is_damaged_) return fail(ErrorCode::kIo, "the kernel could not write the cache's blocks");
+    release_wal_reserve(cache_dir_.get(), options_.wal_reserve_bytes);  // room for the manifest
+    HELIUM_ASSIGN(auto relations, relations_to_keep(arena_, inspector_, kept_));
+    return write_kept_folder(folder, seal, unlogged_lsn, std::move(relations), blocks_, cache_dir_.get(),
+                             options_.packing_moves_max);
+  }
+
+  Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t most_bytes) const override {
+    HELIUM_ASSIGN(const auto relations, relations_to_keep(arena_, inspector_, kept_));
+    return choose_hot_blocks(timeline, relations, most_bytes);
+  }
+  void prewarm(HotBlocks hot) override { prewarmer_.start(source_, std::move(hot)); }
+
   // --- the end ---
 
   void fence() override {
@@ -158,6 +185,7 @@ class Server final : public CacheServer {
   }
   void stop() override {
     carrier_.stop();
+    prewarmer_.stop();
     keeper_.stop();
     requests_.stop();
   }
@@ -169,6 +197,8 @@ class Server final : public CacheServer {
     requests_.add_metrics(metrics);
     keeper_.add_metrics(metrics);
     stress_.add_metrics(metrics);
+    metrics.adopted_bytes = adopted_bytes_;
+    metrics.prewarm = prewarmer_.progress();
     metrics.arena_bytes_used = arena_.bytes_used();
     metrics.wal_writes = arena_.header().wal_seq.load();
     metrics.wal_syncs = arena_.header().wal_syncs.load();
@@ -182,7 +212,8 @@ class Server final : public CacheServer {
   }
 
   CacheKeeper::Options keeper_options() {
-    CacheKeeper::Options keeper{.patience = options_.patience, .stress = {}, .on_damaged = [this] { fence(), kill_all(); }};
+    CacheKeeper::Options keeper{
+        .patience = options_.patience, .stress = {}, .on_damaged = [this] { is_damaged_ = true, fence(), kill_all(); }};
     if (options_.stress) keeper.stress = [this] { stress_.drop_all(*source_); };
     return keeper;
   }
@@ -192,15 +223,19 @@ class Server final : public CacheServer {
   const Fd cache_dir_;
   const Arena arena_ = mapping_.arena();
   PageSource* source_ = nullptr;
+  uint64_t adopted_bytes_ = 0;
+  std::atomic<bool> is_damaged_ = false;
   WalWords wal_{arena_.header()};
   BlocksFile blocks_{arena_.block_slots()};
   const CacheInspector inspector_{arena_, blocks_};
   Residues residues_;
-  Evictor evictor_{arena_, blocks_, residues_};
+  KeptCache kept_{arena_.block_slots()};
+  Evictor evictor_{arena_, blocks_, residues_, kept_};
   DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, blocks_, evictor_};
   Outbox outbox_{arena_.header(), cache_dir_.get()};
   PageCarrier carrier_{arena_, blocks_, evictor_, room_, outbox_, options_.stress != nullptr};
-  CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_};
+  CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_, kept_};
+  Prewarmer prewarmer_{arena_, files_, inspector_, blocks_, evictor_, room_};
   CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
   CacheKeeper keeper_{arena_, blocks_, residues_, evictor_, room_, keeper_options()};
   RequestServer requests_{arena_, files_, room_, {options_.workers, options_.readahead_blocks_max}};

@@ -5,7 +5,7 @@
 //   needed) the blocks: "base/5/16384_vm.1" of the data directory is an empty file there, its bytes are in `cache_dir`/blocks.
 //   Both folders exist and cache_dir is empty when create() is called; paths may be relative to the cwd.
 //   The maker of pgdata makes base/N for every database; the cache makes its own folders by itself.
-// Ownership: destroy it after PostgreSQL has ended; the arena and the cache files are worthless afterwards.
+// Ownership: destroy it after PostgreSQL has ended; the arena and the cache files are worthless afterwards, but for keep().
 // Errors: a failed fetch is logged once, the process that waits gets EIO.
 // Threads: every method may be called from any thread. start() runs its own.
 // Format: docs/formats/compute_shared_memory.md, states and rules: docs/file_layer.md.
@@ -32,6 +32,8 @@
 #include "pg/rel.h"
 #include "vfs/cache_inspector.h"
 #include "vfs/cache_metrics.h"
+#include "vfs/hot_blocks.h"
+#include "vfs/kept_cache.h"
 #include "vfs/outbox.h"
 #include "vfs/page_source.h"
 #include "vfs/wal_request.h"
@@ -55,6 +57,7 @@ struct CacheOptions {
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // room on disk that is kept for WAL
   uint64_t budget_bytes = 0;                    // of blocks on the disk; 0: a quarter of what is free
   std::chrono::milliseconds patience{10'000};   // so long writers wait for storage to have what fills the cache; then it grows
+  uint32_t packing_moves_max = 32768;           // so many blocks keep() may move into gaps
   ComparePages stress;                          // if set: cache_stress.h
   int workers = 4;                              // threads that answer requests
   uint32_t readahead_blocks_max = 64;
@@ -104,6 +107,14 @@ class CacheServer {
   virtual const CacheInspector& inspector() const = 0;
   // Of a server in recovery: where replay was at the last sample, which is taken each second. Invalid before the first.
   virtual Lsn replayed_lsn() const = 0;
+
+  // --- from one life to the next: docs/warm_start.md ---
+  // Before start(); the caller has checked the seal. After an error the cache is empty, and works.
+  virtual Status adopt(KeptFolder kept) = 0;
+  // After a clean shutdown of PostgreSQL and stop(). `folder` is on the cache's file system.
+  virtual Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
+  virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t most_bytes) const = 0;
+  virtual void prewarm(HotBlocks hot) = 0;  // once, from the thread that calls stop(); in the background
 
   // --- the end ---
   virtual void fence() = 0;      // every PostgreSQL process kills itself at its next call into the file layer

@@ -27,7 +27,7 @@ uint64_t DiskRoom::free_bytes() const {
 
 Status DiskRoom::start(uint64_t budget_bytes) {
   const std::lock_guard lock(mutex_);
-  const uint64_t free = free_bytes();
+  const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // as without an adopted cache
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)

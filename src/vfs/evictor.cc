@@ -123,6 +123,7 @@ bool Evictor::visit(uint32_t slot, Take take) {
 bool Evictor::end_turn() {
   hand_ = 0;
   census_ = std::exchange(counting_, {});
+  census_.stay[static_cast<size_t>(Verdict::kUnlogged)] += kept_.unlogged_slots();
   cools_ = census_.is_too_hot(file_.size() - std::min(file_.size(), kFullMargins * arena_.block_slots().head().margin.load()));
   const Clock::time_point now = Clock::now();
   ages_ = now - aged_at_ >= kUnreadGrace || census_.unread > file_.size() / 2;
@@ -135,7 +136,8 @@ uint32_t Evictor::evict(uint32_t slots, Take take) {
   const Clock::time_point began = Clock::now();
   if (take == Take::kCold && began < rests_until_) return 0;
   has_changed_ |= hand_ != 0;  // behind the hand, since the last call
-  uint32_t freed = 0;
+  uint32_t freed = kept_.give_up(slots);  // what nobody has asked for since the start is the coldest
+  evicted_ += freed;
   for (int turns = 0; freed < slots;) {
     if (hand_ < file_.end()) {
       freed += visit(hand_++, take);
@@ -173,6 +175,7 @@ void Evictor::count() {
   }
   const std::lock_guard lock(mutex_);
   census_ = census;
+  census_.stay[static_cast<size_t>(Verdict::kUnlogged)] += kept_.unlogged_slots();
   for (size_t i = 0; i < census.stay.size(); ++i)
     counting_.stay[i] = std::min(counting_.stay[i], census.stay[i]);  // the hand may have rested long
 }

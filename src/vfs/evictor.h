@@ -1,7 +1,7 @@
 // Evictor: a hand that goes round the slots and frees those of cold blocks that may leave (eviction.h). Memory only, but for
 // reading the page of a block that leaves with a residue. It waits for nobody.
 //
-// Ownership: arena, file and residues outlive it. Threads: any.
+// Ownership: what it is given outlives it. Threads: any.
 
 #pragma once
 
@@ -15,6 +15,7 @@
 
 #include "vfs/blocks_file.h"
 #include "vfs/eviction.h"
+#include "vfs/kept_cache.h"
 #include "vfs/residues.h"
 
 namespace helium::vfs {
@@ -29,7 +30,8 @@ std::optional<Resident> resident_of(const Arena& arena, uint32_t slot);
 
 class Evictor {
  public:
-  Evictor(Arena arena, const BlocksFile& file, Residues& residues) : arena_(arena), file_(file), residues_(residues) {}
+  Evictor(Arena arena, const BlocksFile& file, Residues& residues, KeptCache& kept)
+      : arena_(arena), file_(file), residues_(residues), kept_(kept) {}
 
   enum class Take : uint8_t { kCold, kAny };
   // Frees up to so many slots, and says how many. Fewer: a whole turn found no more.
@@ -76,6 +78,7 @@ class Evictor {
   const Arena arena_;
   const BlocksFile& file_;
   Residues& residues_;
+  KeptCache& kept_;
   std::atomic<uint64_t> horizon_lsn_ = 0, evicted_ = 0, evicted_unsettled_ = 0, evicted_carried_ = 0;
   std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
 
