@@ -116,10 +116,14 @@ struct EndpointSetOptions {
 // What is stored of it; in force from its next start on.
 Status set_endpoint(const EndpointSetOptions& options);
 // take_over: also when another endpoint serves the branch, which is ended by it.
-Status start_endpoint(const std::string& name, bool take_over);
+struct StartWarmth {
+  bool cold = false;
+  bool prewarm = false;
+};
+Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth);
 // One endpoint of each branch: the one that ran, else the first by name. A branch that is served is left alone.
 Status start_all_endpoints();
-Status restart_endpoint(const std::string& name, StopMode mode);
+Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth);
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy);
 Status endpoint_status(const std::string& name, bool as_json);
 Status list_endpoints(const std::string& tenant_id, bool as_json);

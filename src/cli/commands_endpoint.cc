@@ -131,10 +131,18 @@ Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterI
   return want(cluster, *endpoint, storage);
 }
 
+std::vector<std::string> agent_flags(StartWarmth warmth) {
+  std::vector<std::string> flags;
+  if (warmth.cold) flags.push_back("--cold");
+  if (warmth.prewarm) flags.push_back("--prewarm");
+  return flags;
+}
+
 enum class WhenServed { kRefuse, kTakeOver, kLeaveAlone };
 
 // `begun` is set before others may end for its sake.
-Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_served, std::optional<Endpoint>& begun) {
+Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth,
+                std::optional<Endpoint>& begun) {
   constexpr int kPortAttempts = 3;
   bool takes_over = false;
   for (int attempt = 1;; ++attempt) {
@@ -163,6 +171,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         if (attempt == 1) say("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version, to_string(endpoint.timeline));
         HELIUM_TRY(prepare_timeline(cluster, endpoint));
         HELIUM_TRY(take_ports(cluster, endpoint));
+        make_room_to_launch(cluster, endpoint);
         takes_over |= !holders.empty();
         // Until it has the branch, another one is wanted.
         HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : want(cluster, endpoint, storage));
@@ -170,7 +179,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         HELIUM_TRY(stop_starting(cluster, endpoint, holders));
         const bool somebody_is_left =
             std::ranges::any_of(holders, [](const Holder& holder) { return holder.state != ComputeState::kStarting; });
-        HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, somebody_is_left));
+        HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, somebody_is_left, agent_flags(warmth)));
       }
     }
     const Status ready = wait_for_compute(cluster, endpoint, compute);
@@ -193,9 +202,9 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
 }
 
 // Starts it, if it does not run, and waits until it takes connections. `when_served`: by another endpoint of its branch.
-Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served) {
+Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth = {}) {
   std::optional<Endpoint> begun;
-  Status started = bring_up(cluster, name, when_served, begun);
+  Status started = bring_up(cluster, name, when_served, warmth, begun);
   if (!started && begun) start_the_ended(cluster, *begun);
   return started;
 }
@@ -348,7 +357,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
   return check_running_settings(cluster, before);
 }
 
-Status start_endpoint(const std::string& name, bool take_over) {
+Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
   if (take_over && !endpoint.writes()) {
@@ -356,7 +365,7 @@ Status start_endpoint(const std::string& name, bool take_over) {
                                                  "create NAME --branch-name {}', and start that with --take-over",
                                                  name, endpoint.branch_name));
   }
-  return start_one_endpoint(cluster, name, take_over ? WhenServed::kTakeOver : WhenServed::kRefuse);
+  return start_one_endpoint(cluster, name, take_over ? WhenServed::kTakeOver : WhenServed::kRefuse, warmth);
 }
 
 Status start_all_endpoints() {
@@ -424,10 +433,10 @@ Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
   return destroy ? destroy_endpoint(cluster, name) : no_longer_want(cluster, name);
 }
 
-Status restart_endpoint(const std::string& name, StopMode mode) {
+Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   HELIUM_TRY(end_compute(cluster, name, mode));  // it stays wanted: should it not start now, 'helium start' tries again
-  return start_endpoint(name, false);
+  return start_endpoint(name, false, warmth);
 }
 
 Status list_endpoints(const std::string& tenant_id, bool as_json) {

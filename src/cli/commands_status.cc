@@ -71,6 +71,14 @@ void print_position(json& status) {
   if (status["lease_valid_until"] != "") say("lease        until {}", shown(status["lease_valid_until"]));
 }
 
+void print_warmth(json& start, json& prewarm) {
+  if (start["warm"] == true) say("start        warm, with {} of blocks", shown_size(start["adopted_bytes"]));
+  else say("start        cold: {}", shown(start["why_cold"]));
+  if (prewarm["state"] == "none") return;
+  say("prewarm      {}: {} of {} blocks", prewarm["state"] == "full" ? "ended, the cache is full enough" : shown(prewarm["state"]),
+      shown(prewarm["done_blocks"]), shown(prewarm["listed_blocks"]));
+}
+
 void print_endpoint_status(json status) {
   const auto absence = [](json& peer) { return peer["connected"] == false ? ", not connected" : ""; };
   json& pageserver = status["pageserver"];
@@ -79,6 +87,7 @@ void print_endpoint_status(json status) {
   say("state        {}", shown(status["status"]));
   say("pageserver   {} at {}{}", shown(pageserver["id"]), shown(pageserver["address"]), absence(pageserver));
   if (!status.contains("lsn")) return;
+  if (status["start"].is_object()) print_warmth(status["start"], status["prewarm"]);
   print_position(status);
   for (json& each : status["safekeepers"]) say("safekeeper   {} has {}{}", shown(each["id"]), shown(each["flush_lsn"]), absence(each));
   if (status["waiting_for"] != "") say("waiting for  {}", shown(status["waiting_for"]));

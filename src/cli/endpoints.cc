@@ -379,7 +379,17 @@ bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint) {
   return fs::exists(cluster.endpoint_files(endpoint.name).folder / kElectedFile, ignored);
 }
 
-Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over) {
+void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
+  constexpr uintmax_t kLeastBytes = 64 << 10;
+  const fs::path kept = cluster.endpoint_files(endpoint.name).folder / "kept_cache";
+  std::error_code error;
+  if (fs::space(kept, error).available >= kLeastBytes || error) return;
+  fs::remove_all(kept, error);
+  if (!error) say("the disk is full: the kept cache of endpoint {} goes, and unlogged tables start empty", endpoint.name);
+}
+
+Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                       const std::vector<std::string>& flags) {
   HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
   const DaemonFiles files = cluster.endpoint_files(endpoint.name);
   LaunchedCompute launched;
@@ -388,6 +398,7 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   if (error) launched.log_from = 0;
   for (const char* of_an_earlier_run : {kTakerFile, kElectedFile}) fs::remove(files.folder / of_an_earlier_run, error);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
+  argv.insert(argv.end(), flags.begin(), flags.end());
   Fd leash_end;
   if (takes_over) {
     argv.push_back("--take-over");

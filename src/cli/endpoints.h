@@ -107,7 +107,10 @@ struct LaunchedCompute {
   uintmax_t log_from = 0;
   Fd leash;
 };
-Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over);
+Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                       const std::vector<std::string>& flags = {});
+// On a disk without room for its registration and log, removes the cache that a stopped one has kept, and says so.
+void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint);
 // Whether one that was launched with `takes_over` was elected, though it may have failed since: the other one is ended by that.
 bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint);
 // Returns when PostgreSQL takes connections.

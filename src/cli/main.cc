@@ -369,16 +369,24 @@ void add_endpoint_commands(CommandLine& line) {
   CLI::Option* every = command->add_flag("--all", all, "one endpoint of each branch: the one that ran last")->excludes(which);
   static bool take_over = false;
   command->add_flag("--take-over", take_over, "end the endpoint that serves the branch now, if there is one")->excludes(every);
+  static StartWarmth warmth;
+  const auto add_warmth = [](CLI::App* to) {
+    return std::array{
+        to->add_flag("--cold", warmth.cold, "drop the cache that the last stop has kept; unlogged tables start empty"),
+        to->add_flag("--prewarm", warmth.prewarm, "fetch the blocks that were hot on this branch or its parent")};
+  };
+  for (CLI::Option* flag : add_warmth(command)) flag->excludes(every);
   command->callback([&line] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
-    line.action = [] { return all ? start_all_endpoints() : start_endpoint(name, take_over); };
+    line.action = [] { return all ? start_all_endpoints() : start_endpoint(name, take_over, warmth); };
   });
 
   static StopMode mode = StopMode::kFast;
   command = add_command(*group, "restart", "stop it and start it, with what 'endpoint set' changed");
   command->add_option("name", name, "the endpoint")->required();
   add_mode(command, mode);
-  command->callback([&line] { line.action = [] { return restart_endpoint(name, mode); }; });
+  add_warmth(command);
+  command->callback([&line] { line.action = [] { return restart_endpoint(name, mode, warmth); }; });
 
   static bool destroy = false;
   command = add_command(*group, "stop", "stop an endpoint");

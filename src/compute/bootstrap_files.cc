@@ -12,6 +12,7 @@
 #include "compute/auxiliary_files.h"
 #include "compute/data_directory.h"
 #include "io/durable_file.h"
+#include "pg/cache_notes.h"
 #include "pg/slot_file.h"
 
 namespace helium::compute {
@@ -54,6 +55,8 @@ Status BootstrapFiles::add(const wire::BootstrapPiece& piece) {
   HELIUM_TRY(check_auxiliary_path(piece.path, piece.file_size));
   if (piece.path == pg::kArchivePositionFile) needs_.archive_lsn = ByteReader(piece.content).lsn();
   if (piece.path == pg::kOwnSubscriptionsFile) needs_.owns_subscriptions = true;
+  if (piece.path == pg::kCacheTokenFile) needs_.cache_token = ByteReader(piece.content).u64();
+  if (piece.path == pg::kHotBlocksFile) needs_.hot_blocks = piece.content;
   bool keep = kind != pg::AuxiliaryKind::kNote;
   if (kind == pg::AuxiliaryKind::kSlot) HELIUM_TRY(take_slot(piece, keep));
   if (!keep) return {};

@@ -336,6 +336,7 @@ void Compute::look_for_readiness() {
   }
   if (!life()->role().is_ready()) return;
   life()->role().on_ready();
+  life()->prewarm();
   ready_ = true;
   was_ready_ = true;
   refusals_ = 0;

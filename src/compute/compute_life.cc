@@ -61,6 +61,7 @@ Status ComputeLife::prepare() {
   phases_.bootstrapped_ms = since();
 
   HELIUM_TRY(files_.write(bootstrap, role_->recovery(), services_.client(), services_.cache()));
+  warm_.adopt(bootstrap.lsn, files_.needs(), services_.cache());
   HELIUM_TRY(services_.start(bootstrap, *role_));
   HELIUM_TRY(role_->start(files_, services_.cache(), services_.client()));
   phases_.prepared_ms = since();
@@ -99,6 +100,7 @@ void ComputeLife::end() {
   if (!end_descendants(kEndSeconds)) log::error("some PostgreSQL processes cannot be killed");
   role_->stop();
   services_.stop();
+  if (const std::optional<vfs::CacheSeal> seal = role_->seal()) warm_.keep(*seal, services_.cache());
 }
 
 }  // namespace helium::compute

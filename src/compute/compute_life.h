@@ -3,6 +3,7 @@
 //   WalRole     where it starts, what it reads at, what it makes durable
 //   LocalFiles  the data directory and the settings
 //   Services    the cache and its way to the pageserver
+//   WarmStart   what it takes over of an earlier life's cache, and leaves to the next
 //
 // prepare() makes what is local and may fail, claims the timeline, bootstraps, writes the data directory and starts the file
 // layer. The caller then spawns postgres with command() from the main thread. end() undoes all of it. After a crash, a life is
@@ -27,6 +28,7 @@
 #include "compute/peers.h"
 #include "compute/primary_wal.h"
 #include "compute/services.h"
+#include "compute/warm_start.h"
 
 namespace helium::compute {
 
@@ -53,6 +55,8 @@ class ComputeLife {
   }
   bool interception_proven() const { return services_.cache().interception_proven(); }
   const KeptSettings& kept_settings() const { return files_.kept_settings(); }
+  const std::string& why_cold() const { return warm_.why_cold(); }
+  void prewarm() { warm_.prewarm(files_.needs(), services_.cache()); }  // once, from the main thread
   // How long prepare() took, for the log.
   struct Phases {
     double elected_ms = 0;       // since prepare() began
@@ -72,7 +76,7 @@ class ComputeLife {
   void on_stopped();
   // Every PostgreSQL process is as good as dead afterwards; any thread.
   void kill_postgres() { services_.kill_postgres(); }
-  // Kills what is left, stops all threads.
+  // Kills what is left, stops all threads. After a clean stop the cache is kept.
   void end();
 
   WalRole& role() const { return *role_; }
@@ -99,6 +103,7 @@ class ComputeLife {
 
   LocalFiles files_{spec_};
   Services services_{spec_};
+  WarmStart warm_{spec_};
   std::unique_ptr<WalRole> role_;
 };
 

@@ -94,6 +94,22 @@ Result<vfs::FreeRoom> free_room(const fs::path& folder) {
   return free;
 }
 
+// From its end; unlogged tables go last, and only if that helps.
+Status shrink_kept_cache(const fs::path& endpoint_dir) {
+  constexpr uint32_t kStepSlots = 1024;
+  Result<vfs::KeptFolder> kept = vfs::KeptFolder::open(endpoint_dir / kKeptCache);
+  while (kept) {
+    HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
+    const uint32_t end = kept->end();
+    if (vfs::may_start(free) || !vfs::may_start({free.bytes + uint64_t{end} * vfs::kBlockSize, free.files})) return {};
+    if (kept->cut(end - std::min(end, kStepSlots)) && kept->end() < end) continue;
+    log::warn("the disk is full: the kept cache goes, and unlogged tables start empty", {{"free_bytes", free.bytes}});
+    break;
+  }
+  discard_kept_cache(endpoint_dir);
+  return {};
+}
+
 // What a start needs.
 Status check_room(const fs::path& endpoint_dir) {
   HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
@@ -164,8 +180,15 @@ Status make_empty_folders(const fs::path& endpoint_dir) {
     if (made || made.error().code != ErrorCode::kNoSpace) return made;  // a quota may leave less than the disk has
   }
   remove_earlier_lives(endpoint_dir, [] { return true; });
+  HELIUM_TRY(shrink_kept_cache(endpoint_dir));
   HELIUM_TRY(check_room(endpoint_dir));
   return begin_anew(endpoint_dir);
+}
+
+void discard_kept_cache(const fs::path& endpoint_dir) {
+  const Result<vfs::FreeRoom> free = free_room(endpoint_dir);
+  if (!free || vfs::trash_goes_first(*free) || !put_aside(endpoint_dir, kKeptCache))
+    remove_while(endpoint_dir / kKeptCache, [] { return true; });
 }
 
 Result<uint64_t> free_disk_bytes(const fs::path& folder) {

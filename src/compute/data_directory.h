@@ -3,6 +3,7 @@
 // Layout, relative to the endpoint's folder (which is the working directory):
 //   pgdata/   PostgreSQL's data directory: all that is not blocks
 //   cache/    the blocks, filled lazily by the file layer
+//   kept_cache/  from a clean stop to the next start: vfs/kept_cache.h
 // What stands in pgdata: the folders that PostgreSQL expects, the small files of the pageserver's answer, pg_control
 // saying "shut down cleanly at X", the WAL segment with the synthetic checkpoint at X, and the configuration.
 // Nothing is synced: a compute that crashes is written anew.
@@ -29,11 +30,13 @@ namespace helium::compute {
 
 inline constexpr const char* kPgdata = "pgdata";
 inline constexpr const char* kCache = "cache";
+inline constexpr const char* kKeptCache = "kept_cache";
 
 // Moves pgdata and cache of an earlier life aside (into `trash`, which remove_trash empties at leisure) and makes
 // both anew, empty, mode 0700. On a disk that has little room all of that is removed first, where it lies. kNoSpace: there is
-// too little even so (vfs/disk_room.h); the message is for the user.
+// too little even so (vfs/disk_room.h); the message is for the user. A kept cache makes way as far as need be.
 Status make_empty_folders(const std::filesystem::path& endpoint_dir);
+void discard_kept_cache(const std::filesystem::path& endpoint_dir);
 // Removes what make_empty_folders put aside; may take long for a large cache. `stop` ends it between two files; the
 // next life goes on with it.
 void remove_trash(const std::filesystem::path& endpoint_dir, const std::atomic<bool>& stop);

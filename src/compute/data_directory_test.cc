@@ -124,7 +124,7 @@ TEST_F(FilledDiskTest, EarlierLivesMayHaveTakenAllInodes) {
   EXPECT_NE(refused.error().message.find("files"), std::string::npos) << refused.error().message;
 }
 
-TEST_F(DataDirectoryTest, AStoppedComputeKeepsNothing) {
+TEST_F(DataDirectoryTest, WhatTheNextStartWouldNotUseIsDiscarded) {
   ASSERT_TRUE(make_empty_folders(folder_));
   ASSERT_TRUE(write_durable(folder_ / "cache" / "block", as_bytes("x")));
   ASSERT_TRUE(write_durable(folder_ / "endpoint.json", as_bytes("x")));

@@ -29,6 +29,13 @@ struct SafekeeperAddress {
   friend bool operator==(const SafekeeperAddress&, const SafekeeperAddress&) = default;
 };
 
+// Of one run of compute_ctl: from its arguments and environment, not from the file.
+struct Warmth {
+  bool starts_cold = false;  // neither a kept cache, nor prewarm unasked
+  bool prewarms = false;     // in any case
+  bool keeps = true;         // the cache at a clean stop, and the list of hot blocks
+};
+
 struct EndpointSpec {
   ClusterIdentity cluster;  // whose storage it is; unknown in files of an earlier release
   std::string name;
@@ -44,6 +51,7 @@ struct EndpointSpec {
   std::vector<HostPort> pageservers;  // the tenant's; then the one that it is moving to, if any
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
+  Warmth warmth;
   std::vector<SafekeeperAddress> safekeepers;
   uint32_t generation = 1;  // of the timeline's membership
   std::string pg_bin_dir;   // holds postgres

@@ -84,6 +84,9 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
     counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
+    gauge("helium_compute_cache_adopted_bytes", "What a warm start took over", static_cast<double>(cache.adopted_bytes));
+    counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier life that were fetched",
+            cache.prewarm.fetched);
     if (cache.stress_compared != 0) {
       counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage's as they left", cache.stress_compared);
       counter("helium_compute_cache_stress_differences_total", "Of those, different ones", cache.stress_differences);
@@ -121,6 +124,16 @@ class ComputeMetrics : public prometheus::Registry {
  private:
   const Compute& compute_;
 };
+
+void add_warmth(json& body, const ComputeLife& life) {
+  constexpr const char* kStates[] = {"none", "running", "done", "full"};
+  const vfs::CacheMetrics cache = life.cache()->metrics();
+  body["start"] = {{"warm", life.why_cold().empty()}, {"why_cold", life.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
+  body["prewarm"] = {{"state", kStates[static_cast<size_t>(cache.prewarm.state)]},
+                     {"listed_blocks", cache.prewarm.listed},
+                     {"done_blocks", cache.prewarm.done},
+                     {"fetched_blocks", cache.prewarm.fetched}};
+}
 
 json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
   const Pressure pressure = throttle.pressure();
@@ -185,6 +198,7 @@ std::string status_json(const Compute& compute) {
       {"notices", state.notices},
   };
   if (const std::shared_ptr<ComputeLife> life = compute.life()) {
+    if (life->cache() != nullptr) add_warmth(body, *life);
     body["start_lsn"] = to_string(life->role().start_lsn());
     const PageClient* client = life->page_client();
     body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};

@@ -8,13 +8,14 @@
 
 #include "compute/auxiliary_files.h"
 #include "io/durable_file.h"
+#include "pg/cache_notes.h"
 #include "vfs/disk_room.h"
 
 namespace helium::compute {
 namespace {
 
 // A few at a time: they may be more than fits into memory. Auxiliary files are the primary's.
-Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, EndpointMode mode) {
+Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& spec) {
   BootstrapFiles files(kPgdata);
   Bytes cursor;
   do {
@@ -22,8 +23,10 @@ Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, EndpointMode mode) {
         client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
     if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
     for (const wire::BootstrapPiece& piece : some->pieces) {
-      // Two-phase files come first.
-      if (mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) return files.finish();
+      if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
+        if (!spec.warmth.prewarms) return files.finish();  // two-phase files come first
+        if (piece.path != pg::kHotBlocksFile) continue;
+      }
       HELIUM_TRY(files.add(piece));
     }
     if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
@@ -65,7 +68,7 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
                          vfs::CacheServer& cache) {
   const int64_t now = static_cast<int64_t>(::time(nullptr));
   HELIUM_ASSIGN(kept_, load_kept_settings("."));
-  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_.mode));
+  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_));
   HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
   if (recovery) input.floors.of_primary = recovery->limits;
   HELIUM_ASSIGN(settings_, make_settings(input));

@@ -167,7 +167,7 @@ void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
-Result<int> run(const std::string& endpoint_dir, bool takes_over) {
+Result<int> run(const std::string& endpoint_dir, bool takes_over, Warmth warmth) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd leash;
@@ -178,7 +178,8 @@ Result<int> run(const std::string& endpoint_dir, bool takes_over) {
   if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("enter the endpoint's folder '{}'", endpoint_dir), errno);
   const FolderWatch folder(endpoint_dir);
   HELIUM_ASSIGN(const std::string text, read_text_file("endpoint.json"));
-  HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
+  HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
+  spec.warmth = warmth;
   set_own_cluster(spec.cluster);
   HELIUM_ASSIGN(const Fd lock, lock_folder());
   ::unlink(kFencedFile);
@@ -232,6 +233,9 @@ int main(int argc, char** argv) {
       ->excludes(folder);
   app.add_flag("--take-over", takes_over, "another compute serves the timeline now: try PostgreSQL out before it is ended, and give up if stdin "
                                           "ends before an election is won");
+  helium::compute::Warmth warmth;
+  app.add_flag("--cold", warmth.starts_cold, "drop what the last stop has kept, and prewarm only if asked");
+  app.add_flag("--prewarm", warmth.prewarms, "fetch the timeline's hot blocks in the background");
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");
@@ -239,7 +243,12 @@ int main(int argc, char** argv) {
     return app.exit(error) == 0 ? 0 : kExitUsage;
   }
 
-  const helium::Result<int> status = only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, takes_over);
+  if (const char* cold = std::getenv("HELIUM_COLD"); cold != nullptr && std::string_view(cold) == "1") {
+    warmth.starts_cold = true;
+    warmth.keeps = false;
+  }
+  const helium::Result<int> status =
+      only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, takes_over, warmth);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().message.c_str());
     return helium::compute::kExitFailed;

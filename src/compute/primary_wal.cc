@@ -229,6 +229,7 @@ void PrimaryWal::on_stopped() {
     log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
     return;
   }
+  if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
   log::info("statistics, slots and sequences are kept",
             {{"files", last->files}, {"sequences", last->sequences}, {"lsn", last->end}});
 }

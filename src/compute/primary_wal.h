@@ -49,6 +49,7 @@ class PrimaryWal final : public WalRole {
   // What no SQL could carry any more (statistics, the last state of slots, where sequences really are) goes into WAL behind
   // the shutdown checkpoint. Waits a few seconds for the quorum; what fails is logged.
   void on_stopped() override;
+  std::optional<vfs::CacheSeal> seal() const override { return seal_; }
   // WAL that is not committed by then may or may not be.
   void stop() override;
 
@@ -83,6 +84,7 @@ class PrimaryWal final : public WalRole {
   walclient::WalProposer::Elected elected_;
 
   // The main thread.
+  std::optional<vfs::CacheSeal> seal_;
   Lsn abandoned_at_;  // what was committed then
   std::chrono::steady_clock::time_point abandoned_since_;
 

@@ -8,12 +8,14 @@
 #include "base/log.h"
 #include "compute/subscriptions.h"
 #include "io/durable_file.h"
+#include "pg/cache_notes.h"
 #include "vfs/outbox.h"
 
 namespace helium::compute {
 namespace {
 
 constexpr std::chrono::seconds kNewsInterval{1};
+constexpr std::chrono::seconds kHotBlocksInterval{600};
 constexpr size_t kMapsBytesPerTurn = size_t{4} << 20;
 constexpr size_t kLastMapsBytes = size_t{64} << 20;
 
@@ -78,10 +80,14 @@ void StateKeeper::run(const std::stop_token& stop) {
   std::mutex mutex;
   std::condition_variable_any pause;
   std::unique_lock lock(mutex);
-  auto saved = std::chrono::steady_clock::now();
+  auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
     note("files", tell(news(), stop));
     ready_ = true;
+    if (std::chrono::steady_clock::now() - listed >= std::min(kHotBlocksInterval, saving_interval())) {
+      note("hot blocks", tell(hot_blocks(), stop));
+      listed = std::chrono::steady_clock::now();
+    }
     if (std::chrono::steady_clock::now() - saved < saving_interval()) continue;
     const Status statistics = save_statistics(stop), maps = save_maps(stop);
     note("statistics", statistics);
@@ -105,11 +111,21 @@ FileChanges StateKeeper::news() const {
   return changes;
 }
 
+// While prewarm runs, the list that it works on is the better one.
+FileChanges StateKeeper::hot_blocks() const {
+  if (!spec_.warmth.keeps || !ready_ || cache_.metrics().prewarm.state == vfs::PrewarmState::kRunning) return {};
+  const auto hot = cache_.hot_blocks(spec_.timeline.timeline, pg::auxiliary_size_max(pg::AuxiliaryKind::kNote));
+  if (!hot || hot->forks.empty()) return {};
+  Bytes list = vfs::encode_hot_blocks(*hot);
+  return list == told_hot_blocks_ ? FileChanges() : FileChanges{{pg::kHotBlocksFile, std::move(list)}};
+}
+
 Status StateKeeper::tell(const FileChanges& changes, const std::stop_token& stop) {
   if (changes.empty()) return {};
   HELIUM_TRY(cache_.outbox().deliver(messages_of(changes, files_.message_key()), stop));
   summaries_.note_told(changes);
   for (const auto& [path, content] : changes) {
+    if (path == pg::kHotBlocksFile) told_hot_blocks_ = *content;
     if (path == pg::kOwnSubscriptionsFile) inherits_subscriptions_ = false;
     if (path == pg::kArchivePositionFile) told_archive_lsn_ = content ? std::optional(ByteReader(*content).lsn()) : std::nullopt;
     if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kStatistics) told_statistics_.insert(path);
@@ -132,6 +148,8 @@ Status StateKeeper::save_maps(const std::stop_token& stop) {
 
 std::vector<Bytes> StateKeeper::last_messages(Lsn end_of_wal) {
   FileChanges changes = news();
+  changes.merge(hot_blocks());
+  if (spec_.warmth.keeps) store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
   for (const std::string& path : told_statistics_)
     if (::access((std::filesystem::path(kPgdata) / path).c_str(), F_OK) != 0) changes[path] = std::nullopt;
   std::vector<Bytes> messages = messages_of(changes, files_.message_key());

@@ -1,8 +1,9 @@
 // StateKeeper: puts into a primary's WAL what PostgreSQL neither logs nor promises to anybody (docs/kept_state.md):
 //
 //   within a second       how far the archiver is, WAL summaries, that a branch's subscriptions are its own
+//   each ten minutes      which blocks are hot
 //   each quarter hour     statistics, free space maps
-//   at a clean stop       what is left of all these
+//   at a clean stop       what is left of all these, and the token of the cache's seal
 //
 // Ownership: what it is given outlives stop(). Errors: a turn that fails is logged, and the next one makes up for it.
 // Threads: it has one; start() before, and the rest from the main thread.
@@ -33,10 +34,12 @@ class StateKeeper {
   void stop();
   // After stop(): main data of logical messages.
   std::vector<Bytes> last_messages(Lsn end_of_wal);
+  uint64_t cache_token() const { return cache_token_; }
 
  private:
   void run(const std::stop_token& stop);
   FileChanges news() const;
+  FileChanges hot_blocks() const;
   Status tell(const FileChanges& changes, const std::stop_token& stop);
   Status save_statistics(const std::stop_token& stop);
   Status save_maps(const std::stop_token& stop);
@@ -52,6 +55,8 @@ class StateKeeper {
   std::set<std::string> told_statistics_;
   WalSummaries summaries_{kPgdata};
   FreeSpaceMaps maps_;
+  Bytes told_hot_blocks_ = files_.needs().hot_blocks;
+  const uint64_t cache_token_ = random_u64() | 1;  // 0: none
 
   std::atomic<bool> ready_{false};
   std::jthread thread_;

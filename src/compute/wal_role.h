@@ -59,6 +59,8 @@ class WalRole {
   virtual void on_ready() {}
   virtual void on_stop_asked() {}
   virtual void on_stopped() {}  // PostgreSQL has exited, as it was asked to
+  // Afterwards: the state of the timeline that the cache is known to be of.
+  virtual std::optional<vfs::CacheSeal> seal() const { return std::nullopt; }
 
   // --- the main thread, at any time after cancel()
   virtual void stop() = 0;  // ends its threads

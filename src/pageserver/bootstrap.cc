@@ -4,6 +4,7 @@
 
 #include "pageserver/format.h"
 #include "pg/auxiliary_file.h"
+#include "pg/cache_notes.h"
 #include "pg/constants.h"
 #include "pg/data_folder.h"
 #include "pg/origin_file.h"
@@ -106,11 +107,12 @@ struct Collector {
   }
 };
 
-// A branch inherits statistics alone: see ingest_auxiliary.cc.
+// A branch inherits statistics and hot blocks alone: see ingest_auxiliary.cc.
 Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
-  const Lsn valid_from = kind == pg::AuxiliaryKind::kStatistics ? Lsn() : timeline.birth_lsn();
+  const bool is_inherited = kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile;
+  const Lsn valid_from = is_inherited ? Lsn() : timeline.birth_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
   return wire::BootstrapPiece{std::move(value.path), 0600, value.offset, file_size, std::move(value.content)};

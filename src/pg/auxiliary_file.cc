@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "pg/cache_notes.h"
+
 namespace helium::pg {
 namespace {
 
@@ -48,6 +50,7 @@ AuxiliaryKind auxiliary_kind(std::string_view path) {
   if (take(path, "pg_replslot/"))
     return take(path, is_name, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
   if (path == kArchivePositionFile || path == kOwnSubscriptionsFile) return AuxiliaryKind::kNote;
+  if (path == kCacheTokenFile || path == kHotBlocksFile) return AuxiliaryKind::kNote;
   if (take(path, "pg_wal/summaries/"))
     return path.size() == 48 && take(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;
   if (take(path, "pg_stat/"))
@@ -64,7 +67,7 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind) {
   switch (kind) {
     case AuxiliaryKind::kNone: return 0;
     case AuxiliaryKind::kSlot: return 4096;
-    case AuxiliaryKind::kNote: return 8;
+    case AuxiliaryKind::kNote: return 1 << 20;
     case AuxiliaryKind::kSummary:
     case AuxiliaryKind::kSnapshot:
     case AuxiliaryKind::kMapping:

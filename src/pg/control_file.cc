@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "pg/blank_control_file.h"
 #include "pg/constants.h"
+#include "pg/unlogged_lsn.h"
 
 namespace helium::pg {
 namespace {
@@ -29,7 +30,7 @@ constexpr size_t kRedo = 0, kThisTli = 8, kPrevTli = 12, kFullPageWrites = 16, k
 // struct ControlFileData. docs/formats/control_file.md has the table.
 namespace control_at {
 constexpr size_t kSystemIdentifier = 0, kControlVersion = 8, kCatalogVersion = 12, kState = 16, kTime = 24,
-                 kCheckpointLsn = 32, kCheckpoint = 40, kMinRecoveryPoint = 136, kMinRecoveryPointTli = 144,
+                 kCheckpointLsn = 32, kCheckpoint = 40, kUnloggedLsn = 128, kMinRecoveryPoint = 136, kMinRecoveryPointTli = 144,
                  kBackupStartPoint = 152, kBackupEndPoint = 160, kBackupEndRequired = 168, kWalLevel = 172,
                  kWalLogHints = 176, kMaxConnections = 180, kMaxWorkerProcesses = 184, kMaxWalSenders = 188,
                  kMaxPreparedXacts = 192, kMaxLocksPerXact = 196, kTrackCommitTimestamp = 200, kMaxAlign = 204,
@@ -262,11 +263,20 @@ void ControlFile::set_restartpoint(Lsn record_start, const Checkpoint& checkpoin
   store(bytes_.data() + control_at::kMinRecoveryPointTli, checkpoint.this_tli);
 }
 
-Bytes ControlFile::encode() const {
-  const size_t crc_at = known_layout(pg_version_).crc_at;
-  Bytes file = bytes_;
+static Bytes with_control_crc(Bytes file, int pg_version) {
+  const size_t crc_at = known_layout(pg_version).crc_at;
   store(file.data() + crc_at, crc32c(ByteView(file).first(crc_at)));
   return file;
+}
+
+Bytes ControlFile::encode() const { return with_control_crc(bytes_, pg_version_); }
+
+Lsn unlogged_lsn(const ControlFile& control) { return Lsn(load<uint64_t>(control.encode().data() + control_at::kUnloggedLsn)); }
+
+Bytes encode_with_unlogged_lsn(const ControlFile& control, int pg_version, Lsn lsn) {
+  Bytes file = control.encode();
+  store(file.data() + control_at::kUnloggedLsn, lsn.bytes());
+  return with_control_crc(std::move(file), pg_version);
 }
 
 }  // namespace helium::pg

@@ -87,3 +87,9 @@ def _print_logs(cluster):
         print("\n".join(lines[-25:]))
         for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL died', line)][-4:]:
             print(f"complaint: {path.relative_to(cluster.repo)}: {line[:400]}")
+
+
+@pytest.fixture
+def warm(monkeypatch):
+    """Endpoints that are started from here on keep their caches and prewarm, as those of users do."""
+    monkeypatch.delenv("HELIUM_COLD")

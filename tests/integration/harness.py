@@ -21,6 +21,8 @@ import urllib.request
 import psycopg
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+# Tests restart an endpoint to read from storage, by whichever command. Those of warm starts ask for the fixture `warm`.
+os.environ.setdefault("HELIUM_COLD", "1")
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
 USER = "cloud_admin"

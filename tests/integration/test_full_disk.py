@@ -145,9 +145,29 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     wait_until(answers, 60, "the restart on a disk that its own files had filled")
     assert endpoint.value("SELECT count(*) FROM large") == 30000
 
-    # Stopped, it keeps nothing that the next start would not use.
-    endpoint.stop()
+    # Stopped at once, it keeps nothing: the next start could not use it.
+    endpoint.stop("immediate")
     kept = sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*") if path.is_file())
     assert kept < MEGABYTE, f"a stopped endpoint costs {kept} bytes"
     endpoint.start()
     assert endpoint.value("SELECT n FROM counter") == count
+
+
+@pytest.mark.parametrize("file_system", ["ext4", pytest.param("tmpfs", marks=pytest.mark.long)])
+def test_a_kept_cache_makes_way_for_a_start(warm, endpoint_disk, make_cluster, file_system):
+    cluster = make_cluster()
+    cluster.expect_log("the disk is full")
+    endpoint_disk(cluster, file_system)
+    other = cluster.repo / "endpoints" / "of-another-program"
+    endpoint = cluster.endpoint(settings={"autovacuum": "off"}, start=False)
+    cluster.helium("endpoint", "set", "main", "--cache-size", "1GB")
+    endpoint.start()
+    endpoint.sql("CREATE UNLOGGED TABLE u AS SELECT 1 i")
+    endpoint.sql("CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('l', 500) FROM generate_series(1, 10000)")
+    for free, unlogged_rows in [(58 * MEGABYTE, 1), (0, 0)]:
+        endpoint.stop()
+        take_room(other, but=free)
+        endpoint.start()
+        assert endpoint.value("SELECT count(*) FROM u") == unlogged_rows
+        other.unlink()
+        assert endpoint.value("SELECT count(*) FROM t") == 10000
