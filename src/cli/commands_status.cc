@@ -1,4 +1,4 @@
-// endpoint status: what an agent says of itself, its storage and its backpressure.
+// endpoint status: what an agent says of itself, its cache, its storage and its backpressure.
 
 #include <nlohmann/json.hpp>
 
@@ -37,6 +37,35 @@ json status_of(const Cluster& cluster, const Endpoint& endpoint) {
 std::string shown(const json& value) { return value.is_string() ? value.get<std::string>() : value.is_null() ? "-" : value.dump(); }
 std::string shown_size(const json& bytes) { return bytes.is_number() ? format_size(bytes.get<uint64_t>()) : "-"; }
 double seconds_of(const json& value) { return value.is_number() ? value.get<double>() : 0; }
+
+void print_cache(json& cache) {
+  const bool is_over = cache["size_bytes"] > cache["budget_bytes"];
+  say("cache        {} of blocks in {} on the disk, {} its budget of {}", shown_size(cache["present_bytes"]),
+      shown_size(cache["size_bytes"]), is_over ? "beyond" : "within", shown_size(cache["budget_bytes"]));
+  const auto stays = [](const json& bytes, const std::string& why) {
+    if (bytes > 0) say("must stay    {} {}", shown_size(bytes), why);
+  };
+  json& staying = cache["staying_bytes"];
+  stays(staying["unlogged"], "of unlogged relations");
+  stays(staying["maps"], "of free space maps, visibility maps and SLRUs");
+  stays(staying["kept"], "that WAL does not describe (index builds, sequences)");
+  stays(staying["held"], "until transactions end; the oldest has virtualxid " + shown(cache["oldest_virtualxid"]));
+  if (cache["stalled"] == true) stays(cache["unstored_bytes"], "until the pageserver is known to have them, which is overdue");
+  const double hits = cache.value("hits", 0.0), reads = hits + cache.value("misses", 0.0);
+  if (reads > 0) say("hit ratio    {:.1f} % of {:.0f} blocks read since the start", 100 * hits / reads, reads);
+  if (cache["fetches"] == 0) return;
+  say("fetches      {} waited for: half within {:.2f} ms, 99 % within {:.2f} ms, the longest {:.2f} ms", shown(cache["fetches"]),
+      1000 * seconds_of(cache["fetch_p50_seconds"]), 1000 * seconds_of(cache["fetch_p99_seconds"]),
+      1000 * seconds_of(cache["fetch_max_seconds"]));
+}
+
+void print_waits(json& waits) {
+  constexpr size_t kShown = 10;
+  for (size_t i = 0; i < std::min(waits.size(), kShown); ++i)
+    say("process      {} has waited {:.1f} s for {}", shown(waits[i]["pid"]), seconds_of(waits[i]["seconds"]),
+        shown(waits[i]["for"]));
+  if (waits.size() > kShown) say("             and {} more; --json shows all", waits.size() - kShown);
+}
 
 void print_backpressure(json& pressure) {
   if (const std::string cause = shown(pressure["slowed_by"]); pressure.contains(cause)) {
@@ -89,8 +118,13 @@ void print_endpoint_status(json status) {
   if (!status.contains("lsn")) return;
   if (status["start"].is_object()) print_warmth(status["start"], status["prewarm"]);
   print_position(status);
-  for (json& each : status["safekeepers"]) say("safekeeper   {} has {}{}", shown(each["id"]), shown(each["flush_lsn"]), absence(each));
+  for (json& each : status["safekeepers"]) {
+    const std::string lag = each["lag_bytes"] > 0 ? fmt::format(", {} behind", shown_size(each["lag_bytes"])) : "";
+    say("safekeeper   {} has {}{}{}", shown(each["id"]), shown(each["flush_lsn"]), lag, absence(each));
+  }
+  if (status["cache"].is_object()) print_cache(status["cache"]);
   if (status["waiting_for"] != "") say("waiting for  {}", shown(status["waiting_for"]));
+  print_waits(status["waits"]);
   if (status["error"] != "") say("last error   {}", shown(status["error"]));
   if (status["backpressure"].is_object()) print_backpressure(status["backpressure"]);
 }

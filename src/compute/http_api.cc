@@ -4,6 +4,8 @@
 #include <prometheus/metric_family.h>
 #include <prometheus/registry.h>
 
+#include <algorithm>
+#include <limits>
 #include <nlohmann/json.hpp>
 
 #include "compute/replica_wal.h"
@@ -17,6 +19,20 @@ namespace {
 using nlohmann::json;
 
 constexpr std::chrono::seconds kStopWait{60};
+
+double micros_to_seconds(uint64_t micros) { return static_cast<double>(micros) / 1e6; }
+uint64_t bytes_behind(Lsn behind, Lsn ahead) { return ahead.bytes() - std::min(ahead, behind).bytes(); }
+
+prometheus::MetricFamily histogram_family(const char* name, const char* help, const vfs::LatencyHistogram& waits) {
+  prometheus::ClientMetric metric;
+  metric.histogram.sample_sum = micros_to_seconds(waits.sum_micros);
+  for (size_t i = 0; i < waits.counts.size(); ++i) {
+    const double bound = i < waits.kBounds ? micros_to_seconds(waits.bound_micros(i)) : std::numeric_limits<double>::infinity();
+    metric.histogram.sample_count += waits.counts[i];
+    metric.histogram.bucket.push_back({metric.histogram.sample_count, bound});
+  }
+  return {name, help, prometheus::MetricType::Histogram, {metric}};
+}
 
 class ComputeMetrics : public prometheus::Registry {
  public:
@@ -55,7 +71,7 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_page_errors_total", "Pages that the pageserver could not give", pages.page_errors);
     counter("helium_compute_prewarm_pages_total", "Pages fetched ahead at the start", pages.prewarm_pages);
     counter("helium_compute_prewarm_hits_total", "Pages fetched ahead and then asked for", pages.prewarm_hits);
-    const PageClient::Metrics client = life->page_client()->metrics();
+    const PageClient::Metrics client = life->source()->client_metrics();
     counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
     counter("helium_compute_page_retries_total", "Requests sent again after an error", client.retries);
     counter("helium_compute_page_connects_total", "Connections made to the pageserver", client.connects);
@@ -67,7 +83,18 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
     counter("helium_compute_cache_fills_void_total", "Fetched blocks dropped, since they changed meanwhile", cache.fills_void);
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
-    counter("helium_compute_cache_wait_microseconds_total", "From taking a question to answering it", cache.wait_micros);
+    counter("helium_compute_cache_wait_microseconds_total", "From taking a question to answering it", cache.fetches.sum_micros);
+    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read, and that were here", cache.hits);
+    counter("helium_compute_cache_misses_total", "Blocks that PostgreSQL read, and that were fetched for it", cache.misses);
+    families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Waits of processes for blocks", cache.fetches));
+    for (size_t i = 0; i < vfs::kWaitKindNames.size(); ++i) {
+      const auto kind = static_cast<vfs::WaitKind>(i);
+      const auto oldest = std::ranges::find(cache.waits, kind, &vfs::ProcessWait::kind);
+      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(), "Processes that wait now",
+            static_cast<double>(std::ranges::count(cache.waits, kind, &vfs::ProcessWait::kind)));
+      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(), "Of those who wait now",
+            oldest == cache.waits.end() ? 0 : oldest->seconds);
+    }
     gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
     gauge("helium_compute_cache_budget_bytes", "What the cache may take of the disk", static_cast<double>(cache.budget_bytes));
     gauge("helium_compute_cache_size_bytes", "What it takes", static_cast<double>(cache.size_bytes));
@@ -109,6 +136,8 @@ class ComputeMetrics : public prometheus::Registry {
           static_cast<double>(primary->shipped_lsn().bytes()));
     gauge("helium_compute_commit_lsn", "What a majority of the safekeepers holds durably",
           static_cast<double>(primary->commit_lsn().bytes()));
+    gauge("helium_compute_commit_lag_bytes", "WAL that was sent, and that no majority of the safekeepers holds yet",
+          static_cast<double>(bytes_behind(primary->commit_lsn(), primary->shipped_lsn())));
     const Pressure pressure = primary->throttle()->pressure();
     for (const LagKind kind : kLagKinds) {
       if (!pressure.positions[kind].is_valid()) continue;
@@ -135,6 +164,27 @@ void add_warmth(json& body, const ComputeLife& life) {
                      {"fetched_blocks", cache.prewarm.fetched}};
 }
 
+void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
+  json staying;
+  for (size_t i = 0; i < cache.staying_bytes.size(); ++i) staying[std::string(vfs::kReasonsToStay[i])] = cache.staying_bytes[i];
+  body["cache"] = {{"budget_bytes", cache.budget_bytes},
+                   {"size_bytes", cache.size_bytes},
+                   {"present_bytes", cache.present_bytes},
+                   {"staying_bytes", staying},
+                   {"unstored_bytes", cache.unstored_bytes},
+                   {"stalled", cache.is_stalled},
+                   {"oldest_virtualxid", cache.oldest_virtual_xid},
+                   {"hits", cache.hits},
+                   {"misses", cache.misses},
+                   {"fetches", cache.fetches.count()},
+                   {"fetch_p50_seconds", micros_to_seconds(cache.fetches.percentile_micros(50))},
+                   {"fetch_p99_seconds", micros_to_seconds(cache.fetches.percentile_micros(99))},
+                   {"fetch_max_seconds", micros_to_seconds(cache.fetches.longest_micros)}};
+  json& waits = body["waits"] = json::array();
+  for (const vfs::ProcessWait& wait : cache.waits)
+    waits.push_back({{"pid", wait.pid}, {"for", wait.what}, {"seconds", wait.seconds}});
+}
+
 json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
   const Pressure pressure = throttle.pressure();
   json out{{"slowed_by", pressure.cause ? json(kLagNames[*pressure.cause]) : json()},
@@ -157,6 +207,7 @@ void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpe
   json members = json::array();
   for (const auto& member : primary.safekeepers()) {
     members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
+    if (member.flush_lsn.is_valid()) members.back()["lag_bytes"] = bytes_behind(member.flush_lsn, primary.shipped_lsn());
   }
   body["safekeepers"] = members;
   if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
@@ -202,6 +253,7 @@ std::string status_json(const Compute& compute) {
     body["start_lsn"] = to_string(life->role().start_lsn());
     const PageClient* client = life->page_client();
     body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
+    if (life->cache() != nullptr) add_cache_status(body, life->cache()->metrics());
     body["waiting_for"] = describe(life->waits());
     if (const PrimaryWal* primary = life->primary()) add_primary_status(body, *primary, spec);
     add_read_only_status(body, life->role());

@@ -66,6 +66,14 @@ PageClient::Metrics PageClient::metrics() const {
   return Metrics{next_id_.load() - 1, answers_.load(), connects_.load(), retries_.load(), pending_.size()};
 }
 
+std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
+  const std::lock_guard lock(mutex_);
+  if (pending_.empty()) return std::nullopt;
+  const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
+  if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "it does not answer" : oldest.why};
+  return Unanswered{oldest.first_id, why_not_connected_.empty() ? "no connection" : "no connection: " + why_not_connected_};
+}
+
 void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
   const std::lock_guard lock(mutex_);
   pageservers_ = std::move(pageservers);
@@ -94,7 +102,7 @@ void PageClient::ask_progress(wire::ProgressRequest request) {
   if (socket_ && std::exchange(may_ask_progress_, false)) send_now_or_later(wire::encode(request));
 }
 
-void PageClient::post(uint64_t id, Bytes frame, Done done, milliseconds delay) {
+void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retry) {
   std::optional<Error> refused;
   {
     const std::lock_guard lock(mutex_);
@@ -104,8 +112,10 @@ void PageClient::post(uint64_t id, Bytes frame, Done done, milliseconds delay) {
       Pending& pending = pending_[id];
       pending.done = std::move(done);
       pending.frame = std::move(frame);
-      if (delay.count() > 0) {
-        pending.retry_at = Clock::now() + delay;
+      pending.first_id = retry.first_id != 0 ? retry.first_id : id;
+      pending.why = retry.why;
+      if (retry.delay.count() > 0) {
+        pending.retry_at = Clock::now() + retry.delay;
         pending.waits_for_retry = true;
         changed_.notify_all();
       } else if (socket_) {
@@ -253,6 +263,7 @@ void PageClient::run_reader() {
         shutdown_socket(*socket);
         std::unique_lock lock(mutex_);
         socket_.reset();
+        why_not_connected_ = ended.error().message;
         changed_.notify_all();
       }
       if (ended.error().code == ErrorCode::kFenced) return report_fenced(ended.error());
@@ -264,6 +275,7 @@ void PageClient::run_reader() {
       {
         const std::lock_guard lock(mutex_);
         first = !was_connected_;
+        why_not_connected_ = error.message;
       }
       if (first && is_definite_refusal(error.code)) fail_all(error);
       if (!complained) {
@@ -332,7 +344,10 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
     }
     const auto it = pending_.find(wire::request_id_of(message));
     if (it == pending_.end()) return;  // the answer to the first of two sendings
-    if (error != nullptr && time_may_cure(error->error.code)) return retry_later(it);
+    if (error != nullptr && time_may_cure(error->error.code)) {
+      it->second.why = error->error.message;
+      return retry_later(it);
+    }
     done = std::move(it->second.done);
     pending_.erase(it);
   }

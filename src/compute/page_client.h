@@ -34,6 +34,13 @@
 
 namespace helium::compute {
 
+// Of a request that takes the place of one that failed.
+struct PageRetry {
+  std::chrono::milliseconds delay{0};
+  uint64_t first_id = 0;
+  std::string why;
+};
+
 class PageClient {
  public:
   struct Options {
@@ -63,12 +70,20 @@ class PageClient {
   // The request's id is set here. With a delay it leaves later.
   void send(wire::RelInfoRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::ListRelsRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
-  void send(wire::GetPagesRequest request, Done done, std::chrono::milliseconds delay = {}) {
-    enqueue(std::move(request), std::move(done), delay);
+  void send(wire::GetPagesRequest request, Done done, const PageRetry& retry = {}) {
+    enqueue(std::move(request), std::move(done), retry);
   }
   void send(wire::ListSlruRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::BootstrapRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::BootstrapFilesRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+
+  // What `Done` was given, as the reply of that type.
+  template <typename Reply>
+  static Result<Reply> reply_of(const Result<const wire::ServerMessage*>& message) {
+    if (!message) return fail(message.error());
+    if (const Reply* reply = std::get_if<Reply>(*message)) return *reply;
+    return fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type");
+  }
 
   // Sends and waits for the reply of that type.
   template <typename Reply, typename Request>
@@ -86,6 +101,13 @@ class PageClient {
   wire::ProgressReply progress() const;
   static constexpr std::chrono::seconds kProgressLife{10};
 
+  // The oldest request that has no answer, and why.
+  struct Unanswered {
+    uint64_t id = 0;
+    std::string why;
+  };
+  std::optional<Unanswered> oldest_unanswered() const;
+
   void stop();
   bool connected() const { return connected_.load(); }
   Metrics metrics() const;
@@ -98,17 +120,19 @@ class PageClient {
     Clock::time_point retry_at{};  // not sent before
     std::chrono::milliseconds retry_delay{0};
     bool waits_for_retry = false;
+    uint64_t first_id = 0;
+    std::string why;  // it is asked again
   };
 
   template <typename Reply, typename Send>
   static Result<Reply> wait_for(Send send);
 
   template <typename Request>
-  void enqueue(Request request, Done done, std::chrono::milliseconds delay = {}) {
+  void enqueue(Request request, Done done, const PageRetry& retry = {}) {
     request.request_id = next_id_.fetch_add(1);
-    post(request.request_id, wire::encode(request), std::move(done), delay);
+    post(request.request_id, wire::encode(request), std::move(done), retry);
   }
-  void post(uint64_t id, Bytes frame, Done done, std::chrono::milliseconds delay);
+  void post(uint64_t id, Bytes frame, Done done, const PageRetry& retry);
   void send_now_or_later(ByteView frame);  // mutex_ held
 
   void run_reader();
@@ -154,6 +178,7 @@ class PageClient {
   wire::ProgressReply progress_;
   Clock::time_point progress_at_;
   bool was_connected_ = false;
+  std::string why_not_connected_;
 
   std::thread reader_;
   std::thread sender_;
@@ -169,13 +194,7 @@ Result<Reply> PageClient::wait_for(Send send) {
   auto answer = std::make_shared<Answer>();
   send([answer](Result<const wire::ServerMessage*> message) {
     const std::lock_guard lock(answer->mutex);
-    if (!message) {
-      answer->value = fail(std::move(message).error());
-    } else if (const Reply* reply = std::get_if<Reply>(*message)) {
-      answer->value = *reply;
-    } else {
-      answer->value = fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type");
-    }
+    answer->value = reply_of<Reply>(message);
     answer->there.notify_all();
   });
   std::unique_lock lock(answer->mutex);

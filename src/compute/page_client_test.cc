@@ -324,6 +324,42 @@ TEST(PageserverSource, ReadsAtItsOwnHighestPositionAndNeverBelowItsStart) {
   EXPECT_EQ(asked.pages[2].at, (wire::ReadAt{Lsn(9000 * 8), Lsn(9000 * 8)}));
 }
 
+TEST(PageserverSource, WhatIsAwaitedDoesNotQueueBehindWhatIsFetchedAhead) {
+  Asked asked;
+  FakePageserver server(page_server(asked)), silent([](const Fd& socket, int) {
+    for (greet(socket); FakePageserver::receive(socket);) {
+    }
+  });
+  PageClient client(options_for(server)), ahead(options_for(silent));
+  PageserverSource source({.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .ahead_client = &ahead});
+  while (!ahead.connected()) std::this_thread::sleep_for(milliseconds(1));
+  source.ask_pages(kRel, {1, 2}, Lsn(), vfs::Priority::kAhead, [](auto) {});
+  EXPECT_EQ(fetch(source, kRel, {3}, Lsn()).size(), 1u);
+  EXPECT_FALSE(client.oldest_unanswered());
+  EXPECT_TRUE(ahead.oldest_unanswered());
+  ahead.stop();
+  client.stop();
+}
+
+TEST(PageserverSource, APageThatIsAskedForAgainAndAgainIsOneWaitWithItsReason) {
+  FakePageserver server([](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      wire::GetPagesReply reply{std::get<wire::GetPagesRequest>(*message).request_id, {}};
+      reply.pages.push_back({Error{ErrorCode::kUnavailable, "the object store is away"}, {}});
+      FakePageserver::reply(socket, reply);
+    }
+  });
+  PageClient client(options_for(server));
+  PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
+  source.ask_pages(kRel, {1}, Lsn(), vfs::Priority::kAwaited, [](auto) {});
+  std::optional<PageClient::Unanswered> oldest;
+  while (client.metrics().answers < 2 || !(oldest = client.oldest_unanswered())) std::this_thread::sleep_for(milliseconds(1));
+  client.stop();
+  EXPECT_EQ(oldest->id, 1u);
+  EXPECT_EQ(oldest->why, "the object store is away");
+}
+
 TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
   Asked asked;
   FakePageserver server(page_server(asked));

@@ -54,36 +54,38 @@ wire::ReadAt PageserverSource::read_at(Lsn not_modified_since) const {
   return {std::max(needed, options_.shipped_lsn()), needed};
 }
 
-Result<vfs::ForkSizes> PageserverSource::rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode,
-                                                  Lsn not_modified_since) {
+void PageserverSource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) {
   if (not_modified_since <= options_.start_lsn) {
-    const std::lock_guard lock(mutex_);
+    std::unique_lock lock(mutex_);
     if (const auto it = prewarmed_sizes_.find({spcnode, dbnode, relnode}); it != prewarmed_sizes_.end()) {
-      return it->second;
+      const vfs::ForkSizes sizes = it->second;
+      lock.unlock();
+      return done(sizes);
     }
   }
-  HELIUM_ASSIGN(const auto reply, options_.client->call<wire::RelInfoReply>(
-                                      wire::RelInfoRequest{0, spcnode, dbnode, relnode, read_at(not_modified_since)}));
-  return reply.nblocks;
+  options_.client->send(wire::RelInfoRequest{0, spcnode, dbnode, relnode, read_at(not_modified_since)},
+                        [done](Result<const wire::ServerMessage*> message) {
+                          const auto reply = PageClient::reply_of<wire::RelInfoReply>(message);
+                          if (reply) done(reply->nblocks);
+                          else done(fail(reply.error()));
+                        });
 }
 
-Result<std::vector<std::pair<pg::RelTag, uint32_t>>> PageserverSource::list_rels(uint32_t spcnode, uint32_t dbnode) {
-  HELIUM_ASSIGN(const auto reply, options_.client->call<wire::ListRelsReply>(
-                                      wire::ListRelsRequest{0, spcnode, dbnode, read_at(Lsn())}));
-  std::vector<std::pair<pg::RelTag, uint32_t>> rels;
-  rels.reserve(reply.rels.size());
-  for (const wire::RelSize& size : reply.rels) rels.emplace_back(size.rel, size.nblocks);
-  return rels;
+void PageserverSource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
+  options_.client->send(wire::ListRelsRequest{0, spcnode, dbnode, read_at(Lsn())},
+                        [done](Result<const wire::ServerMessage*> message) {
+                          const auto reply = PageClient::reply_of<wire::ListRelsReply>(message);
+                          if (!reply) return done(fail(reply.error()));
+                          vfs::RelSizes rels;
+                          for (const wire::RelSize& size : reply->rels) rels.emplace_back(size.rel, size.nblocks);
+                          done(std::move(rels));
+                        });
 }
 
-void PageserverSource::get_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
-                                 PageDone done) {
+void PageserverSource::ask_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
+                                 vfs::Priority priority, PagesDone done) {
   if (not_modified_since <= options_.start_lsn) serve_prewarmed(file, blknos, done);
-  for (size_t at = 0; at < blknos.size(); at += wire::kMaxPagesPerRequest) {
-    const size_t end = std::min<size_t>(blknos.size(), at + wire::kMaxPagesPerRequest);
-    fetch(file, {blknos.begin() + static_cast<ptrdiff_t>(at), blknos.begin() + static_cast<ptrdiff_t>(end)},
-          not_modified_since, done);
-  }
+  fetch({file, std::move(blknos), not_modified_since, priority, std::move(done), {}});
 }
 
 // A pageserver takes committed WAL only.
@@ -95,44 +97,52 @@ bool PageserverSource::serves(Lsn lsn) {
   return false;
 }
 
-void PageserverSource::fetch(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
-                             PageDone done, std::chrono::milliseconds delay) {
-  wire::GetPagesRequest request{0, file, read_at(not_modified_since), blknos};
-  options_.client->send(
-      std::move(request),
-      [this, file, blknos = std::move(blknos), not_modified_since, done = std::move(done),
-       delay](Result<const wire::ServerMessage*> message) {
-        const wire::GetPagesReply* reply = message ? std::get_if<wire::GetPagesReply>(*message) : nullptr;
-        if (reply == nullptr || reply->pages.size() != blknos.size()) {
-          const Error error = message ? Error{ErrorCode::kCorrupt, "the pageserver's answer does not fit the request"}
-                                      : message.error();
-          page_errors_.fetch_add(blknos.size(), std::memory_order_relaxed);
-          for (const uint32_t blkno : blknos) done(blkno, fail(error));
-          return;
-        }
-        std::vector<uint32_t> again;
-        for (size_t i = 0; i < blknos.size(); ++i) {
-          const wire::PageAnswer& answer = reply->pages[i];
-          if (!answer.error) {
-            pages_fetched_.fetch_add(1, std::memory_order_relaxed);
-            done(blknos[i], answer.page);
-          } else if (may_be_cured(answer.error->code)) {
-            again.push_back(blknos[i]);
-          } else {
-            page_errors_.fetch_add(1, std::memory_order_relaxed);
-            done(blknos[i], fail(*answer.error));
-          }
-        }
-        if (again.empty()) return;
-        fetch(file, std::move(again), not_modified_since, done, std::clamp(delay * 2, kListRetryDelayMin, kListRetryDelayMax));
-      },
-      delay);
+void PageserverSource::fetch(const Fetch& all) {
+  const bool goes_apart = all.priority == vfs::Priority::kAhead && options_.ahead_client && options_.ahead_client->connected();
+  PageClient& client = goes_apart ? *options_.ahead_client : *options_.client;
+  for (auto from = all.blknos.begin(); from != all.blknos.end();) {
+    const auto to = from + std::min<ptrdiff_t>(all.blknos.end() - from, wire::kMaxPagesPerRequest);
+    Fetch part{all.file, {from, to}, all.not_modified_since, all.priority, all.done, all.retry};
+    client.send(
+        wire::GetPagesRequest{0, all.file, read_at(all.not_modified_since), {from, to}},
+        [this, asked = std::move(part)](Result<const wire::ServerMessage*> message) {
+          on_answer(asked, PageClient::reply_of<wire::GetPagesReply>(message));
+        },
+        all.retry);
+    from = to;
+  }
+}
+
+void PageserverSource::on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply) {
+  if (reply && reply->pages.size() != asked.blknos.size())
+    return on_answer(asked, fail(ErrorCode::kCorrupt, "the pageserver's answer does not fit the request"));
+  std::vector<vfs::FetchedPage> pages;
+  std::vector<uint32_t> again;
+  PageRetry retry = asked.retry;
+  for (size_t i = 0; i < asked.blknos.size(); ++i) {
+    const std::optional<Error> error = reply ? reply->pages[i].error : std::optional(reply.error());
+    if (!error) {
+      pages_fetched_.fetch_add(1, std::memory_order_relaxed);
+      pages.push_back({asked.blknos[i], reply->pages[i].page});
+    } else if (reply && may_be_cured(error->code)) {
+      again.push_back(asked.blknos[i]);
+      retry.why = error->message;
+    } else {
+      page_errors_.fetch_add(1, std::memory_order_relaxed);
+      pages.push_back({asked.blknos[i], fail(*error)});
+    }
+  }
+  if (!pages.empty()) asked.done(pages);
+  if (again.empty()) return;
+  retry.delay = std::clamp(retry.delay * 2, kListRetryDelayMin, kListRetryDelayMax);
+  if (retry.first_id == 0) retry.first_id = reply->request_id;
+  fetch({asked.file, std::move(again), asked.not_modified_since, asked.priority, asked.done, std::move(retry)});
 }
 
 // ---- prewarm
 
 void PageserverSource::serve_prewarmed(const vfs::BlockFile& file, std::vector<uint32_t>& blknos,
-                                       const PageDone& done) {
+                                       const PagesDone& done) {
   std::vector<std::pair<uint32_t, Bytes>> served;
   {
     const std::lock_guard lock(mutex_);
@@ -150,7 +160,9 @@ void PageserverSource::serve_prewarmed(const vfs::BlockFile& file, std::vector<u
       return true;
     });
   }
-  for (const auto& [blkno, page] : served) done(blkno, ByteView(page));
+  std::vector<vfs::FetchedPage> pages;
+  for (const auto& [blkno, page] : served) pages.push_back({blkno, ByteView(page)});
+  if (!pages.empty()) done(pages);
 }
 
 void PageserverSource::prewarm(const std::vector<uint32_t>& databases) {
@@ -185,28 +197,25 @@ void PageserverSource::prewarm_pages(const wire::ListRelsReply& rels) {
   for (const auto& [rel, nblocks] : wanted) {
     std::vector<uint32_t> blknos(nblocks);
     for (uint32_t blkno = 0; blkno < nblocks; ++blkno) blknos[blkno] = blkno;
-    const auto keep = [this, rel = rel](uint32_t blkno, Result<ByteView> page) {
-      PageDone waiter;
-      {
-        const std::lock_guard lock(mutex_);
-        const auto it = prewarmed_.find({rel, blkno});
-        if (it == prewarmed_.end()) return;
-        prewarm_pages_.fetch_add(1, std::memory_order_relaxed);
-        waiter = std::move(it->second.waiter);
-        if (waiter || !page || !prewarming_) {
-          prewarmed_.erase(it);
-        } else {
-          it->second.page.assign(page->begin(), page->end());
-        }
-      }
-      if (waiter) waiter(blkno, std::move(page));
+    const auto keep = [this, rel = rel](std::span<const vfs::FetchedPage> pages) {
+      for (const vfs::FetchedPage& each : pages) keep_prewarmed(rel, each);
     };
-    for (size_t at = 0; at < blknos.size(); at += wire::kMaxPagesPerRequest) {
-      const size_t end = std::min<size_t>(blknos.size(), at + wire::kMaxPagesPerRequest);
-      fetch(rel, {blknos.begin() + static_cast<ptrdiff_t>(at), blknos.begin() + static_cast<ptrdiff_t>(end)}, Lsn(),
-            keep);
-    }
+    fetch({rel, std::move(blknos), Lsn(), vfs::Priority::kAwaited, keep, {}});
   }
+}
+
+void PageserverSource::keep_prewarmed(const pg::RelTag& rel, const vfs::FetchedPage& fetched) {
+  PagesDone waiter;
+  {
+    const std::lock_guard lock(mutex_);
+    const auto it = prewarmed_.find({rel, fetched.blkno});
+    if (it == prewarmed_.end()) return;
+    prewarm_pages_.fetch_add(1, std::memory_order_relaxed);
+    waiter = std::move(it->second.waiter);
+    if (waiter || !fetched.page || !prewarming_) prewarmed_.erase(it);
+    else it->second.page.assign(fetched.page->begin(), fetched.page->end());
+  }
+  if (waiter) waiter(std::span(&fetched, 1));
 }
 
 void PageserverSource::drop_prewarmed() {
@@ -215,6 +224,13 @@ void PageserverSource::drop_prewarmed() {
   prewarmed_sizes_.clear();
   // A block on its way stays until its answer comes: somebody may wait for it.
   std::erase_if(prewarmed_, [](const auto& entry) { return !entry.second.page.empty(); });
+}
+
+PageClient::Metrics PageserverSource::client_metrics() const {
+  const PageClient::Metrics a = options_.client->metrics();
+  const PageClient::Metrics b = options_.ahead_client ? options_.ahead_client->metrics() : PageClient::Metrics();
+  return {a.requests + b.requests, a.answers + b.answers, a.connects + b.connects, a.retries + b.retries,
+          a.in_flight + b.in_flight};
 }
 
 PageserverSource::Metrics PageserverSource::metrics() const {

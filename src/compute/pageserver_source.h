@@ -8,7 +8,7 @@
 // prewarm() asks for all of them at once while PostgreSQL is still starting; an answer is kept until the block is asked
 // for, at most once, and only for reads that need nothing newer than X. What is left is dropped by drop_prewarmed().
 //
-// Ownership: the client outlives it. Errors: as vfs::PageSource. Threads: any.
+// Ownership: the clients outlive it. Errors: as vfs::PageSource. Threads: any.
 
 #pragma once
 
@@ -36,6 +36,7 @@ class PageserverSource : public vfs::PageSource {
     std::function<Lsn()> shipped_lsn;  // own highest position; may be below X
     std::function<Lsn(Lsn)> in_storage = std::identity();  // these two as WalRole has them
     std::function<bool()> writes_are_stored = [] { return true; };
+    PageClient* ahead_client = nullptr;  // for what nobody waits for yet, while it is connected
   };
   struct Metrics {
     uint64_t pages_fetched = 0;
@@ -46,10 +47,10 @@ class PageserverSource : public vfs::PageSource {
 
   explicit PageserverSource(Options options) : options_(std::move(options)) {}
 
-  Result<vfs::ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since) override;
-  Result<std::vector<std::pair<pg::RelTag, uint32_t>>> list_rels(uint32_t spcnode, uint32_t dbnode) override;
-  void get_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
-                 PageDone done) override;
+  void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
+  void ask_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, vfs::Priority priority,
+                 PagesDone done) override;
   bool serves(Lsn lsn) override;
 
   // Starts fetching sizes and pages of the catalogs of these databases (0: the shared ones). Returns at once.
@@ -57,6 +58,7 @@ class PageserverSource : public vfs::PageSource {
   void drop_prewarmed();
 
   Metrics metrics() const;
+  PageClient::Metrics client_metrics() const;  // of both connections
 
  private:
   using BlockKey = std::pair<vfs::BlockFile, uint32_t>;
@@ -66,11 +68,20 @@ class PageserverSource : public vfs::PageSource {
   };
 
   wire::ReadAt read_at(Lsn not_modified_since) const;
-  void fetch(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
-             std::chrono::milliseconds delay = {});
+  struct Fetch {
+    vfs::BlockFile file;
+    std::vector<uint32_t> blknos;
+    Lsn not_modified_since;
+    vfs::Priority priority;
+    PagesDone done;
+    PageRetry retry;
+  };
+  void fetch(const Fetch& all);
+  void on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply);
+  void keep_prewarmed(const pg::RelTag& rel, const vfs::FetchedPage& fetched);
   void prewarm_pages(const wire::ListRelsReply& rels);
   // Serves what is prewarmed; the rest of `blknos` stays.
-  void serve_prewarmed(const vfs::BlockFile& file, std::vector<uint32_t>& blknos, const PageDone& done);
+  void serve_prewarmed(const vfs::BlockFile& file, std::vector<uint32_t>& blknos, const PagesDone& done);
 
   const Options options_;
   std::atomic<uint64_t> pages_fetched_{0};
@@ -82,7 +93,7 @@ class PageserverSource : public vfs::PageSource {
   // Guarded by mutex_. Blocks on their way have an empty value; whoever asks meanwhile waits with it.
   struct Prewarmed {
     Bytes page;  // empty: on its way
-    PageDone waiter;
+    PagesDone waiter;
   };
   bool prewarming_ = false;
   std::map<BlockKey, Prewarmed> prewarmed_;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "base/quantity.h"
 #include "compute/data_directory.h"
 #include "compute/page_compare.h"
 
@@ -41,6 +42,14 @@ uint64_t arena_bytes() {
   return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
 }
 
+std::string who_waits(const std::vector<vfs::ProcessWait>& waits, vfs::WaitKind kind) {
+  const auto oldest = std::ranges::find(waits, kind, &vfs::ProcessWait::kind);
+  if (oldest == waits.end()) return "";
+  const auto others = std::ranges::count(waits, kind, &vfs::ProcessWait::kind) - 1;
+  return fmt::format(", process {} needs {}{}", oldest->pid, oldest->what,
+                     others == 0 ? "" : fmt::format(", {} more wait", others));
+}
+
 }  // namespace
 
 Status Services::make_cache() {
@@ -59,14 +68,17 @@ Status Services::make_cache() {
 Status Services::connect(uint64_t term, std::function<void()> on_fenced) {
   const std::lock_guard lock(mutex_);
   if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
-  client_ = std::make_shared<PageClient>(PageClient::Options{
+  PageClient::Options options{
       .pageservers = pageservers_,
       .timeline = spec_.timeline,
       .term = term,
       .pg_version = spec_.pg_version,
       .on_fenced = std::move(on_fenced),
       .primary = spec_.mode == EndpointMode::kPrimary,
-  });
+  };
+  client_ = std::make_shared<PageClient>(options);
+  options.on_fenced = nullptr;  // its errors reach nobody
+  ahead_client_ = std::make_shared<PageClient>(options);
   return {};
 }
 
@@ -77,22 +89,34 @@ Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& rol
       .shipped_lsn = [&role] { return role.read_lsn(); },
       .in_storage = [&role](Lsn lsn) { return role.in_storage(lsn); },
       .writes_are_stored = [&role] { return role.writes_are_stored(); },
+      .ahead_client = ahead_client_.get(),
   });
   if (prewarm_wanted()) source_->prewarm(databases_to_prewarm(bootstrap));
   return cache_->start(source_.get());
 }
 
 std::vector<StorageWait> Services::waits() const {
-  const PageClient::Metrics pages = client_->metrics();
-  if (pages.in_flight == 0) return {};
-  const char* why = client_->connected() ? "it does not answer" : "no connection";
-  return {{"a page", fmt::format("the pageserver at {}: {}", to_string(pageserver()), why), pages.answers}};
+  const vfs::CacheMetrics cache = cache_->metrics();
+  std::vector<StorageWait> waits;
+  if (const auto oldest = client_->oldest_unanswered()) {
+    const std::string who = who_waits(cache.waits, vfs::WaitKind::kPage);
+    waits.push_back({"a page", fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->why, who), oldest->id});
+  }
+  if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kRoom, &vfs::ProcessWait::kind);
+      oldest != cache.waits.end()) {
+    waits.push_back({"room",
+                     fmt::format("the pageserver at {} is not known to have {} of written blocks{}", to_string(pageserver()),
+                                 format_size(cache.unstored_bytes), who_waits(cache.waits, vfs::WaitKind::kRoom)),
+                     static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
+  }
+  return waits;
 }
 
 void Services::set_pageservers(const std::vector<HostPort>& pageservers) {
   const std::lock_guard lock(mutex_);
   pageservers_ = pageservers;
   if (client_) client_->set_pageservers(pageservers);
+  if (ahead_client_) ahead_client_->set_pageservers(pageservers);
 }
 
 HostPort Services::pageserver() const {
@@ -108,13 +132,15 @@ void Services::kill_postgres() {
 }
 
 void Services::cancel() {
-  std::shared_ptr<PageClient> client;
+  std::shared_ptr<PageClient> client, ahead_client;
   {
     const std::lock_guard lock(mutex_);
     canceled_ = true;
     client = client_;
+    ahead_client = ahead_client_;
   }
   if (client) client->stop();  // not under the lock: its threads may be on the way to kill_postgres()
+  if (ahead_client) ahead_client->stop();
 }
 
 void Services::stop() {

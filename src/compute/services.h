@@ -1,4 +1,4 @@
-// Services: what serves PostgreSQL's reads in one life: the cache, the connection to the pageserver, and the source between them.
+// Services: what serves PostgreSQL's reads in one life: the cache, the connections to the pageserver, and the source between them.
 //
 // make_cache(), connect() and start() are called in this order; cache(), client() and source() are there behind theirs.
 // Ownership: owns the three. Errors: kCanceled after cancel(); those of the cache.
@@ -49,7 +49,7 @@ class Services {
   bool canceled_ = false;
   std::vector<HostPort> pageservers_ = spec_.pageservers;
   std::unique_ptr<vfs::CacheServer> cache_;
-  std::shared_ptr<PageClient> client_;
+  std::shared_ptr<PageClient> client_, ahead_client_;
   std::unique_ptr<PageserverSource> source_;
 };
 

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <optional>
 #include <string_view>
+#include <thread>
 
 namespace helium::compute {
 namespace {
@@ -196,6 +197,11 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   for (const auto& [name, value] : kDefaults) conf += fmt::format("{} = {}\n", name, pg::quote_setting(value));
 
   conf += fmt::format("max_wal_size = {}MB\n", input.max_wal_bytes >> 20);
+  conf += "\n# Storage is a round trip away, and answers many reads at once\n"
+          "effective_io_concurrency = 64\nmaintenance_io_concurrency = 64\n";
+  // An I/O worker has one read under way.
+  if (input.pg_version >= 18)
+    conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
   conf += "\n# The endpoint's own\n";
   Effective effective;
   effective.floors = floors_of(input);

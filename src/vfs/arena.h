@@ -32,6 +32,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "vfs/block_range.h"
 #include "vfs/block_slots.h"
 #include "vfs/block_state.h"
 #include "vfs/outbox_words.h"
@@ -53,7 +54,7 @@ inline constexpr uint32_t kDirectoryUnits = kChunksPerFile * 4 / kUnitSize;
 enum class MailState : uint8_t { kIdle = 0, kPosted = 1, kTaken = 2, kDone = 3 };
 enum class MailKind : uint32_t {
   kResolve = 1,  // entry: a relation; make all of its forks known
-  kFetch = 2,    // entry: a file; make block `blkno` present
+  kFetch = 2,    // entry: a file; make the packed BlockRange `blkno` present, its first block at least; EAGAIN: ask again
   kList = 3,     // entry: a database; make all of its relations known
   kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
   kWalToRead = 8,     // segment `blkno` of WAL: wal_request.h
@@ -77,6 +78,7 @@ struct alignas(64) ProcessSlot {
   std::atomic<uint32_t> entry;
   std::atomic<uint32_t> blkno;
   std::atomic<uint32_t> life;  // of the entry
+  std::atomic<uint64_t> hits, misses;  // blocks read by all who ever had the slot; only its owner writes
 };
 static_assert(sizeof(ProcessSlot) == 64);
 
@@ -217,7 +219,8 @@ struct ArenaHeader {
 
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
-  // Advice on what will be read soon: entry << 32 | blkno, 0 empty. Lost when full.
+  // Advice on what will be read soon: entry << 32 | packed BlockRange, 0 empty. Lost when full.
+  // A range without blocks: the block with kMiddleMark at its start was read.
   static constexpr uint32_t kHints = 256;
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
@@ -236,7 +239,7 @@ static_assert(sizeof(ArenaHeader) <= kHeaderBytes);
 constexpr uint32_t arena_fingerprint() {
   const size_t facts[] = {
       kProcessSlots, kChunkBlocks, kUnitSize, kDirectoryUnits, sizeof(ArenaHeader), sizeof(ProcessSlot), sizeof(Entry),
-      sizeof(BlockCell), offsetof(ArenaHeader, slots_offset), offsetof(ArenaHeader, bucket_count),
+      sizeof(BlockCell), offsetof(ProcessSlot, hits), offsetof(ArenaHeader, slots_offset), offsetof(ArenaHeader, bucket_count),
       offsetof(ArenaHeader, wal_insert_upto), offsetof(ArenaHeader, wal_page_lsn), offsetof(ArenaHeader, unclear_seq),
       offsetof(ArenaHeader, fence), offsetof(ArenaHeader, disk_full), offsetof(ArenaHeader, doorbell),
       offsetof(ArenaHeader, slots_used), offsetof(ArenaHeader, wal_seq), offsetof(ArenaHeader, wal_seq_waiters),
@@ -269,6 +272,11 @@ class Arena {
   Entry& entry(uint32_t index) const { return at<Entry>(header().entries_offset, index); }
   Sample& sample() const { return at<Sample>(header().sample_offset, 0); }
   BlockSlots block_slots() const { return {base_ + header().block_slots_offset, header().block_slot_count}; }
+  // There is something to do for a worker of the agent.
+  void ring_doorbell() const {
+    header().doorbell.fetch_add(1);
+    if (header().workers_asleep.load() != 0) futex_wake(header().doorbell, 1);
+  }
 
   // Of an odd life when the file is being removed, or was not there: look again. find_or_add: none only when the arena is full.
   EntryRef find(const EntryKey& key) const;
@@ -402,6 +410,7 @@ inline std::atomic<uint32_t>& Arena::directory_slot(uint32_t unit, uint32_t chun
   return at<std::atomic<uint32_t>>(header().units_offset, uint64_t{unit} * (kUnitSize / 4) + chunk);
 }
 
+inline bool is_file(const EntryKey& key) { return key.kind == EntryKind::kRelFile || key.kind == EntryKind::kSlruFile; }
 inline EntryKey file_key(const MappedPath& path) {
   if (path.kind == PathKind::kSlruFile) return {EntryKind::kSlruFile, path.sub, 0, 0, 0, path.segno};
   return {EntryKind::kRelFile, path.sub, path.spcnode, path.dbnode, path.relnode, path.segno};

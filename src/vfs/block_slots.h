@@ -30,6 +30,8 @@ inline constexpr uint32_t kFullMargins = 4;  // and frees so many
 enum Heat : uint8_t { kUnread = 0, kCold = 1, kHot = 2, kHottest = 3 };
 inline constexpr uint8_t kHeatMask = 3;
 inline constexpr uint8_t kTriedMark = 4;  // these bytes have no residue, or the carrier has had them: no second try
+inline constexpr uint8_t kFetchedMark = 8;    // fetched for a reader who has yet to come
+inline constexpr uint8_t kMiddleMark = 16;    // who reads it asks for the next window (read_streams.h)
 
 class BlockSlots {
  public:
@@ -61,9 +63,13 @@ class BlockSlots {
 
   // Changes that meet may get lost.
   std::atomic<uint8_t>& heat(uint32_t slot) const { return reinterpret_cast<std::atomic<uint8_t>*>(bits() + capacity_ / 64)[slot]; }
-  void note_read(uint32_t slot) const {
+  // Takes the marks that are meant for a reader, and returns them.
+  uint8_t note_read(uint32_t slot) const {
     const uint8_t now = heat(slot).load(std::memory_order_relaxed);
-    if ((now & kHeatMask) != kHottest) heat(slot).store(now + 1, std::memory_order_relaxed);
+    const auto marks = static_cast<uint8_t>(now & (kFetchedMark | kMiddleMark));
+    const auto next = static_cast<uint8_t>(now - marks + ((now & kHeatMask) != kHottest));
+    if (next != now) heat(slot).store(next, std::memory_order_relaxed);
+    return marks;
   }
 
   void call_keeper() const;

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <sys/ioctl.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -112,6 +113,14 @@ Status BlocksFile::read(uint32_t slot, MutableByteView page) const {
 
 Status BlocksFile::write(uint32_t slot, ByteView page) const {
   return whole_block(pwrite(fd_.get(), page.data(), page.size(), slot_bytes(slot)), "write a block of the cache");
+}
+
+Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> pages) const {
+  std::vector<iovec> pieces;
+  for (const ByteView page : pages) pieces.push_back({const_cast<std::byte*>(page.data()), page.size()});
+  const ssize_t written = pwritev(fd_.get(), pieces.data(), static_cast<int>(pieces.size()), slot_bytes(first_slot));
+  if (written == slot_bytes(static_cast<uint32_t>(pages.size()))) return {};
+  return fail_errno("write blocks of the cache", written < 0 ? errno : EIO);
 }
 
 // Errors belong to the whole file; behind its end there is nothing to wait for.

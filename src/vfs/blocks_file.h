@@ -8,6 +8,7 @@
 #include <atomic>
 #include <cstdint>
 #include <map>
+#include <span>
 
 #include "base/bytes.h"
 #include "base/result.h"
@@ -34,6 +35,7 @@ class BlocksFile {
 
   Status read(uint32_t slot, MutableByteView page) const;
   Status write(uint32_t slot, ByteView page) const;
+  Status write_run(uint32_t first_slot, std::span<const ByteView> pages) const;  // at most IOV_MAX
   // An error: the kernel could not write something back, and may give older bytes for it.
   Status check_write_back() const;
 

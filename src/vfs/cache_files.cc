@@ -75,15 +75,14 @@ std::optional<uint32_t> CacheFiles::take_slot(Need need, BlockSlots::Owner owner
   return {};
 }
 
-Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks, const InitPages& init_pages) {
+Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks, ByteView init_pages) {
   const EntryKey key = fork_key(relation, 0, 0);
   HELIUM_TRY(make_file(key, 0));
   const EntryRef file = arena_.find(key);
   Entry& entry = arena_.entry(file.index);
   entry.flags.fetch_or(kFlagLocal | kFlagUnlogged);
-  if (nblocks == 0) return {};
-  const pg::RelTag init{relation.spcnode, relation.dbnode, relation.relnode, pg::Fork::kInit};
-  HELIUM_ASSIGN(const Bytes pages, init_pages(init, nblocks));
+  if (init_pages.size() != size_t{nblocks} * kBlockSize)
+    return fail(ErrorCode::kCorrupt, "incomplete init fork of " + name_of(key));
   for (uint32_t blkno = 0; blkno < nblocks; ++blkno) {
     const SeenBlock seen = arena_.touch(entry, blkno);
     if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the shared arena is full");
@@ -93,7 +92,7 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
     if (!slot) return fail(ErrorCode::kNoSpace, "the disk has no room for unlogged relation " + name_of(key));
     seen.cell->slot.store(*slot);
     seen.cell->word.store(end_write(step.next).raw);
-    HELIUM_TRY(blocks_.write(*slot, ByteView(pages).subspan(size_t{blkno} * kBlockSize, kBlockSize)));
+    HELIUM_TRY(blocks_.write(*slot, init_pages.subspan(size_t{blkno} * kBlockSize, kBlockSize)));
   }
   arena_.set_size(file, nblocks * kBlockSize);
   return {};
@@ -117,7 +116,7 @@ void CacheFiles::forget_relation(EntryRef relation) {
   arena_.free(relation.index);
 }
 
-Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSizes& sizes, const InitPages& init_pages) {
+Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSizes& sizes, ByteView init_pages) {
   const std::lock_guard lock(known_mutex_);
   if (!arena_.is_alive(named.ref)) return {};
   if (arena_.is_database_known(named.key)) {  // what storage said may be gone since
@@ -149,34 +148,67 @@ Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
   return ticket.seen.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
 }
 
-Status CacheFiles::write_with_residue(const FillTicket& ticket, uint32_t slot, ByteView page) {
-  const std::optional<pg::PageResidue> residue = residues_.find(ticket.seen.cell->stamp.load());
-  if (!residue) return blocks_.write(slot, page);
-  Bytes whole(page.begin(), page.end());
-  pg::lay_over(*residue, whole, first_blkno(ticket.file.key) + ticket.blkno);
-  return blocks_.write(slot, whole);
+// From here on nobody truncates or removes this block: they wait for the word.
+bool CacheFiles::claim(const FillTicket& ticket) {
+  const BlockWord mine = begin_fill(ticket.seen.word);
+  if (!ticket.seen.swap_in(mine)) return false;
+  if (fetchable(ticket.seen.word, side_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()))) return true;
+  ticket.seen.cell->word.store(abort_fill(mine, Side::kLocal).raw);
+  return false;
+}
+
+void CacheFiles::write_claimed(std::span<Fill> run) {
+  std::vector<ByteView> pages;
+  std::vector<Bytes> with_residue;
+  for (const Fill& each : run) {
+    pages.push_back(each.page);
+    if (const std::optional<pg::PageResidue> residue = residues_.find(each.ticket->seen.cell->stamp.load())) {
+      Bytes& whole = with_residue.emplace_back(each.page.begin(), each.page.end());
+      pg::lay_over(*residue, whole, first_blkno(each.ticket->file.key) + each.ticket->blkno);
+      pages.back() = whole;
+    }
+  }
+  const Status written = blocks_.write_run(*run.front().slot, pages);
+  for (Fill& each : run) {
+    BlockCell& cell = *each.ticket->seen.cell;
+    const BlockWord mine = begin_fill(each.ticket->seen.word);
+    if (written) {
+      cell.slot.store(*each.slot);
+      cell.word.store(end_fill(mine).raw);
+      each.outcome = FillOutcome::kFilled;
+    } else {
+      cell.word.store(abort_fill(mine, Side::kStorageProvides).raw);
+      arena_.block_slots().give(*std::exchange(each.slot, std::nullopt));
+      each.outcome = fail(written.error());
+    }
+  }
+}
+
+void CacheFiles::fill_all(std::span<Fill> fills) {
+  // Slots first: no block is held while room is made.
+  bool has_room = true;
+  for (Fill& each : fills) {
+    if (each.page.empty() || (!has_room && each.need != Need::kUrgent)) continue;
+    CHECK(each.page.size() == kBlockSize);
+    const auto heat = static_cast<Heat>(evictor_.heat_of_return(each.ticket->seen) | each.marks);
+    each.slot = take_slot(each.need, {each.ticket->file.ref.index, each.ticket->blkno}, heat);
+    if (each.slot) continue;
+    has_room = false;
+    if (each.need == Need::kUrgent) each.outcome = fail(ErrorCode::kNoSpace, "the disk is full, and no block may leave the cache");
+  }
+  for (Fill& each : fills)
+    if (each.slot && !claim(*each.ticket)) arena_.block_slots().give(*std::exchange(each.slot, std::nullopt));
+  for (size_t first = 0, end = 1; first < fills.size(); first = end++) {
+    if (!fills[first].slot) continue;
+    while (end < fills.size() && fills[end].slot == *fills[end - 1].slot + 1) ++end;
+    write_claimed(fills.subspan(first, end - first));
+  }
 }
 
 Result<FillOutcome> CacheFiles::fill(const FillTicket& ticket, ByteView page, Need need) {
-  CHECK(page.size() == kBlockSize);
-  const auto slot = take_slot(need, {ticket.file.ref.index, ticket.blkno}, evictor_.heat_of_return(ticket.seen));
-  if (!slot && need == Need::kUrgent) return fail(ErrorCode::kNoSpace, "the disk is full, and no block may leave the cache");
-  if (!slot) return FillOutcome::kVoid;
-  BlockCell& cell = *ticket.seen.cell;
-  Status written;
-  if (const BlockWord mine = begin_fill(ticket.seen.word); ticket.seen.swap_in(mine)) {
-    // From here on nobody truncates or removes this block: they wait for the word.
-    const bool is_late = !fetchable(ticket.seen.word, side_of(ticket.blkno, arena_.entry(ticket.file.ref.index).limit.load()));
-    if (!is_late && (written = write_with_residue(ticket, *slot, page))) {
-      cell.slot.store(*slot);
-      cell.word.store(end_fill(mine).raw);
-      return FillOutcome::kFilled;
-    }
-    cell.word.store(abort_fill(mine, is_late ? Side::kLocal : Side::kStorageProvides).raw);
-  }
-  arena_.block_slots().give(*slot);
-  HELIUM_TRY(written);
-  return FillOutcome::kVoid;
+  Fill one{&ticket, page, need, 0, FillOutcome::kVoid, {}};
+  fill_all({&one, 1});
+  return one.outcome;
 }
 
 }  // namespace helium::vfs

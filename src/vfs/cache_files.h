@@ -7,9 +7,9 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 
 #include "base/bytes.h"
@@ -29,6 +29,17 @@ struct FillTicket {
   SeenBlock seen;
 };
 
+// A page on its way into the cache.
+struct Fill {
+  const FillTicket* ticket = nullptr;
+  ByteView page;  // empty: nothing is done
+  Need need = Need::kPassing;
+  uint8_t marks = 0;  // of its heat byte
+
+  Result<FillOutcome> outcome = FillOutcome::kVoid;
+  std::optional<uint32_t> slot;
+};
+
 class CacheFiles {
  public:
   CacheFiles(Arena arena, int cache_dir_fd, const BlocksFile& blocks, const Residues& residues, const Evictor& evictor,
@@ -43,8 +54,7 @@ class CacheFiles {
   // Every fork of a relation becomes known: names, sizes, limits, and last the flag that
   // tells the processes so. A second call changes nothing. An unlogged relation (one with an init fork) gets its
   // main fork as a copy of `init_pages`.
-  using InitPages = std::function<Result<Bytes>(const pg::RelTag& init, uint32_t nblocks)>;
-  Status make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, const InitPages& init_pages);
+  Status make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, ByteView init_pages);
   Status make_file(const EntryKey& key, uint32_t nblocks);
 
   // Every relation that storage has of the database is known: from here on a file without an entry does not exist, and
@@ -56,13 +66,16 @@ class CacheFiles {
   // Puts a page that storage sent where the ticket was taken. kVoid: the block was written, truncated or removed
   // meanwhile, or there is no slot for what is not urgent; nothing was changed.
   Result<FillOutcome> fill(const FillTicket& ticket, ByteView page, Need need);
+  // The same for up to IOV_MAX, with one system call for those whose slots are neighbours.
+  void fill_all(std::span<Fill> fills);
 
  private:
   void forget_relation(EntryRef relation);  // under known_mutex_
   Status make_name(const EntryKey& key);
   std::optional<uint32_t> take_slot(Need need, BlockSlots::Owner owner, Heat heat);
-  Status write_with_residue(const FillTicket& ticket, uint32_t slot, ByteView page);
-  Status make_unlogged_main(const EntryKey& relation, uint32_t nblocks, const InitPages& init_pages);
+  bool claim(const FillTicket& ticket);  // false: the fill is late
+  void write_claimed(std::span<Fill> run);
+  Status make_unlogged_main(const EntryKey& relation, uint32_t nblocks, ByteView init_pages);
 
   // What an adopted cache has of a relation whose logged files are made. False: it is unlogged, and starts empty.
   Result<bool> adopt(const EntryKey& relation, bool is_unlogged);

@@ -3,8 +3,12 @@
 #pragma once
 
 #include <array>
+#include <chrono>
 #include <cstdint>
 #include <string>
+#include <vector>
+
+#include "vfs/latency_histogram.h"
 
 namespace helium::vfs {
 
@@ -16,7 +20,19 @@ struct PrewarmProgress {
   uint64_t fetched = 0;  // of those; the others were here, or are gone
 };
 
-// Counters since the start; hits are not counted (they do not leave the PostgreSQL process).
+enum class WaitKind : uint8_t { kPage, kRoom, kWal };  // a page, or another answer of the pageserver; old WAL
+inline constexpr std::array<const char*, 3> kWaitKindNames = {"page", "room", "wal"};
+
+// A PostgreSQL process that waits for the agent.
+struct ProcessWait {
+  uint32_t pid = 0;
+  WaitKind kind{};
+  std::string what;  // "block 5 of base/5/16384"
+  std::chrono::steady_clock::time_point since;
+  double seconds = 0;
+};
+
+// Counters since the start.
 struct CacheMetrics {
   uint64_t requests = 0;           // mailbox requests answered
   uint64_t rel_infos = 0;          // relations asked for
@@ -26,7 +42,10 @@ struct CacheMetrics {
   uint64_t blocks_filled = 0;
   uint64_t fills_void = 0;         // late fills dropped: the block was written, truncated or removed meanwhile
   uint64_t fetch_errors = 0;
-  uint64_t wait_micros = 0;        // of processes for blocks, from taking the request to answering it
+  uint64_t hits = 0;               // blocks that PostgreSQL read, and that were here
+  uint64_t misses = 0;             // and those that were fetched for it, also ahead
+  LatencyHistogram fetches;        // waits of processes for blocks, from taking the request to answering it
+  std::vector<ProcessWait> waits;  // now; the longest first
   uint64_t arena_bytes_used = 0;
   uint64_t wal_writes = 0;
   uint64_t wal_syncs = 0;

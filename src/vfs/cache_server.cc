@@ -238,7 +238,7 @@ class Server final : public CacheServer {
   Prewarmer prewarmer_{arena_, files_, inspector_, blocks_, evictor_, room_};
   CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
   CacheKeeper keeper_{arena_, blocks_, residues_, evictor_, room_, keeper_options()};
-  RequestServer requests_{arena_, files_, room_, {options_.workers, options_.readahead_blocks_max}};
+  RequestServer requests_{arena_, files_, room_, options_.workers};
 };
 
 }  // namespace

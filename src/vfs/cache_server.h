@@ -60,7 +60,6 @@ struct CacheOptions {
   uint32_t packing_moves_max = 32768;           // so many blocks keep() may move into gaps
   ComparePages stress;                          // if set: cache_stress.h
   int workers = 4;                              // threads that answer requests
-  uint32_t readahead_blocks_max = 64;
   bool expect_parent = true;  // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
 };
 

@@ -230,6 +230,10 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   source_->served_lsn = 0;
   backend_->send("write " + fd + " 0 70 256");
   EXPECT_TRUE(comes_true([&] { return cache_->metrics().room_waits > 2; }));
+  EXPECT_TRUE(comes_true([&] {
+    const std::vector<ProcessWait> waits = cache_->metrics().waits;
+    return waits.size() == 1 && waits[0].kind == WaitKind::kRoom && waits[0].seconds > 0.05;  // over several pauses
+  }));
   EXPECT_EQ(size(), kBudget);
   Program other = program();
   const std::string old = opened(other, "base/5/100");

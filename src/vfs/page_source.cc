@@ -1,25 +1,54 @@
 #include "vfs/page_source.h"
 
-#include <condition_variable>
+#include <future>
+#include <memory>
 #include <mutex>
 
 namespace helium::vfs {
+namespace {
 
-std::map<uint32_t, Result<Bytes>> wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
-                                                 Lsn not_modified_since) {
-  std::mutex mutex;
-  std::condition_variable all_there;
-  std::map<uint32_t, Result<Bytes>> pages;
-  size_t missing = blknos.size();
-  source.get_pages(file, blknos, not_modified_since, [&](uint32_t blkno, Result<ByteView> page) {
-    const std::lock_guard lock(mutex);
-    if (page) pages.emplace(blkno, Bytes(page->begin(), page->end()));
-    else pages.emplace(blkno, fail(std::move(page).error()));
-    if (--missing == 0) all_there.notify_one();
+template <typename Answer, typename Ask>
+Answer wait_for_answer(Ask ask) {
+  const auto promise = std::make_shared<std::promise<Answer>>();
+  std::future<Answer> future = promise->get_future();
+  ask([promise](Answer answer) { promise->set_value(std::move(answer)); });
+  return future.get();
+}
+
+}  // namespace
+
+Result<ForkSizes> PageSource::rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since) {
+  return wait_for_answer<Result<ForkSizes>>([&](auto done) { ask_rel_info(spcnode, dbnode, relnode, not_modified_since, done); });
+}
+
+void PageSource::get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
+                           Priority priority) {
+  ask_pages(file, std::move(blknos), not_modified_since, priority, [done](std::span<const FetchedPage> pages) {
+    for (const FetchedPage& each : pages) done(each.blkno, each.page);
   });
-  std::unique_lock lock(mutex);
-  all_there.wait(lock, [&] { return missing == 0; });
-  return pages;
+}
+
+void collect_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since,
+                   Priority priority, std::function<void(PagesByBlock)> done) {
+  if (blknos.empty()) return done({});
+  struct Collected {
+    std::mutex mutex;
+    PagesByBlock pages;
+    size_t answers = 0;
+  };
+  source.get_pages(file, blknos, not_modified_since,
+                   [done, all = blknos.size(), so_far = std::make_shared<Collected>()](uint32_t blkno, Result<ByteView> page) {
+                     const std::lock_guard lock(so_far->mutex);
+                     if (page) so_far->pages.emplace(blkno, Bytes(page->begin(), page->end()));
+                     else so_far->pages.emplace(blkno, fail(std::move(page).error()));
+                     if (++so_far->answers == all) done(std::move(so_far->pages));
+                   },
+                   priority);
+}
+
+PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
+                            Lsn not_modified_since, Priority priority) {
+  return wait_for_answer<PagesByBlock>([&](auto done) { collect_pages(source, file, blknos, not_modified_since, priority, done); });
 }
 
 }  // namespace helium::vfs

@@ -238,7 +238,7 @@ TEST_F(Preload, AReadThatSomebodyCancelsEndsByPostgresOwnError) {
   EXPECT_EQ(p("next " + fd + " 8192"), errno_answer(ECANCELED)) << "read() may have another library's frames below it";
   EXPECT_EQ(p("cancel 1 1 0"), "0");
   p.send("read " + fd + " 3");
-  usleep(1'500'000);
+  usleep(500'000);
   gate_.open();
   EXPECT_EQ(p.receive(), "8192 100") << "a critical section waits";
   EXPECT_EQ(p("cancel 0 0 0"), "0");
@@ -254,18 +254,6 @@ TEST_F(Preload, AWriteThatWaitsForStorageCanBeCanceled) {
   gate_.open();
   EXPECT_EQ(p("cancel 0 0 0"), "0");
   EXPECT_EQ(p("part " + fd + " 100 90 50"), "50");
-}
-
-TEST_F(Preload, SequentialReadsAreReadAheadAndHintsAreTaken) {
-  Program p = program();
-  const std::string fd = opened(p, "base/5/100");
-  for (int i = 0; i < 40; ++i) EXPECT_EQ(p("read " + fd + " " + std::to_string(i)), "8192 " + std::to_string('a' + i % 20));
-  EXPECT_LT(cache_->metrics().blocks_wanted, 8u);
-  EXPECT_EQ(cache_->metrics().blocks_filled, 40u);
-  const std::string vm = opened(p, "base/5/100_vm");
-  EXPECT_EQ(p("advise " + vm + " 0"), "0");
-  for (int i = 0; i < 200 && cache_->metrics().blocks_filled < 41; ++i) usleep(5000);
-  EXPECT_EQ(cache_->metrics().blocks_filled, 41u);
 }
 
 TEST_F(Preload, WhatCannotBeServedIsRefused) {

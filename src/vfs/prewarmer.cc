@@ -77,7 +77,7 @@ void Prewarmer::fetch(const HotFork& fork, uint32_t chunk, uint64_t bits) {
     blknos.push_back(blkno);
   }
   if (blknos.empty()) return;
-  for (const auto& [blkno, page] : wait_for_pages(*source_, what, blknos, required)) {
+  for (const auto& [blkno, page] : wait_for_pages(*source_, what, blknos, required, Priority::kAhead)) {
     if (!page || page->size() != kBlockSize) continue;
     const FillTicket& ticket = tickets.at(blkno);
     if (files_.fill(ticket, *page, Need::kPassing) != FillOutcome::kFilled) continue;

@@ -11,6 +11,7 @@ namespace helium::vfs {
 namespace {
 
 constexpr uint32_t kRunBlocks = 32;  // of one system call
+constexpr uint32_t kAdviceBlocks = 256;
 
 // What a call has yet to read.
 struct Rest {
@@ -20,11 +21,25 @@ struct Rest {
   uint32_t bytes;
 
   uint32_t blkno() const { return offset / kBlockSize; }
+  uint32_t blocks() const { return (offset % kBlockSize + bytes + kBlockSize - 1) / kBlockSize; }
   uint32_t bytes_in(uint32_t blocks) const { return std::min(bytes, blocks * kBlockSize - offset % kBlockSize); }
 };
 
+// Heat, the hit ratio, and word to the agent when a window is half read.
+void note_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
+  const BlockSlots slots = g_process.arena.block_slots();
+  ProcessSlot& mine = g_process.arena.slot(g_process.slot);
+  for (uint32_t i = 0; i < blocks.count; ++i) {
+    const uint8_t marks = slots.note_read(first_slot + i);
+    std::atomic<uint64_t>& counter = (marks & kFetchedMark) != 0 ? mine.misses : mine.hits;
+    counter.store(counter.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
+    if (marks & kMiddleMark) hint(file.index, {blocks.first + i, 0});
+  }
+}
+
 // Reads `first`, and the blocks that lie in the slots behind it. 0: one of them has left meanwhile.
-ssize_t read_run(const Entry& entry, const SeenBlock& first, const Rest& rest) {
+ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
+  const Entry& entry = g_process.arena.entry(file.index);
   struct {
     const BlockCell* cell;
     uint64_t word;
@@ -47,7 +62,7 @@ ssize_t read_run(const Entry& entry, const SeenBlock& first, const Rest& rest) {
   std::atomic_thread_fence(std::memory_order_acquire);
   for (uint32_t i = 0; i < blocks; ++i)
     if (!still_valid({run[i].word}, {run[i].cell->word.load(std::memory_order_relaxed)})) return 0;
-  for (uint32_t i = 0; i < blocks; ++i) g_process.arena.block_slots().note_read(first.slot + i);
+  note_reads(file, {rest.blkno(), blocks}, first.slot);
   return got == 0 ? refuse(EIO) : got;
 }
 
@@ -56,13 +71,15 @@ ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* call
   const Entry& entry = g_process.arena.entry(file.index);
   const SeenBlock first = g_process.arena.look(entry, rest.blkno());
   switch (first.plan()) {
-    case ReadPlan::kRead: return read_run(entry, first, rest);
+    case ReadPlan::kRead: return read_run(file, first, rest);
     case ReadPlan::kZeros:
       rest.into.visit(rest.done, rest.bytes_in(1), [](std::byte* at, size_t size) { memset(at, 0, size); });
       return rest.bytes_in(1);
-    case ReadPlan::kFetch:
-      if (const int error = ask(MailKind::kFetch, file, rest.blkno(), Cancel::kAllowed, caller)) return refuse(error);
-      break;
+    case ReadPlan::kFetch: {
+      const BlockRange wanted{rest.blkno(), std::min(rest.blocks(), BlockRange::kPackedCountMax)};
+      const int error = ask(MailKind::kFetch, file, wanted.packed(), Cancel::kAllowed, caller);
+      return error == 0 || error == EAGAIN ? 0 : refuse(error);
+    }
     case ReadPlan::kWait: pause_briefly(pauses++); break;
   }
   return 0;
@@ -98,13 +115,27 @@ void advise_blocks(int fd, off_t offset, off_t length) {
   const EntryRef file = g_process.file(fd).ref();
   const off_t size = g_process.arena.size(file);
   if (offset < 0 || offset >= size) return;
-  const off_t end = std::min(size, offset + std::clamp<off_t>(length, 1, kChunkBlocks * kBlockSize));
+  const off_t end = std::min(size, offset + std::clamp<off_t>(length, 1, kAdviceBlocks * kBlockSize));
+  BlockRange absent, slots;
+  const auto tell_kernel = [&slots] {
+    if (slots.count == 0) return;
+    REAL(posix_fadvise)(slots_fd(), off_t{slots.first} * kBlockSize, off_t{slots.count} * kBlockSize, POSIX_FADV_WILLNEED);
+  };
   for (auto blkno = static_cast<uint32_t>(offset / kBlockSize); off_t{blkno} * kBlockSize < end; ++blkno) {
     const SeenBlock seen = g_process.arena.look(g_process.arena.entry(file.index), blkno);
-    if (seen.plan() == ReadPlan::kFetch) hint(file.index, blkno);
-    if (seen.plan() == ReadPlan::kRead)
-      REAL(posix_fadvise)(slots_fd(), off_t{seen.slot} * kBlockSize, kBlockSize, POSIX_FADV_WILLNEED);
+    if (seen.plan() == ReadPlan::kFetch) {
+      if (absent.count == 0) absent.first = blkno;
+      absent.count = blkno + 1 - absent.first;
+    } else if (seen.plan() == ReadPlan::kRead) {
+      if (seen.slot != slots.end()) {
+        tell_kernel();
+        slots = {seen.slot, 0};
+      }
+      ++slots.count;
+    }
   }
+  tell_kernel();
+  if (absent.count != 0) hint(file.index, absent);
 }
 
 void tell_size(EntryRef file, struct stat& result) {

@@ -25,7 +25,7 @@ Process g_process;
 namespace {
 
 constexpr uint32_t kTickMicros = 50'000;
-constexpr uint64_t kCancelAfterMicros = 1'000'000;
+constexpr uint64_t kCancelAfterMicros = 200'000;
 
 // Copied in the constructor: PostgreSQL overwrites the memory behind environ.
 constexpr int kAliases = 8;
@@ -298,8 +298,7 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     posted = MailWord::make(ticket, MailState::kPosted);
     slot.mail.store(posted.raw, std::memory_order_release);
     header.mail_bits[g_process.slot / 64].fetch_or(uint64_t{1} << (g_process.slot % 64));
-    header.doorbell.fetch_add(1);
-    if (header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
+    g_process.arena.ring_doorbell();
   }
 
   uint64_t started = 0;
@@ -308,10 +307,13 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     if (seen.ticket() != posted.ticket()) return 0;  // overwritten from a signal handler: look and ask again
     if (seen.state() == MailState::kDone) return seen.error();
     futex_wait(slot.mail, seen.raw, kTickMicros);
+    check_fence();
+    if (slot.mail.load(std::memory_order_relaxed) != seen.raw) continue;
     check_alive();
     if (cancel == Cancel::kAllowed && is_wanted_out()) {
       if (started == 0) started = now_micros();
       if (now_micros() - started >= kCancelAfterMicros) {
+        slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // nobody waits any more
         leave_by_interrupt(caller);
         return ECANCELED;
       }
@@ -319,13 +321,11 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
   }
 }
 
-void hint(uint32_t entry, uint32_t blkno) {
+void hint(uint32_t entry, BlockRange blocks) {
   ArenaHeader& header = g_process.arena.header();
   auto& place = header.hints[header.hint_head.fetch_add(1, std::memory_order_relaxed) % ArenaHeader::kHints];
   uint64_t empty = 0;
-  if (!place.compare_exchange_strong(empty, uint64_t{entry} << 32 | blkno)) return;
-  header.doorbell.fetch_add(1);
-  if (header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
+  if (place.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed())) g_process.arena.ring_doorbell();
 }
 
 bool is_wanted_out() {

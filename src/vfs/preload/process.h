@@ -80,7 +80,7 @@ int resolve(const EntryKey& file, Cancel cancel);
 // The entry may stand for something else by then: look again.
 int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller = nullptr);
 // Advice, lost when nobody has time.
-void hint(uint32_t entry, uint32_t blkno);
+void hint(uint32_t entry, BlockRange blocks);
 
 // PostgreSQL's insert position, whatever the process; UINT64_MAX where it is not to be had.
 uint64_t insert_position();

@@ -140,10 +140,18 @@ Result<int> run(const Options& options) {
   cache->wal().wake_waiter();
   wal.join();
   const CacheMetrics m = cache->metrics();
-  log::info("postgres ended", {{"status", status}, {"requests", m.requests}, {"rel_infos", m.rel_infos},
-                               {"wanted", m.blocks_wanted}, {"readahead", m.blocks_readahead}, {"filled", m.blocks_filled},
-                               {"wait_micros", m.wait_micros}, {"void", m.fills_void}, {"errors", m.fetch_errors}, {"arena", m.arena_bytes_used},
-                               {"wal_writes", m.wal_writes}, {"wal_syncs", m.wal_syncs},
+  log::info("postgres ended", {{"status", status},
+                               {"requests", m.requests},
+                               {"rel_infos", m.rel_infos},
+                               {"wanted", m.blocks_wanted},
+                               {"readahead", m.blocks_readahead},
+                               {"filled", m.blocks_filled},
+                               {"wait_micros", m.fetches.sum_micros},
+                               {"void", m.fills_void},
+                               {"errors", m.fetch_errors},
+                               {"arena", m.arena_bytes_used},
+                               {"wal_writes", m.wal_writes},
+                               {"wal_syncs", m.wal_syncs},
                                {"left", cache->processes().size()}});
   if (!options.export_dir.empty()) HELIUM_TRY(export_directory(*cache, source, options));
   cache->stop();

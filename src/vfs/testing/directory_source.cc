@@ -50,19 +50,19 @@ std::optional<uint32_t> fork_blocks(const std::string& directory, const pg::RelT
 
 }  // namespace
 
-Result<ForkSizes> DirectorySource::rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn) {
+void DirectorySource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn, SizesDone done) {
   rel_infos.fetch_add(1);
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));
   ForkSizes sizes;
   for (int fork = 0; fork < pg::kForkCount; ++fork)
     if (fork != static_cast<int>(pg::Fork::kFsm))  // a compute starts without free space maps
       sizes[static_cast<size_t>(fork)] = fork_blocks(directory_, {spcnode, dbnode, relnode, static_cast<pg::Fork>(fork)});
-  return sizes;
+  schedule(Question::kSizes, [=] { done(sizes); });
 }
 
-Result<std::vector<std::pair<pg::RelTag, uint32_t>>> DirectorySource::list_rels(uint32_t spcnode, uint32_t dbnode) {
-  std::vector<std::pair<pg::RelTag, uint32_t>> rels;
-  if (dbnode != 0 && spcnode != pg::kDefaultTablespace) return rels;  // it has no tablespaces
+void DirectorySource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
+  RelSizes rels;
+  if (dbnode != 0 && spcnode != pg::kDefaultTablespace) return done(rels);  // it has no tablespaces
   const std::string folder = dbnode == 0 ? "global" : "base/" + std::to_string(dbnode);
   std::error_code error;
   for (const auto& item : fs::directory_iterator(directory_ + "/" + folder, error)) {
@@ -71,35 +71,38 @@ Result<std::vector<std::pair<pg::RelTag, uint32_t>>> DirectorySource::list_rels(
     const pg::RelTag rel{spcnode, dbnode, path.relnode, static_cast<pg::Fork>(path.sub)};
     rels.emplace_back(rel, fork_blocks(directory_, rel).value_or(0));
   }
-  return rels;
+  schedule(Question::kListing, [=] { done(rels); });
 }
 
-void DirectorySource::get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done) {
+Result<ByteView> DirectorySource::read_page(const BlockFile& file, uint32_t blkno, MutableByteView page) {
+  pages.fetch_add(1);
+  if (before_page)
+    if (auto error = before_page(file, blkno)) return fail(std::move(*error));
+  MappedPath path;
+  uint32_t offset = blkno;
+  if (const auto* slru = std::get_if<pg::SlruSegment>(&file)) {
+    path = {.kind = PathKind::kSlruFile, .sub = static_cast<uint8_t>(slru->kind), .segno = slru->segno};
+  } else {
+    path = rel_path(std::get<pg::RelTag>(file), blkno / kSegmentBlocks);
+    offset = blkno % kSegmentBlocks;
+  }
+  const Fd fd(open(path_in(directory_, path).c_str(), O_RDONLY | O_CLOEXEC));
+  if (!fd || pread(fd.get(), page.data(), kBlockSize, static_cast<off_t>(offset) * kBlockSize) != kBlockSize)
+    return fail(ErrorCode::kNotFound, "storage has no such block");
+  return ByteView(page);
+}
+
+void DirectorySource::ask_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
+                                PagesDone done) {
+  if (blknos.empty()) return;
   newest_wanted = std::max(newest_wanted.load(), not_modified_since.bytes());
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));
-  for (const uint32_t blkno : blknos) {
-    pages.fetch_add(1);
-    if (before_page) {
-      if (auto error = before_page(file, blkno)) {
-        done(blkno, fail(std::move(*error)));
-        continue;
-      }
-    }
-    MappedPath path;
-    uint32_t offset = blkno;
-    if (const auto* slru = std::get_if<pg::SlruSegment>(&file)) {
-      path = {.kind = PathKind::kSlruFile, .sub = static_cast<uint8_t>(slru->kind), .segno = slru->segno};
-    } else {
-      path = rel_path(std::get<pg::RelTag>(file), blkno / kSegmentBlocks);
-      offset = blkno % kSegmentBlocks;
-    }
-    const Fd fd(open(path_in(directory_, path).c_str(), O_RDONLY | O_CLOEXEC));
-    std::byte page[kBlockSize];
-    if (!fd || pread(fd.get(), page, sizeof page, static_cast<off_t>(offset) * kBlockSize) != sizeof page)
-      done(blkno, fail(ErrorCode::kNotFound, "storage has no such block"));
-    else
-      done(blkno, ByteView(page));
-  }
+  schedule(priority == Priority::kAhead ? Question::kAhead : Question::kAwaited, [=, this] {
+    std::vector<Bytes> memory(blknos.size(), Bytes(kBlockSize));
+    std::vector<FetchedPage> answers;
+    for (size_t i = 0; i < blknos.size(); ++i) answers.push_back({blknos[i], read_page(file, blknos[i], memory[i])});
+    done(answers);
+  });
 }
 
 std::vector<std::pair<pg::SlruSegment, uint32_t>> DirectorySource::slru_segments() const {

@@ -1,7 +1,7 @@
 // DirectorySource: a PageSource backed by the data directory of a stopped cluster. For tests.
 //
 // Versions do not exist here: whatever LSN is asked for, the answer is the file. Delays and errors can be injected.
-// Threads: any; get_pages answers before it returns.
+// Threads: any; it answers before it returns, unless `schedule` says otherwise.
 
 #pragma once
 
@@ -17,15 +17,19 @@ class DirectorySource : public PageSource {
  public:
   explicit DirectorySource(std::string directory) : directory_(std::move(directory)) {}
 
-  Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn) override;
-  Result<std::vector<std::pair<pg::RelTag, uint32_t>>> list_rels(uint32_t spcnode, uint32_t dbnode) override;
-  void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since,
-                 PageDone done) override;
+  void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
+  void ask_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
+                 PagesDone done) override;
   bool serves(Lsn lsn) override { return lsn.bytes() <= served_lsn.load(); }
 
   // Every SLRU segment of the directory, with its size in pages.
   std::vector<std::pair<pg::SlruSegment, uint32_t>> slru_segments() const;
 
+  // Runs the answer to a question, now or later.
+  enum class Question : uint8_t { kSizes, kListing, kAwaited, kAhead };
+  using Answer = std::function<void()>;
+  std::function<void(Question, const Answer&)> schedule = [](Question, const Answer& answer) { answer(); };
   // Called before each answer; what it returns, if anything, is the answer.
   std::function<std::optional<Error>(const BlockFile& file, uint32_t blkno)> before_page;
   std::atomic<int> delay_micros = 0;
@@ -35,6 +39,8 @@ class DirectorySource : public PageSource {
   std::atomic<uint64_t> newest_wanted = 0;  // highest not_modified_since of any page
 
  private:
+  Result<ByteView> read_page(const BlockFile& file, uint32_t blkno, MutableByteView page);
+
   const std::string directory_;
 };
 
