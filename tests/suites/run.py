@@ -72,6 +72,7 @@ class BaseBackups:
 class Run:
     def __init__(self, args, work):
         self.args, self.work = args, work
+        self.is_about_cache = args.cache_size or args.cache_stress
         self.problems = []
         self.report = {"suites": {}}
 
