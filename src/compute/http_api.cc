@@ -110,6 +110,7 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that left by way of WAL", cache.blocks_carried);
     counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
+    counter("helium_compute_cache_horizons_total", "How often the pageserver had caught up with one", cache.horizons);
     counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
     gauge("helium_compute_cache_adopted_bytes", "What a warm start took over", static_cast<double>(cache.adopted_bytes));
     counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier life that were fetched",

@@ -58,6 +58,7 @@ Status Services::make_cache() {
   options.cache_dir = kCache;
   options.arena_bytes = arena_bytes();
   options.budget_bytes = spec_.cache_bytes;
+  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.patience = std::chrono::hours(1);  // for tests on a slow machine
   if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_leaving_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
   const std::lock_guard lock(mutex_);

@@ -10,6 +10,7 @@ namespace {
 constexpr size_t kTupleXminAt = 0, kTupleXmaxAt = 4, kTupleCidAt = 8, kTupleCtidNumberAt = 16, kTupleInfomaskAt = 20;
 constexpr size_t kTupleHeaderBytes = 23;
 constexpr uint16_t kComboCid = 0x0020, kXmaxIsMulti = 0x1000, kSpeculativeToken = 0xFFFE;
+constexpr uint16_t kXminEnded = 0x0300, kXmaxEnded = 0x0C00;  // hints: committed, invalid
 constexpr size_t kIndexFlagsAt = kBlockSize - 4, kCycleIdAt = kBlockSize - 2;
 constexpr uint16_t kSplitEnd = 0x0020, kEvacuating = 0x0001;
 
@@ -32,9 +33,10 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
     if (!is_tuple(page, id)) return {};
     const std::byte* tuple = page.data() + id.offset;
     const auto infomask = load<uint16_t>(tuple + kTupleInfomaskAt);
-    if (!may_run(load<uint32_t>(tuple + kTupleXminAt)) && !may_run(load<uint32_t>(tuple + kTupleXmaxAt)) &&
-        !(infomask & kXmaxIsMulti))
-      continue;
+    const bool maker_may_run = !(infomask & kXminEnded) && may_run(load<uint32_t>(tuple + kTupleXminAt));
+    const bool taker_may_run =
+        !(infomask & kXmaxEnded) && ((infomask & kXmaxIsMulti) || may_run(load<uint32_t>(tuple + kTupleXmaxAt)));
+    if (!maker_may_run && !taker_may_run) continue;
     if (load<uint16_t>(tuple + kTupleCtidNumberAt) == kSpeculativeToken) return {};
     const PageResidue::Command own{number, number, load<uint32_t>(tuple + kTupleCidAt), (infomask & kComboCid) != 0};
     const bool goes_on = !commands.empty() && commands.back().last + 1 == number && commands.back().cid == own.cid &&

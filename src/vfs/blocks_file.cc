@@ -86,9 +86,9 @@ uint32_t BlocksFile::grow(uint32_t slots) {
   return grown;
 }
 
-uint32_t BlocksFile::shrink(uint32_t slots) {
+uint32_t BlocksFile::shrink(uint32_t slots, uint32_t holes_max) {
   std::vector<std::pair<uint32_t, uint32_t>> runs;
-  for (uint32_t i = 0; i < slots; ++i) {
+  for (uint32_t i = 0; i < slots && runs.size() < holes_max; ++i) {
     const std::optional<uint32_t> slot = slots_.take(Need::kStaying, {}, kUnread);
     if (!slot) break;
     if (runs.empty() || runs.back().first + runs.back().second != *slot) runs.emplace_back(*slot, 0);

@@ -31,7 +31,7 @@ class BlocksFile {
   uint32_t end() const { return end_.load(); }    // and the holes between them
   // By at most so many; both say by how many. shrink() leaves the free slots that blocks need to come and go.
   uint32_t grow(uint32_t slots);
-  uint32_t shrink(uint32_t slots);
+  uint32_t shrink(uint32_t slots, uint32_t holes_max);
 
   Status read(uint32_t slot, MutableByteView page) const;
   Status write(uint32_t slot, ByteView page) const;

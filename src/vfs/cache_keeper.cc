@@ -4,7 +4,6 @@
 #include <signal.h>
 
 #include "base/log.h"
-#include "vfs/chunk_folding.h"
 
 namespace helium::vfs {
 namespace {
@@ -32,6 +31,7 @@ void CacheKeeper::stop() {
   stopping_.store(true);
   arena_.block_slots().call_keeper();
   thread_.join();
+  if (answers_.valid()) answers_.wait();
 }
 
 void CacheKeeper::run() {
@@ -42,7 +42,7 @@ void CacheKeeper::run() {
     advance(now);
     room_.keep_slots_free();
     ask_for_files();
-    fold();
+    evictor_.fold_if_due();
     if (now >= house_at_) keep_house(now);
     const milliseconds interval = sample_interval(now);
     // Each costs a flush of WAL: in a hurry, too, few are on their way.
@@ -98,27 +98,37 @@ void CacheKeeper::advance(Clock::time_point now) {
   if (std::exchange(logged_below_, horizon->logged_below) != horizon->logged_below)
     room_.expect_horizon(logged_below_ == epoch_ ? Clock::time_point::max() : now + options_.patience);
   if (options_.stress) options_.stress();
+  ++horizons_;
 }
 
+// Storage may have read at a later position than the horizon, which is all that a fetch insists on: so its yes counts from a sample
+// that was taken afterwards.
 void CacheKeeper::ask_for_files() {
-  for (const auto& [ref, key] : evictor_.files_in_doubt()) {
-    if (stopping_.load()) return;
-    const Result<ForkSizes> sizes = source_->rel_info(key.spcnode, key.dbnode, key.relnode, evictor_.horizon_lsn());
-    evictor_.note_stored(ref, sizes && key.sub < sizes->size() && (*sizes)[key.sub].value_or(0) > first_blkno(key));
+  if (answers_.valid()) {
+    if (answers_.wait_for(milliseconds(0)) != std::future_status::ready) return;
+    stored_files_ = answers_.get();
+    stored_epoch_ = epoch_;
   }
+  if (!stored_files_.empty() && !epoch_before(stored_epoch_, logged_below_)) {
+    is_wanted_ = true;
+    return;
+  }
+  for (const EntryRef file : std::exchange(stored_files_, {})) evictor_.note_stored(file, true);
+  std::vector<Arena::Named> files = evictor_.files_in_doubt();
+  if (files.empty()) return;
+  answers_ = std::async(std::launch::async, [this, files = std::move(files)] {
+    std::vector<EntryRef> stored;
+    for (const auto& [ref, key] : files) {
+      if (stopping_.load()) break;
+      const Result<ForkSizes> sizes = source_->rel_info(key.spcnode, key.dbnode, key.relnode, evictor_.horizon_lsn());
+      if (sizes && key.sub < sizes->size() && (*sizes)[key.sub].value_or(0) > first_blkno(key)) stored.push_back(ref);
+      else evictor_.note_stored(ref, false);
+    }
+    return stored;
+  });
 }
 
 // --- housekeeping ---
-
-// Whenever the cache has turned over; in an arena that fills up, sooner.
-void CacheKeeper::fold() {
-  constexpr uint64_t kFewestEvicted = 1 << 16;
-  const uint64_t due =
-      arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted) : arena_.header().unit_count / 8;
-  if (evictor_.evicted() - folded_at_evicted_ < due) return;
-  folded_at_evicted_ = evictor_.evicted();
-  chunks_folded_ += fold_chunks(arena_, residues_);
-}
 
 void CacheKeeper::keep_house(Clock::time_point now) {
   house_at_ = now + kIdle;
@@ -176,8 +186,9 @@ void CacheKeeper::add_metrics(CacheMetrics& metrics) const {
   metrics.blocks_carried = evictor_.evicted_carried();
   metrics.residue_bytes = residues_.bytes();
   metrics.room_waits = room_.waits();
+  metrics.horizons = horizons_.load();
   metrics.samples = samples_.load();
-  metrics.chunks_folded = chunks_folded_.load();
+  metrics.chunks_folded = evictor_.chunks_folded();
 }
 
 }  // namespace helium::vfs

@@ -1,7 +1,7 @@
 // CacheKeeper: the thread that makes room ahead of those who need it. It gets the write clock's samples, learns what storage
 // has, keeps slots free, folds chunks, and says when the cache is over its budget.
 //
-// It may wait for storage; who needs room that is to be had without storage does not wait for it (DiskRoom).
+// But under stress it waits for nobody, and nobody waits for it for room that is to be had at once (DiskRoom).
 // Ownership: what it is given outlives it. Threads: start and stop from one, the rest from any.
 
 #pragma once
@@ -9,6 +9,7 @@
 #include <atomic>
 #include <chrono>
 #include <functional>
+#include <future>
 #include <thread>
 
 #include "vfs/cache_metrics.h"
@@ -42,7 +43,6 @@ class CacheKeeper {
   void take_sample();
   void advance(Clock::time_point now);
   void ask_for_files();
-  void fold();
   void keep_house(Clock::time_point now);
   void tell_log();
 
@@ -55,13 +55,16 @@ class CacheKeeper {
   PageSource* source_ = nullptr;
   std::thread thread_;
   std::atomic<bool> stopping_ = false;
-  std::atomic<uint64_t> replayed_lsn_ = 0, oldest_running_ = 0, samples_ = 0, chunks_folded_ = 0;
+  std::atomic<uint64_t> replayed_lsn_ = 0, oldest_running_ = 0, samples_ = 0, horizons_ = 0;
 
   // The thread's own.
   WriteClock clock_;
   uint32_t epoch_ = 0, logged_below_ = 0;
   bool is_asking_ = false, in_recovery_ = true, is_wanted_ = false, was_over_budget_ = false;
-  uint64_t waits_ = 0, evicted_ = 0, folded_at_evicted_ = 0;  // as last seen
+  uint64_t waits_ = 0, evicted_ = 0;  // as last seen
+  std::future<std::vector<EntryRef>> answers_;  // which files storage has
+  std::vector<EntryRef> stored_files_;          // as it said in this epoch:
+  uint32_t stored_epoch_ = 0;
   uint32_t arena_warning_percent_ = 75;
   Clock::time_point asked_at_, waited_at_, house_at_, count_at_;
 };

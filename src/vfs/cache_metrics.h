@@ -63,6 +63,7 @@ struct CacheMetrics {
   uint64_t residue_bytes = 0;
   uint64_t room_waits = 0;                  // pauses, of up to 20 ms each
   uint64_t samples = 0;
+  uint64_t horizons = 0;                    // how often storage had caught up with one
   uint64_t chunks_folded = 0;
   uint64_t stress_compared = 0;
   uint64_t stress_differences = 0;

@@ -7,7 +7,7 @@ bool fold_chunk(const Arena& arena, const Residues& residues, EntryRef file, uin
   Entry& entry = arena.entry(file.index);
   if (arena.cell(entry, chunk * kChunkBlocks) == nullptr) return false;
   const TriedShapeLock lock(arena, file);
-  if (!lock) return false;
+  if (!lock || arena.cell(entry, chunk * kChunkBlocks) == nullptr) return false;
   SeenBlock blocks[kChunkBlocks];
   for (uint32_t i = 0; i < kChunkBlocks; ++i) {
     blocks[i] = arena.look(entry, chunk * kChunkBlocks + i);

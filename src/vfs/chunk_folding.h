@@ -1,7 +1,7 @@
 // Folding: a chunk all of whose blocks are absent gives its cells back to the arena. So memory follows what is in the cache, not
 // what has ever been there. Who has a cell of it in hand finds out by its word, or by Arena::look.
 //
-// Threads: one of the agent's at a time.
+// Threads: any of the agent's.
 
 #pragma once
 

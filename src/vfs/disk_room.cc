@@ -13,6 +13,7 @@ namespace helium::vfs {
 namespace {
 
 constexpr uint32_t kStepSlotsMax = 8192;  // by so much the cache grows or shrinks at a time: others wait meanwhile
+constexpr uint32_t kHolesAtLeisure = 64;  // each may take a millisecond
 constexpr uint32_t kSlotsFromReserve = 4;
 
 uint32_t blocks_in(uint64_t bytes) { return static_cast<uint32_t>((bytes + kBlockSize - 1) / kBlockSize); }
@@ -34,6 +35,7 @@ Status DiskRoom::start(uint64_t budget_bytes) {
     return fail(ErrorCode::kNoSpace, fmt::format("the disk has no room to reserve {} MB for WAL", reserve_bytes_ >> 20));
   budget_ = static_cast<uint32_t>(
       std::min<uint64_t>((budget_bytes != 0 ? budget_bytes : default_budget(free)) / kBlockSize, slots_.capacity()));
+  fitting_ = static_cast<uint32_t>(std::min<uint64_t>(budget_, free / kBlockSize));
   spared_bytes_ = spared_for_others(free);
   slots_.head().margin.store(margin_for(budget_));
   HELIUM_TRY(file_.create(cache_dir_fd_));
@@ -72,7 +74,7 @@ Room DiskRoom::note_full() {
 
 uint64_t DiskRoom::needed() const {
   const Census census = evictor_.census();
-  return size_needed(budget_, census.staying() + (is_stalled() ? census.soon : 0));
+  return size_needed(fitting_, census.staying() + (is_stalled() ? census.soon : 0));
 }
 
 uint32_t DiskRoom::lacking_slots() const {
@@ -100,7 +102,7 @@ uint32_t DiskRoom::yield(uint64_t slots, Evictor::Take take) {
   const auto wanted = static_cast<uint32_t>(std::min<uint64_t>(slots, kStepSlotsMax));
   for (const Evictor::Take each : {Evictor::Take::kCold, take})
     evictor_.evict(static_cast<uint32_t>(beyond(wanted + slots_.left_by(Need::kStaying), slots_.free())), each);
-  return file_.shrink(wanted);
+  return file_.shrink(wanted, take == Evictor::Take::kCold ? kHolesAtLeisure : wanted);
 }
 
 Room DiskRoom::note_wait() {

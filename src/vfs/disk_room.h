@@ -2,7 +2,7 @@
 //
 //   WAL                 always; what it lacks it takes from its reserve (wal_reserve.h). So do other files that PostgreSQL writes
 //                       in a critical section, and the checkpointer's: it is what makes room
-//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for its last eighth
+//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for one segment
 //   temporary and       beside a whole reserve; the cache makes way, all that may leave
 //   other plain files
 //   blocks that stay    beside a whole reserve, beyond the budget too; else ENOSPC
@@ -60,7 +60,7 @@ constexpr uint64_t default_budget(uint64_t free_bytes) { return free_bytes / 4; 
 constexpr uint64_t spared_for_others(uint64_t free_bytes) { return std::min(free_bytes / 4, kKeepFree.bytes); }
 
 // What urgent blocks leave of the reserve.
-constexpr uint64_t left_at_last(uint64_t reserve_whole) { return reserve_whole / 8; }
+constexpr uint64_t left_at_last(uint64_t reserve_whole) { return reserve_whole / 2; }
 // So much must be free beside a whole reserve until the disk counts as one with room.
 constexpr uint64_t free_again(uint64_t reserve_whole) { return reserve_whole / 16; }
 
@@ -118,7 +118,8 @@ class DiskRoom {
   BlocksFile& file_;
   Evictor& evictor_;
   uint32_t budget_ = 0;        // constant from the start on,
-  uint64_t spared_bytes_ = 0;  // both
+  uint32_t fitting_ = 0;       // as much of it as the disk had,
+  uint64_t spared_bytes_ = 0;  // and this
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
   std::mutex mutex_;

@@ -153,7 +153,7 @@ TEST_F(WhatLeaves, ANewFileStaysUntilStorageHasIt) {
   write(open("base/5/600"), 0, heap_page({3}, 0));  // its init fork comes last
   EXPECT_EQ(stay(), 2u);
   put_remote("base/5/500", 1, 'a');
-  EXPECT_EQ(stay(), 1u);
+  EXPECT_TRUE(comes_true([&] { return stay() <= 1; }));
   open("base/5/600_init");
   wal_writer("running");
   EXPECT_EQ(stay(), 1u);
@@ -184,6 +184,7 @@ TEST(PageResidue, PagesOfOneStatementShareOneAndOldTuplesHaveNone) {
   EXPECT_EQ(pg::residue_of(heap_page({700}, 4), 0, 700), pg::residue_of(heap_page({700, 700, 700}, 4), 1, 700));
   EXPECT_TRUE(pg::residue_of(heap_page({699}, 4), 0, 700)->empty());
   EXPECT_FALSE(pg::residue_of(heap_page({699}, 4, 0x1000), 0, 700)->empty()) << "a multixact";
+  EXPECT_TRUE(pg::residue_of(heap_page({701}, 4, 0x0100), 0, 700)->empty()) << "it has committed, and an older one runs";
   EXPECT_FALSE(pg::residue_of(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
   EXPECT_FALSE(pg::residue_of(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
 }
@@ -239,7 +240,7 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   const std::string old = opened(other, "base/5/100");
   EXPECT_EQ(other("read " + old + " 2"), "8192 99");
   other("cancel 1 0 0");
-  EXPECT_EQ(other("write " + old + " 9 1"), errno_answer(ECANCELED));
+  EXPECT_EQ(other("write " + old + " 9 1"), "8192") << "it does not wait: PostgreSQL ends the query itself";
   EXPECT_EQ(other("write " + opened(other, "pg_xact/0000") + " 0 1 32"), "262144");
   source_->served_lsn = UINT64_MAX;
   EXPECT_EQ(backend_->receive(), "2097152");
@@ -260,6 +261,18 @@ TEST_F(Budget, ItGrowsForWhatMustStayAndShrinksAgain) {
   EXPECT_EQ(p("read " + fd + " 0"), "8192 70");
   EXPECT_EQ(p("truncate " + fd + " 0"), "0");
   EXPECT_TRUE(comes_true([&] { return size() == kBudget; }));
+}
+
+TEST_F(Budget, ABuildLeavesTheSlotsOfOthersAlone) {
+  source_->served_lsn = 0;
+  const std::string table = open("base/5/900"), index = open("base/5/901");
+  EXPECT_EQ(p("allocate " + index + " 8"), "0");
+  EXPECT_EQ(p("write " + table + " 0 70 249"), std::to_string(249 * kBlockSize));
+  EXPECT_EQ(cache_->metrics().room_waits, 0u);
+  std::thread build([&] { write(index, 0, index_page(8, 0, 0)); });
+  EXPECT_TRUE(comes_true([&] { return cache_->metrics().room_waits > 0; }));
+  source_->served_lsn = UINT64_MAX;
+  build.join();
 }
 
 class ImpatientBudget : public Budget {

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "vfs/chunk_folding.h"
+
 namespace helium::vfs {
 namespace {
 
@@ -131,7 +133,18 @@ bool Evictor::end_turn() {
   return std::exchange(has_changed_, false) || cools_ || (ages_ && census_.unread > 0);
 }
 
+// Whenever the cache has turned over; in an arena that fills up, sooner.
+void Evictor::fold_if_due() {
+  constexpr uint64_t kFewestEvicted = 1 << 16;
+  const uint64_t due =
+      arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted) : arena_.header().unit_count / 16;
+  if (evicted_.load() < folded_at_evicted_.load() + due) return;
+  chunks_folded_ += fold_chunks(arena_, residues_);
+  folded_at_evicted_.store(evicted_.load());
+}
+
 uint32_t Evictor::evict(uint32_t slots, Take take) {
+  if (arena_.percent_used() >= 70) fold_if_due();
   const std::lock_guard lock(mutex_);
   const Clock::time_point began = Clock::now();
   if (take == Take::kCold && began < rests_until_) return 0;

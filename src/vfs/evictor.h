@@ -43,6 +43,7 @@ class Evictor {
   void count();           // a turn that takes nothing
 
   // --- from the keeper ---
+  void fold_if_due();  // chunk_folding.h; in an arena that is nearly full, evict() does not wait for the keeper
   void advance(const Horizon& horizon);
   // Whether a block was met since the last question that a later horizon might let go.
   bool wants_horizon() { return wants_horizon_.exchange(false); }
@@ -60,6 +61,7 @@ class Evictor {
   Lsn horizon_lsn() const { return Lsn(horizon_lsn_.load()); }
   // The heat with which such a block comes back: one that a cache half as large again had kept is read for the second time.
   Heat heat_of_return(const SeenBlock& absent) const;
+  uint64_t chunks_folded() const { return chunks_folded_.load(); }
   uint64_t evicted() const { return evicted_.load(); }
   uint64_t evicted_unsettled() const { return evicted_unsettled_.load(); }
 
@@ -81,6 +83,7 @@ class Evictor {
   KeptCache& kept_;
   std::atomic<uint64_t> horizon_lsn_ = 0, evicted_ = 0, evicted_unsettled_ = 0, evicted_carried_ = 0;
   std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
+  std::atomic<uint64_t> chunks_folded_ = 0, folded_at_evicted_ = 0;
 
   mutable std::mutex mutex_;  // guards what follows
   Horizon horizon_;

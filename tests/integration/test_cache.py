@@ -20,7 +20,9 @@ EVERY_VERSION = [14, pytest.param(15, marks=pytest.mark.long), pytest.param(16, 
 
 
 @pytest.fixture
-def small(make_cluster):
+def small(make_cluster, monkeypatch):
+    monkeypatch.setenv("HELIUM_CACHE_PATIENT", "1")
+
     def make(version=15, cache="4MB", stress=False, **settings):
         if not os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK):
             pytest.skip(f"PostgreSQL {version} is not installed")
@@ -49,8 +51,8 @@ def turn_over(endpoint):
     endpoint.sql("CREATE EXTENSION IF NOT EXISTS pg_prewarm")
     endpoint.sql("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
     endpoint.cluster.wait_for_ingest(endpoint.lsn())
-    enough = endpoint.metric("cache_samples_total") + 6
-    wait_until(lambda: endpoint.metric("cache_samples_total") >= enough, what="samples")
+    enough = endpoint.metric("cache_horizons_total") + 8
+    wait_until(lambda: endpoint.metric("cache_horizons_total") >= enough, 120, "horizons")
 
 
 def verified(endpoint):
@@ -107,6 +109,7 @@ def test_what_cannot_leave_makes_the_cache_grow_and_says_so(small):
 
         def stop_in_its_sleep():
             os.kill(wal_writer, signal.SIGCONT)
+            wait_until(lambda: "(sleeping)" in open(f"/proc/{wal_writer}/status").read())
             os.kill(wal_writer, signal.SIGSTOP)
             wait_until(lambda: "(stopped)" in open(f"/proc/{wal_writer}/status").read())
             return open(f"/proc/{wal_writer}/syscall").read().split()[0] in ("232", "22")  # epoll_wait; epoll_pwait on Arm

@@ -69,7 +69,9 @@ int write_block(const BlockWrite& write, bool is_whole = true) {
   const pg::PageClass page = is_whole && !arena.is_unlogged(key)
                                  ? pg::page_class({write.page, kBlockSize}, first_blkno(key) + write.blkno)
                                  : pg::PageClass::kBesideItsLog;
-  Need need = need_of_write(key, key.sub == 0 && page != pg::PageClass::kLogged && write.size > arena.size(write.file));
+  // Builds and unlogged relations grow without bound; the other pages that stay are few.
+  const bool piles_up = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
+  Need need = need_of_write(key, key.sub == 0 && piles_up && is_kept(page, side_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
     const SeenBlock seen = arena.touch(entry, write.blkno);
     if (!arena.is_alive(write.file)) break;  // behind the word: was it the file's?

@@ -60,7 +60,7 @@ Need need_of_write(const EntryKey& file, bool stays) {
 
 int wait_for_slot(Need& need) {
   const int error = ask_patiently(MailKind::kSlot, static_cast<uint32_t>(need));
-  if (error != ENOSPC || need == Need::kUrgent || !is_checkpointer()) return error;
+  if (error != ECANCELED && !(error == ENOSPC && need == Need::kPassing && is_checkpointer())) return error;
   need = Need::kUrgent;
   return 0;
 }

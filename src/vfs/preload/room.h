@@ -19,8 +19,8 @@ bool take_from_reserve(uint64_t bytes);
 
 // For the block of a write; `stays`: it will not leave the cache again.
 Need need_of_write(const EntryKey& file, bool stays);
-// Returns when a slot was free, which another process may have taken by now: 0, ENOSPC or ECANCELED. The checkpointer's need
-// becomes urgent instead of ENOSPC. Nothing may be held.
+// Returns when a slot was free, which another process may have taken by now: 0 or ENOSPC. The need becomes urgent for the
+// checkpointer on a full disk, and in a query that is canceled: PostgreSQL then says so itself. Nothing may be held.
 int wait_for_slot(Need& need);
 
 inline constexpr int kAsksOnFullDisk = 3;  // of one write: others may be quicker
