@@ -25,6 +25,7 @@ Result<Lsn> Lease::ask(Lsn lsn) {
       fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant), to_string(spec_.timeline.timeline));
   json request{{"lsn", to_string(lsn)}};
   if (follows) request["standby"] = spec_.name;
+  else if (!valid_until().empty()) request["renewal"] = true;  // of exactly what was granted
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has answered with one");
   for (const HostPort& api : peers_.pageserver_apis()) {
     const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeasePatience));

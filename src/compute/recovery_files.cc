@@ -24,13 +24,13 @@ Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::B
                                                             static_cast<int>(bootstrap.pg_version)));
 }
 
-// Replay makes those of transactions that began behind the checkpoint. PostgreSQL would remove them itself, but from 17 on it
-// does so under a wrong name; then it skips the record for the file's sake, and later takes its subtransactions for aborted.
-Status remove_later_prepared(const std::filesystem::path& pg_twophase, const pg::Checkpoint& checkpoint) {
+// Replay makes those that were prepared behind the checkpoint. Until then they would count against max_prepared_transactions; and
+// from 17 on PostgreSQL skips the record for the file's sake, and later takes its subtransactions for aborted.
+Status remove_later_prepared(const std::filesystem::path& pg_twophase, const std::set<uint32_t>& xids) {
   std::error_code error;
   for (std::filesystem::directory_iterator it(pg_twophase, error), end; !error && it != end; it.increment(error)) {
     const uint64_t xid = std::strtoull(it->path().filename().c_str(), nullptr, 16);  // with its epoch or without
-    if (static_cast<int32_t>(xid - checkpoint.next_full_xid) < 0) continue;
+    if (!xids.contains(static_cast<uint32_t>(xid))) continue;
     if (::unlink(it->path().c_str()) != 0) return fail_errno("remove " + it->path().string(), errno);
   }
   if (error) return fail_errno("list " + pg_twophase.string(), error.value());
@@ -47,7 +47,7 @@ Status write_recovery_files(const std::filesystem::path& pgdata, const wire::Boo
   if (start.checkpoint) {
     control.set_restartpoint(start.checkpoint->record_start, start.checkpoint->content, bootstrap.lsn);
     HELIUM_TRY(begin_wal_at(pgdata / "pg_wal", start.checkpoint->content.redo, bootstrap));
-    HELIUM_TRY(remove_later_prepared(pgdata / "pg_twophase", start.checkpoint->content));
+    HELIUM_TRY(remove_later_prepared(pgdata / "pg_twophase", start.prepared_xids));
   }
   HELIUM_ASSIGN(const Fd file, open_file(control_path, O_WRONLY));
   HELIUM_TRY(pwrite_all(file, control.encode(), 0));

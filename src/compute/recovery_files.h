@@ -7,6 +7,7 @@
 
 #include <filesystem>
 #include <optional>
+#include <set>
 
 #include "base/result.h"
 #include "pg/control_file.h"
@@ -22,6 +23,7 @@ struct RecoveryStart {
     pg::Checkpoint content;
   };
   std::optional<Checkpoint> checkpoint;
+  std::set<uint32_t> prepared_xids;  // by the records that are replayed
   pg::ServerLimits limits{};  // of the primaries whose WAL is replayed
 };
 

@@ -100,6 +100,8 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
     HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
     HELIUM_ASSIGN(recovery_.limits, limits_behind(decoded_, recovery_.limits));
     if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version)) last_removal_lsn_ = record.end_lsn;
+    if (decoded_.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(decoded_.info) == redo::kXactPrepare)
+      recovery_.prepared_xids.insert(decoded_.xid);
     if (!is_xlog_record(decoded_, redo::kXlogCheckpointShutdown) && !is_xlog_record(decoded_, redo::kXlogCheckpointOnline)) return {};
     HELIUM_ASSIGN(const pg::Checkpoint checkpoint, pg::decode_checkpoint(decoded_.main_data, spec_.pg_version));
     if (checkpoint.redo == redo) recovery_.checkpoint = {record.start_lsn, checkpoint};

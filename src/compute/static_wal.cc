@@ -19,7 +19,7 @@ Status StaticWal::claim() {
 
 Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
   renewer_ = start_chore(stop_.get_token(), std::chrono::seconds(1), [this] {
-    const Status renewed = lease_.renew(spec_.lsn);
+    const Status renewed = lease_.renew(start_lsn());
     if (renewed) return;
     log::error("the lease is lost", {{"error", renewed.error()}});
     events_.on_damaged();  // the next life is refused, and says why

@@ -65,6 +65,22 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   return json{{"lsn", to_string(lsn)}};
 }
 
+// At or before `asked`. From a record's end that only memory knows, nobody could start later.
+Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
+  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(asked, Timeline::Rounding::kDown));
+  HELIUM_ASSIGN(const auto stored, timeline.store()->get_latest(layer::Key::wal_position(), point.lsn));
+  return stored && point.lsn != timeline.start_lsn() ? stored->lsn : point.lsn;
+}
+
+// It waits for the object store. When that stalls, renewals leave half of the API's workers to others.
+Status lease_durably(layer::TimelineStore& store, layer::LsnAndTime lease) {
+  static std::atomic<int> waiting = 0;
+  const Status granted =
+      ++waiting <= 2 ? store.lease(lease) : fail(ErrorCode::kUnavailable, "other leases wait for the object store");
+  --waiting;
+  return granted;
+}
+
 Result<json> lease(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   HELIUM_ASSIGN(const json body, parse_body(request));
@@ -77,10 +93,7 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
       return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
     asked = end;
   }
-  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline->branch_point(asked, Timeline::Rounding::kDown));
-  // A record's end that only memory knows could be neither renewed nor started from later.
-  HELIUM_ASSIGN(const auto stored, timeline->store()->get_latest(layer::Key::wal_position(), point.lsn));
-  const Lsn lsn = stored && point.lsn != timeline->start_lsn() ? stored->lsn : point.lsn;
+  HELIUM_ASSIGN(const Lsn lsn, body.contains("renewal") ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
   // A branch that began inside a transaction has the position before that from an ancestor.
   std::shared_ptr<layer::TimelineStore> holder = timeline->store();
   while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
@@ -89,7 +102,7 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
     HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
     HELIUM_TRY(timeline->lease_to_standby(name, {lsn, until}));
   } else {
-    HELIUM_TRY(holder->lease({lsn, until}));
+    HELIUM_TRY(lease_durably(*holder, {lsn, until}));
   }
   return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
 }

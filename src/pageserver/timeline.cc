@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <thread>
+#include <thread>
 
 #include "base/log.h"
 #include "layer/timeline_index.h"
@@ -204,7 +205,12 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
 }
 
 Status Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
-  std::lock_guard lock(forgetting_mutex_);
+  // GC holds the lock while it waits for a job's step; requests that waited with it would take all of the API's workers.
+  std::unique_lock lock(forgetting_mutex_, std::defer_lock);
+  for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
+    if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the window of history is being moved: try again");
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
   if (lease.lsn < store_->gc_cutoff_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the window of history of timeline {}, which begins at {}", lease.lsn,
                                                    id_.timeline, store_->gc_cutoff_lsn()));

@@ -540,3 +540,22 @@ def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
     for endpoint in looks:
         read(endpoint)
         endpoint.sql("SELECT bt_index_check('accounts_pkey', true)")
+
+
+def test_replay_up_to_the_start_meets_what_is_gone_and_what_is_yet_to_come(cluster, folder):
+    main = cluster.endpoint(settings={"max_prepared_transactions": 1})
+    main.sql("CREATE TABLE t (n int)")
+    (folder / "space").mkdir()
+    with main.connect() as early:
+        early.execute("BEGIN; INSERT INTO t VALUES (1)")
+        main.sql("CHECKPOINT")
+        main.sql("BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'late'")
+        main.sql("COMMIT PREPARED 'late'")
+        early.execute("PREPARE TRANSACTION 'early'")
+    main.sql(f"CREATE TABLESPACE s LOCATION '{folder}/space'")
+    (folder / "space").rmdir()
+    standby = standby_of(cluster)
+    assert numbers(standby) == [2]
+    main.sql("COMMIT PREPARED 'early'")
+    catch_up(standby, main)
+    assert numbers(standby) == [1, 2] and standby.status()["restarts"] == 0

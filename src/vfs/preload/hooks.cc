@@ -442,6 +442,7 @@ HOOK_AS(int, chmod, (const char* name, mode_t mode)) {
   const Place place(name);
   if (place.is_file()) return 0;  // the cache's files are the agent's
   // CREATE TABLESPACE looks in this way whether LOCATION is there. It is not ours to change.
+  if (place.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;  // replay: it was on the primary's machine
   struct stat folder;
   if (place.is_absolute() && REAL(stat)(place.name, &folder) == 0 && S_ISDIR(folder.st_mode)) return 0;
   return REAL(chmod)(place.name, mode);
