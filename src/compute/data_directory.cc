@@ -182,6 +182,8 @@ Status make_empty_folders(const fs::path& endpoint_dir) {
   remove_earlier_lives(endpoint_dir, [] { return true; });
   HELIUM_TRY(shrink_kept_cache(endpoint_dir));
   HELIUM_TRY(check_room(endpoint_dir));
+  if (Status made = begin_anew(endpoint_dir); made || made.error().code != ErrorCode::kNoSpace) return made;
+  remove_while(endpoint_dir / kKeptCache, [] { return true; });
   return begin_anew(endpoint_dir);
 }
 

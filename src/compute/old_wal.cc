@@ -50,12 +50,12 @@ void OldWal::fill_first_page() {
   if (!filled) log::info("WAL from before the start can be read only after 8 kB of new WAL", {{"error", filled.error()}});
 }
 
-// Who reads one has it open; archive_command opens it by its name, later.
+// Who reads one has it open; archive_command opens it by its name, later. Its .done stays: a checkpoint that has listed
+// the segment would have it archived again.
 void OldWal::drop_segments() {
   for (auto segno = fetched_.begin(); fetched_.size() >= kSegmentsKept;) {
     if (*segno == archive_segno()) ++segno;
     ::unlink(segment_path(*segno).c_str());
-    ::unlink(status_path(*segno, ".done").c_str());
     segno = fetched_.erase(segno);
   }
 }

@@ -98,7 +98,8 @@ bool PageserverSource::serves(Lsn lsn) {
 }
 
 void PageserverSource::fetch(const Fetch& all) {
-  const bool goes_apart = all.priority == vfs::Priority::kAhead && options_.ahead_client && options_.ahead_client->connected();
+  const bool goes_apart = all.priority == vfs::Priority::kAhead && options_.ahead_client &&
+                          (options_.ahead_client->connected() || !options_.client->connected());
   PageClient& client = goes_apart ? *options_.ahead_client : *options_.client;
   for (auto from = all.blknos.begin(); from != all.blknos.end();) {
     const auto to = from + std::min<ptrdiff_t>(all.blknos.end() - from, wire::kMaxPagesPerRequest);

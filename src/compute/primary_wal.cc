@@ -224,12 +224,13 @@ void PrimaryWal::on_stopped() {
   if (last->wal.empty()) return;
   const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
   proposer_->append(end_of_wal, last->wal);
+  // However long the commit takes: the next start sees whether it came about.
+  if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
   if (const Status committed = proposer_->wait_commit(last->end, patience); !committed) {
     if (fenced()) return;  // whoever took the timeline over goes on from what was committed
     log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
     return;
   }
-  if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
   log::info("statistics, slots and sequences are kept",
             {{"files", last->files}, {"sequences", last->sequences}, {"lsn", last->end}});
 }

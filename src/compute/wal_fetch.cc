@@ -135,7 +135,8 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
     const Status fetched = fetch_from(safekeeper, fetch, wal);
     if (fetched) return wal;
     if (fetched.error().code == ErrorCode::kCanceled) return fail(fetched.error());
-    if (error.code != ErrorCode::kLsnTooOld) error = fetched.error();
+    // It is gone only if all say so: an archiver would pass over it for good.
+    if (&safekeeper == &safekeepers.front() || error.code == ErrorCode::kLsnTooOld) error = fetched.error();
   }
   return fail(std::move(error).context(fmt::format("fetch WAL from {} to {}", to_string(fetch.from), to_string(fetch.upto))));
 }

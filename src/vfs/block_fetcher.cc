@@ -79,7 +79,7 @@ void BlockFetcher::fetch(const Waiter& waiter, const Arena::Named& file, BlockRa
   const BlockId id = block_id(file.ref.index, read.first);
   Flights flights;
   std::unique_lock lock(mutex_);
-  const bool was_asked_for = flights_.contains(id);
+  const bool was_asked_for = flights_.contains(id) && arena_.look(arena_.entry(file.ref.index), read.first).plan() != ReadPlan::kRead;
   read.count = std::max(1u, std::min({read.count, kFlightBlocks, ahead_max() / 2}));
   if (board(flights, file, read.first, Priority::kAwaited)) {
     for (uint32_t blkno = read.first + 1; blkno < read.end(); ++blkno) board(flights, file, blkno, Priority::kAwaited);
@@ -190,8 +190,9 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   }
 
   const auto latest = flights_.find(id);
-  if (latest == flights_.end() || latest->second != &flight) return;
-  flights_.erase(latest);
+  if (latest == flights_.end()) return;
+  if (latest->second == &flight) flights_.erase(latest);
+  else if (fill.outcome != FillOutcome::kFilled) return;  // the later flight answers
   const auto [first, end] = waiters_.equal_range(id);
   const int error = !has_failed ? 0 : is_ahead ? EAGAIN : Mailboxes::errno_of(fill.outcome.error());
   if (first != end && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)

@@ -189,6 +189,7 @@ void CacheFiles::fill_all(std::span<Fill> fills) {
   bool has_room = true;
   for (Fill& each : fills) {
     if (each.page.empty() || (!has_room && each.need != Need::kUrgent)) continue;
+    if (each.ticket->seen.cell->word.load() != each.ticket->seen.word.raw) continue;  // late already
     CHECK(each.page.size() == kBlockSize);
     const auto heat = static_cast<Heat>(evictor_.heat_of_return(each.ticket->seen) | each.marks);
     each.slot = take_slot(each.need, {each.ticket->file.ref.index, each.ticket->blkno}, heat);

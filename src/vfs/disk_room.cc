@@ -93,7 +93,8 @@ void DiskRoom::grow() {
 }
 
 void DiskRoom::refill() {
-  if (lacking_slots() > 0) grow();
+  for (uint32_t size = UINT32_MAX; std::exchange(size, file_.size()) != file_.size(); grow())
+    if (lacking_slots() == 0) return;
   if (lacking_slots() > 0) evictor_.evict(lacking_slots(), Evictor::Take::kCold);
   if (lacking_slots() > 0) grow();  // the hand has counted what stays
 }

@@ -11,6 +11,12 @@ constexpr int kTurnsMax = 6;  // of one call: the hottest block is gone by then,
 constexpr std::chrono::milliseconds kUnreadGrace{500};  // a hand that spins must not take what somebody is about to read
 constexpr int kRestPerWork = 4;                         // after turns that did not find enough
 
+// Up to 16, a sorted GiST build logs a page behind its write, and leaves the file's as it is: storage's has the record's LSN.
+bool is_as_stored(ByteView page, ByteView stored) {
+  const size_t from = pg::page_kind(page, 0) == pg::PageKind::kGist ? pg::kPdFlagsAt : 0;
+  return as_text(page.subspan(from)) == as_text(stored.subspan(from));
+}
+
 }  // namespace
 
 std::optional<Resident> resident_of(const Arena& arena, uint32_t slot) {
@@ -84,7 +90,7 @@ void Evictor::evict_if_equal(const Resident& block, ByteView stored, Lsn lsn) {
   const std::optional<BlockWord> evicting = begin_evict(block.seen.word);
   if (!evicting || !block.seen.swap_in(*evicting)) return;
   std::byte page[kBlockSize];
-  if (!file_.read(block.seen.slot, page) || !std::ranges::equal(page, stored))
+  if (!file_.read(block.seen.slot, page) || !is_as_stored(page, stored))
     return block.seen.cell->word.store(cancel_evict(*evicting).raw);
   horizon_lsn_.store(std::max(horizon_lsn_.load(), lsn.bytes()));
   ++evicted_carried_;

@@ -131,12 +131,12 @@ void NameResolver::learn_database(const EntryKey& relation) {
 }
 
 void NameResolver::ask_for_listing(const EntryKey& database, const std::function<void(Result<Listing>)>& done) {
-  ++listings_;
-  source_->ask_rels(database.spcnode, database.dbnode, then<Result<RelSizes>>([done](const Result<RelSizes>& rels) {
+  source_->ask_rels(database.spcnode, database.dbnode, then<Result<RelSizes>>([this, done](const Result<RelSizes>& rels) {
     if (!rels) return done(fail(rels.error()));
     Relations relations;
     for (const auto& [rel, nblocks] : *rels) relations[rel.relnode][static_cast<size_t>(rel.forknum)] = nblocks;
     done(std::make_shared<const Relations>(std::move(relations)));
+    ++listings_;
   }));
 }
 

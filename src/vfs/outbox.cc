@@ -12,7 +12,7 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::chrono::seconds kOutboxPatience{10};
+constexpr std::chrono::seconds kOutboxPatience{60};
 constexpr std::chrono::microseconds kOutboxTick{20'000};
 
 }  // namespace

@@ -170,8 +170,7 @@ TEST_F(Preload, ADatabaseThatIsWorkedInIsLearntAsAWhole) {
   for (int rel = 1000; rel < 1030; ++rel) put_remote("base/5/" + std::to_string(rel), 1, 'z');
   Program p = program();
   for (int rel = 1000; rel < 1010; ++rel) EXPECT_EQ(p("stat base/5/" + std::to_string(rel)), "8192");
-  for (int i = 0; i < 400 && cache_->metrics().list_rels == 0; ++i) usleep(5000);
-  usleep(50000);
+  for (int i = 0; i < 6000 && cache_->metrics().list_rels == 0; ++i) usleep(5000);
   const int before = source_->rel_infos;
   for (int rel = 1010; rel < 1030; ++rel) EXPECT_EQ(p("stat base/5/" + std::to_string(rel)), "8192");
   EXPECT_EQ(p("access base/5/5000"), errno_answer(ENOENT));

@@ -47,6 +47,14 @@ def test_a_build_of_three_times_the_cache(small, version, method):
     assert found(endpoint, method, 5) == rows / 5
 
 
+def test_a_sorted_gist_build_leaves_the_cache(small):
+    endpoint = small()
+    endpoint.sql("CREATE TABLE t AS SELECT point(i, i) p FROM generate_series(1, 40000) i")
+    endpoint.sql("CREATE INDEX big ON t USING gist (p) INCLUDE (p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p)")
+    assert endpoint.value("SELECT pg_relation_size('big')") >= 3 * BUDGET > 1.5 * largest_size(endpoint)
+    assert endpoint.value("SELECT count(*) FROM t WHERE p <@ box '(101,101),(30100,30100)'") == 30000
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("version, method", [(14, "spgist"), (15, "gin"), (18, "gin")])
 def test_builds_beside_an_abort_truncations_and_a_stop(small, version, method):
