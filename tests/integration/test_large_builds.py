@@ -49,7 +49,7 @@ def test_a_build_of_three_times_the_cache(small, version, method):
 
 def test_a_sorted_gist_build_leaves_the_cache(small):
     endpoint = small()
-    endpoint.sql("CREATE TABLE t AS SELECT point(i, i) p FROM generate_series(1, 40000) i")
+    endpoint.sql("CREATE TABLE t AS SELECT point(i, i) p FROM generate_series(1, 45000) i")
     endpoint.sql("CREATE INDEX big ON t USING gist (p) INCLUDE (p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p)")
     assert endpoint.value("SELECT pg_relation_size('big')") >= 3 * BUDGET > 1.5 * largest_size(endpoint)
     assert endpoint.value("SELECT count(*) FROM t WHERE p <@ box '(101,101),(30100,30100)'") == 30000
