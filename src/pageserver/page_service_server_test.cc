@@ -36,6 +36,10 @@ class Client {
     send(wire::encode(wire::Hello{id, term, term > 0}));
   }
   void send(const Bytes& frame) { EXPECT_TRUE(send_all(socket_, frame).has_value()); }
+  bool gets_an_answer() {  // which stays unread
+    char first;
+    return ::recv(socket_.get(), &first, 1, MSG_PEEK) == 1;
+  }
   Result<ServerMessage> receive() {
     std::array<std::byte, wire::kFrameHeaderSize> header_bytes;
     HELIUM_TRY(recv_exact(socket_, header_bytes));
@@ -167,6 +171,7 @@ TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
   deaf.expect<wire::HelloAck>();
   const std::vector<uint32_t> blocks(32, 0);  // 64 MB of answers, more than the sockets take
   for (uint64_t request = 1; request <= 256; ++request) deaf.send(encode(pages(request, Lsn::max(), Lsn(), blocks)));
+  ASSERT_TRUE(deaf.gets_an_answer());
   Client other(server_->port(), id_, 0);
   other.expect<wire::HelloAck>();
   for (uint64_t request = 1; request <= 20; ++request) {
