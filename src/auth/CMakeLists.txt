@@ -1,0 +1,1 @@
+add_component(auth DEPS base LIBS fmt::fmt)
