@@ -1,5 +1,5 @@
 find_package(CLI11 REQUIRED)
-add_component(cli DEPS base io pg store http wire walclient LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
+add_component(cli DEPS control LIBS CLI11::CLI11)
 target_compile_options(cli PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 add_daemon(helium main.cc DEPS cli)
 if(TARGET helium_bin)

@@ -9,11 +9,13 @@
 #include <vector>
 
 #include "base/result.h"
-#include "cli/branch_point.h"
-#include "cli/config.h"
-#include "cli/daemons.h"
+#include "cluster/config.h"
+#include "control/endpoint_start.h"
+#include "storage_client/branch_point.h"
 
 namespace helium::cli {
+
+using namespace control;
 
 struct InitOptions {
   ClusterConfig config;  // ports, distribution; pageservers and safekeepers are made from what follows
@@ -116,10 +118,6 @@ struct EndpointSetOptions {
 // What is stored of it; in force from its next start on.
 Status set_endpoint(const EndpointSetOptions& options);
 // take_over: also when another endpoint serves the branch, which is ended by it.
-struct StartWarmth {
-  bool cold = false;
-  bool prewarm = false;
-};
 Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth);
 // One endpoint of each branch: the one that ran, else the first by name. A branch that is served is left alone.
 Status start_all_endpoints();

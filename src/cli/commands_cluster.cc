@@ -2,16 +2,16 @@
 
 #include <fmt/format.h>
 
-#include "cli/broken.h"
 #include "cli/commands.h"
 #include "cli/commands_transfer.h"
-#include "cli/endpoints.h"
-#include "cli/migration.h"
-#include "cli/output.h"
-#include "cli/ports.h"
-#include "cli/timelines.h"
+#include "cluster/output.h"
+#include "cluster/ports.h"
+#include "control/endpoints.h"
+#include "control/migration.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
+#include "storage_client/broken.h"
+#include "storage_client/timelines.h"
 #include "store/open_store.h"
 
 namespace helium::cli {

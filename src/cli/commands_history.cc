@@ -2,11 +2,11 @@
 
 #include "base/quantity.h"
 #include "cli/commands.h"
-#include "cli/notice.h"
-#include "cli/output.h"
-#include "cli/pageserver_call.h"
 #include "cli/text.h"
-#include "cli/timelines.h"
+#include "cluster/notice.h"
+#include "cluster/output.h"
+#include "storage_client/pageserver_call.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

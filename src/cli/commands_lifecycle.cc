@@ -5,13 +5,13 @@
 #include <set>
 
 #include "cli/commands.h"
-#include "cli/endpoints.h"
-#include "cli/names.h"
-#include "cli/notice.h"
-#include "cli/output.h"
-#include "cli/pageserver_call.h"
-#include "cli/timelines.h"
+#include "cluster/names.h"
+#include "cluster/notice.h"
+#include "cluster/output.h"
+#include "control/endpoints.h"
 #include "io/durable_file.h"
+#include "storage_client/pageserver_call.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

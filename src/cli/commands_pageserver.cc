@@ -4,12 +4,12 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/endpoints.h"
-#include "cli/migration.h"
-#include "cli/output.h"
-#include "cli/ports.h"
 #include "cli/text.h"
-#include "cli/timelines.h"
+#include "cluster/output.h"
+#include "cluster/ports.h"
+#include "control/endpoints.h"
+#include "control/migration.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -5,11 +5,11 @@
 #include <vector>
 
 #include "cli/commands.h"
-#include "cli/endpoints.h"
-#include "cli/now.h"
-#include "cli/output.h"
-#include "cli/storage_api.h"
-#include "cli/timelines.h"
+#include "cluster/output.h"
+#include "control/endpoints.h"
+#include "storage_client/now.h"
+#include "storage_client/storage_api.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -8,10 +8,10 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands.h"
-#include "cli/output.h"
-#include "cli/storage_api.h"
 #include "cli/text.h"
-#include "cli/timelines.h"
+#include "cluster/output.h"
+#include "storage_client/storage_api.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -4,9 +4,9 @@
 
 #include "base/quantity.h"
 #include "cli/commands.h"
-#include "cli/endpoints.h"
-#include "cli/output.h"
 #include "cli/text.h"
+#include "cluster/output.h"
+#include "control/endpoints.h"
 
 namespace helium::cli {
 namespace {

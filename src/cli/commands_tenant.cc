@@ -7,14 +7,14 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
-#include "cli/broken.h"
 #include "cli/commands.h"
-#include "cli/names.h"
-#include "cli/output.h"
-#include "cli/storage_api.h"
 #include "cli/text.h"
-#include "cli/timelines.h"
+#include "cluster/names.h"
+#include "cluster/output.h"
 #include "io/pg_distribution.h"
+#include "storage_client/broken.h"
+#include "storage_client/storage_api.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -14,11 +14,11 @@
 #include <thread>
 
 #include "base/quantity.h"
-#include "cli/notice.h"
-#include "cli/output.h"
-#include "cli/pageserver_call.h"
-#include "cli/timelines.h"
+#include "cluster/notice.h"
+#include "cluster/output.h"
 #include "io/durable_file.h"
+#include "storage_client/pageserver_call.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

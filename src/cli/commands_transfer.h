@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "cli/branch_point.h"
-#include "cli/cluster.h"
+#include "cli/commands.h"
+#include "storage_client/branch_point.h"
 
 namespace helium::cli {
 

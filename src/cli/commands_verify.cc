@@ -7,16 +7,16 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "cli/branch_point.h"
 #include "cli/commands.h"
-#include "cli/endpoints.h"
-#include "cli/names.h"
-#include "cli/now.h"
-#include "cli/output.h"
-#include "cli/storage_api.h"
 #include "cli/text.h"
-#include "cli/timelines.h"
+#include "cluster/names.h"
+#include "cluster/output.h"
+#include "control/endpoints.h"
 #include "http/client.h"
+#include "storage_client/branch_point.h"
+#include "storage_client/now.h"
+#include "storage_client/storage_api.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

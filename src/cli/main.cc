@@ -13,7 +13,7 @@
 #include "cli/commands.h"
 #include "cli/commands_transfer.h"
 #include "cli/safekeeper_change.h"
-#include "cli/suggest.h"
+#include "cluster/suggest.h"
 
 namespace helium::cli {
 namespace {

@@ -4,13 +4,13 @@
 
 #include <algorithm>
 
-#include "cli/cluster.h"
-#include "cli/daemons.h"
-#include "cli/membership_host.h"
-#include "cli/output.h"
-#include "cli/ports.h"
-#include "cli/timelines.h"
+#include "cli/commands.h"
+#include "cluster/daemons.h"
+#include "cluster/output.h"
+#include "cluster/ports.h"
 #include "io/durable_file.h"
+#include "storage_client/membership_host.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -1,0 +1,365 @@
+#include "cluster/process.h"
+
+#include <fcntl.h>
+#include <linux/close_range.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <charconv>
+#include <cstdlib>
+#include <cstring>
+#include <ctime>
+#include <fstream>
+#include <thread>
+
+#include "base/log_file.h"
+#include "cluster/failpoint.h"
+#include "cluster/output.h"
+#include "io/durable_file.h"
+
+namespace helium::cluster {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Timeout kDeathTimeout = std::chrono::seconds(10);
+
+struct ProcessStat {
+  char state = '?';
+  uint64_t flags = 0;
+  uint64_t threads = 0;
+  uint64_t start_ticks = 0;
+
+  // A zombie may be just the first thread of a process that is being killed: its ports are free when the last has gone.
+  bool has_ended() const { return (state == 'Z' || state == 'X') && threads <= 1; }
+  bool is_exiting() const {
+    constexpr uint64_t kExiting = 0x4;  // PF_EXITING of the kernel's sched.h
+    return (flags & kExiting) != 0;
+  }
+};
+
+// /proc/PID/stat: "PID (name) STATE …"; the name may hold anything, so count from its last ')'.
+std::optional<ProcessStat> read_stat(pid_t pid) {
+  const Result<std::string> text = read_text_file(fmt::format("/proc/{}/stat", pid));
+  if (!text) return std::nullopt;
+  const size_t name_end = text->rfind(')');
+  if (name_end == std::string::npos) return std::nullopt;
+  std::vector<std::string_view> fields;  // fields[0] is field 3 of proc(5): the state
+  std::string_view rest = std::string_view(*text).substr(name_end + 1);
+  while (!rest.empty()) {
+    const size_t begin = rest.find_first_not_of(" \n");
+    if (begin == std::string_view::npos) break;
+    const size_t end = std::min(rest.find_first_of(" \n", begin), rest.size());
+    fields.push_back(rest.substr(begin, end - begin));
+    rest.remove_prefix(end);
+  }
+  constexpr size_t kFlagsField = 9 - 3;
+  constexpr size_t kThreadsField = 20 - 3;
+  constexpr size_t kStartTimeField = 22 - 3;
+  if (fields.size() <= kStartTimeField) return std::nullopt;
+  ProcessStat stat;
+  stat.state = fields[0][0];
+  const auto read_number = [&](size_t field, uint64_t& value) {
+    std::from_chars(fields[field].data(), fields[field].data() + fields[field].size(), value);
+  };
+  read_number(kFlagsField, stat.flags);
+  read_number(kThreadsField, stat.threads);
+  read_number(kStartTimeField, stat.start_ticks);
+  return stat;
+}
+
+// /proc/PID/status: a SIGKILL that was sent and has not been taken yet.
+bool is_being_killed(pid_t pid) {
+  const Result<std::string> text = read_text_file(fmt::format("/proc/{}/status", pid));
+  if (!text) return true;  // gone meanwhile
+  for (const std::string_view name : {"\nSigPnd:\t", "\nShdPnd:\t"}) {
+    const size_t at = text->find(name);
+    if (at == std::string::npos) continue;
+    uint64_t pending = 0;
+    std::from_chars(text->data() + at + name.size(), text->data() + text->size(), pending, 16);
+    if (pending >> (SIGKILL - 1) & 1) return true;
+  }
+  return false;
+}
+
+std::string boot_id() {
+  Result<std::string> text = read_text_file("/proc/sys/kernel/random/boot_id");
+  if (!text) return "unknown";
+  return text->substr(0, text->find('\n'));
+}
+
+fs::path identity_file(const fs::path& pid_file) {
+  fs::path path = pid_file;
+  path += ".identity";
+  return path;
+}
+
+std::string describe_identity(pid_t pid, uint64_t start_ticks) {
+  return fmt::format("{} started {} boot {}\n", pid, start_ticks, boot_id());
+}
+
+std::optional<pid_t> read_pid(const fs::path& pid_file) {
+  const Result<std::string> text = read_text_file(pid_file);
+  if (!text) return std::nullopt;
+  pid_t pid = 0;
+  std::from_chars(text->data(), text->data() + text->size(), pid);
+  return pid > 1 ? std::optional(pid) : std::nullopt;
+}
+
+// Made before the fork: nothing is allocated behind it.
+struct DaemonPaths {
+  const char* folder;
+  const char* pid_file;
+};
+
+// Pid files need not survive a power loss: no process does.
+Status write_small_file(const fs::path& path, std::string_view content) {
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY));
+  return pwrite_all(file, as_bytes(content), 0);
+}
+
+struct flock whole_file(short type) {
+  struct flock lock {};
+  lock.l_type = type;
+  lock.l_whence = SEEK_SET;
+  return lock;
+}
+
+// Writes our pid without allocating. False with errno.
+bool write_own_pid(int file) {
+  char text[24];
+  char* begin = text + sizeof(text);
+  *--begin = '\n';
+  for (pid_t rest = getpid(); rest > 0; rest /= 10) *--begin = static_cast<char>('0' + rest % 10);
+  const auto size = static_cast<size_t>(text + sizeof(text) - begin);
+  return ftruncate(file, 0) == 0 && write(file, begin, size) == static_cast<ssize_t>(size);
+}
+
+// Between fork and exec. The descriptor stays open and the lock stays ours when the program begins. Somebody who takes a
+// stale file away holds it for a moment, and may remove it under our hands. False with errno: EAGAIN when another has it.
+bool take_pid_file(const char* path) {
+  constexpr int kAttempts = 200;
+  constexpr timespec kPause{0, 5'000'000};
+  int error = EAGAIN;
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    const int file = open(path, O_RDWR | O_CREAT, 0600);
+    if (file < 0) return false;
+    struct flock lock = whole_file(F_WRLCK);
+    struct stat opened {};
+    struct stat present {};
+    if (fcntl(file, F_SETLK, &lock) == 0) {
+      if (fstat(file, &opened) == 0 && stat(path, &present) == 0 && opened.st_ino == present.st_ino) return write_own_pid(file);
+    } else {
+      error = errno == EACCES ? EAGAIN : errno;
+      lock = whole_file(F_WRLCK);
+      if (fcntl(file, F_GETLK, &lock) == 0 && lock.l_type == F_WRLCK) {
+        errno = EAGAIN;
+        return false;
+      }
+    }
+    close(file);
+    nanosleep(&kPause, nullptr);
+  }
+  errno = error;
+  return false;
+}
+
+// What the child does between fork and exec: async-signal-safe calls only. Reports errno through `report`.
+[[noreturn]] void run_child(char* const* argv, const DaemonPaths& paths, int log_fd, int input_fd, int report) {
+  setsid();
+  dup2(input_fd, STDIN_FILENO);
+  dup2(log_fd, STDOUT_FILENO);
+  dup2(log_fd, STDERR_FILENO);
+  sigset_t none;
+  sigemptyset(&none);
+  sigprocmask(SIG_SETMASK, &none, nullptr);
+  signal(SIGPIPE, SIG_DFL);
+  // Nothing of ours may live on in a daemon: a pipe of the caller's shell would never see its end. But the cluster's lock
+  // stays with us until then: should our parent die, the next command sees us with our pid file, not on the way to it.
+  syscall(SYS_close_range, 3U, ~0U, CLOSE_RANGE_CLOEXEC);
+  if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execv(argv[0], argv);
+  const int error = errno;
+  [[maybe_unused]] const ssize_t written = write(report, &error, sizeof(error));
+  _exit(127);
+}
+
+// Who holds the lock of a pid file: a daemon from its first moment on.
+std::optional<pid_t> lock_holder(const fs::path& pid_file) {
+  const Result<Fd> file = open_file(pid_file, O_RDONLY);
+  if (!file) return std::nullopt;
+  struct flock lock = whole_file(F_WRLCK);
+  // A read lock is somebody's who takes a stale file away.
+  if (fcntl(file->get(), F_GETLK, &lock) != 0 || lock.l_type != F_WRLCK) return std::nullopt;
+  return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
+}
+
+// Of an earlier release, or adopted.
+bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
+  const Result<std::string> identity = read_text_file(identity_file(pid_file));
+  return identity && *identity == describe_identity(pid, stat.start_ticks);
+}
+
+// The file of a process that has ended; not one that a new process took meanwhile.
+void remove_pid_file(const fs::path& pid_file) {
+  const Result<Fd> file = open_file(pid_file, O_RDONLY);
+  if (!file) return;
+  struct flock lock = whole_file(F_RDLCK);
+  struct stat opened {};
+  struct stat present {};
+  if (fcntl(file->get(), F_SETLK, &lock) != 0) return;
+  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &present) != 0 || opened.st_ino != present.st_ino) return;
+  ::unlink(identity_file(pid_file).c_str());
+  ::unlink(pid_file.c_str());
+}
+
+}  // namespace
+
+Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input) {
+  HELIUM_ASSIGN(const Fd log, open_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
+  ::setenv(kLogFileVariable, fs::absolute(files.log_file).c_str(), 1);  // it keeps its log small
+  HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+  const Fd report_in(ends[0]);
+  Fd report_out(ends[1]);
+
+  std::vector<char*> arguments;
+  for (const std::string& argument : argv) arguments.push_back(const_cast<char*>(argument.c_str()));
+  arguments.push_back(nullptr);
+  const std::string folder = files.folder.string();
+  const std::string pid_file = files.pid_file.string();
+  const DaemonPaths paths{folder.c_str(), pid_file.c_str()};
+
+  may_die_here();
+  const pid_t pid = fork();
+  if (pid > 0) may_die_here();
+  if (pid < 0) return fail_errno("fork", errno);
+  if (pid == 0) run_child(arguments.data(), paths, log.get(), input ? input.get() : null.get(), report_out.get());
+  report_out.reset();
+  int error = 0;
+  if (::read(report_in.get(), &error, sizeof(error)) == sizeof(error)) {
+    waitpid(pid, nullptr, 0);
+    if (error == EAGAIN) {
+      return fail(ErrorCode::kExists, fmt::format("another process has its pid file '{}': another command starts or stops it at "
+                                                  "this moment, try again", pid_file));
+    }
+    return fail(ErrorCode::kIo, fmt::format("run '{}': {}", argv[0], std::strerror(error)));
+  }
+  return pid;
+}
+
+Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+  const Fd error_in(ends[0]);
+  Fd error_out(ends[1]);
+  // Small enough for memory, and no pipe that both sides could wait on.
+  const Fd stdin_file(memfd_create("input", MFD_CLOEXEC));
+  if (!stdin_file) return fail_errno("make a file in memory", errno);
+  HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
+  std::vector<char*> arguments;
+  for (const std::string& argument : argv) arguments.push_back(const_cast<char*>(argument.c_str()));
+  arguments.push_back(nullptr);
+  const pid_t pid = fork();
+  if (pid < 0) return fail_errno("fork", errno);
+  if (pid == 0) {
+    dup2(stdin_file.get(), STDIN_FILENO);
+    dup2(error_out.get(), STDERR_FILENO);
+    execv(arguments[0], arguments.data());
+    _exit(127);
+  }
+  error_out.reset();
+  ProgramResult result;
+  char buffer[4096];
+  for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) result.error.append(buffer, static_cast<size_t>(n));
+  int status = 0;
+  while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  result.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+  if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("run '{}': it cannot be started", argv[0]));
+  return result;
+}
+
+Status adopt_daemon(pid_t pid, const DaemonFiles& files) {
+  const std::optional<ProcessStat> stat = read_stat(pid);
+  if (!stat) return {};  // it ended meanwhile
+  // The identity first: a pid file without one is not believed.
+  HELIUM_TRY(write_small_file(identity_file(files.pid_file), describe_identity(pid, stat->start_ticks)));
+  return write_small_file(files.pid_file, fmt::format("{}\n", pid));
+}
+
+std::optional<pid_t> running_pid(const fs::path& pid_file) {
+  const auto deadline = std::chrono::steady_clock::now() + kDeathTimeout;
+  while (true) {
+    const std::optional<pid_t> holder = lock_holder(pid_file);
+    const std::optional<pid_t> pid = holder ? holder : read_pid(pid_file);
+    if (!pid) return std::nullopt;
+    const std::optional<ProcessStat> stat = read_stat(*pid);
+    if (!stat || stat->has_ended()) return std::nullopt;
+    if (!holder && !is_identified(pid_file, *pid, *stat)) return std::nullopt;
+    const bool dies = stat->is_exiting() || is_being_killed(*pid);
+    if (!dies || std::chrono::steady_clock::now() >= deadline) return pid;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+}
+
+bool has_exited(pid_t pid) {
+  if (waitpid(pid, nullptr, WNOHANG) == pid) return true;
+  const std::optional<ProcessStat> stat = read_stat(pid);
+  return !stat || stat->has_ended();
+}
+
+bool signal_daemon(const fs::path& pid_file, int signal) {
+  const std::optional<pid_t> candidate = running_pid(pid_file);
+  if (!candidate) return false;
+  // Hold the process first, then look whether it is the right one: the pid cannot change hands in between.
+  const Fd handle(static_cast<int>(syscall(SYS_pidfd_open, *candidate, 0)));
+  if (running_pid(pid_file) != candidate) return false;
+  if (handle) return syscall(SYS_pidfd_send_signal, handle.get(), signal, nullptr, 0) == 0;
+  return kill(*candidate, signal) == 0;
+}
+
+bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::string& name) {
+  const auto begin = std::chrono::steady_clock::now();
+  const auto deadline = begin + timeout;
+  bool said = name.empty();
+  auto pause = std::chrono::milliseconds(1);
+  while (const std::optional<pid_t> pid = running_pid(pid_file)) {
+    if (has_exited(*pid)) break;  // reaps it, should it be our own child
+    const auto now = std::chrono::steady_clock::now();
+    if (now >= deadline) return false;
+    if (!said && now >= begin + std::chrono::seconds(1)) {
+      tell("Waiting for {} (pid: {}) to end ...", name, *pid);
+      said = true;
+    }
+    std::this_thread::sleep_for(pause);
+    pause = std::min(pause * 2, std::chrono::milliseconds(20));
+  }
+  remove_pid_file(pid_file);
+  return true;
+}
+
+std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
+  std::ifstream file(log_file, std::ios::binary);
+  if (!file) return "";
+  constexpr uintmax_t kBytesMax = 64 * 1024;
+  std::error_code ignored;
+  const uintmax_t size = fs::file_size(log_file, ignored);
+  if (!ignored && size < from) from = 0;  // begun anew meanwhile
+  if (!ignored && size > kBytesMax) from = std::max(from, size - kBytesMax);
+  file.seekg(static_cast<std::streamoff>(from));
+  std::vector<std::string> all;
+  for (std::string line; std::getline(file, line);) all.push_back(std::move(line));
+  std::string tail;
+  for (size_t i = all.size() > lines ? all.size() - lines : 0; i < all.size(); ++i) tail += "  " + all[i] + "\n";
+  return tail;
+}
+
+}  // namespace helium::cluster

@@ -1,0 +1,226 @@
+#include "control/endpoint_start.h"
+
+#include <algorithm>
+
+#include "cluster/output.h"
+#include "cluster/ports.h"
+#include "storage_client/timelines.h"
+
+namespace helium::control {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Timeout kEndpointFastStopTimeout = std::chrono::seconds(60);
+constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(10);
+constexpr Timeout kFencedEndTimeout = std::chrono::seconds(10);
+
+// The timeline exists everywhere. Call under the lock.
+Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.writes()) HELIUM_TRY(check_safekeeper_majority(cluster.config));
+  HELIUM_TRY(finish_creation(cluster, endpoint.tenant, endpoint.timeline));
+  TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
+  TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
+  if (timeline == nullptr) {
+    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have: create "
+                                                  "it anew after 'helium endpoint stop {} --destroy'",
+                                                  endpoint.name, to_string(endpoint.timeline), endpoint.name));
+  }
+  return endpoint.mode == EndpointMode::kStatic ? Status() : create_at_safekeepers(cluster, tenant->id, *timeline);
+}
+
+// It is the one that 'helium start' starts: a branch has one writer.
+Status want(const Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage) {
+  for (Endpoint& other : load_endpoints(cluster)) {
+    if (!other.is_rival_of(endpoint) || !other.wanted) continue;
+    other.wanted = false;
+    HELIUM_TRY(store_endpoint(cluster, other, storage));
+  }
+  endpoint.wanted = true;
+  return store_endpoint(cluster, endpoint, storage);
+}
+
+std::string connection_string(const Cluster& cluster, const Endpoint& endpoint) {
+  return fmt::format("postgresql://cloud_admin@{}:{}/postgres", cluster.config.host, endpoint.pg_port);
+}
+
+// One endpoint serves a branch. Who has it now must be ended knowingly; who cannot be reached stops nobody.
+Status check_holders(const Endpoint& endpoint, const std::vector<Holder>& holders, bool take_over) {
+  for (const Holder& holder : holders) {
+    const std::string& other = holder.endpoint.name;
+    if (!holder.serves()) {
+      say("Endpoint '{}' has branch '{}' and is {}: '{}' takes it over", other, endpoint.branch_name, to_string(holder.state),
+          endpoint.name);
+    } else if (!take_over) {
+      return fail(ErrorCode::kExists,
+                  fmt::format("endpoint '{}' serves branch '{}' (it is {}): stop it with 'helium endpoint stop {}', or end it with "
+                              "'helium endpoint start {} --take-over'",
+                              other, endpoint.branch_name, to_string(holder.state), other, endpoint.name));
+    }
+  }
+  return {};
+}
+
+// One that has not been elected yet would take the branch back when it is. All others end by our election, and not before.
+Status stop_starting(const Cluster& cluster, const Endpoint& endpoint, const std::vector<Holder>& holders) {
+  std::vector<Endpoint> starting;
+  for (const Holder& holder : holders) {
+    if (holder.state == ComputeState::kStarting) starting.push_back(holder.endpoint);
+  }
+  if (starting.empty()) return {};
+  HELIUM_TRY(try_endpoint(cluster, endpoint));  // one that cannot start ends nobody
+  return stop_computes(cluster, starting, StopMode::kImmediate, kEndpointImmediateStopTimeout);
+}
+
+// It has won an election: who served the branch ends by that.
+void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const std::vector<Holder>& holders) {
+  for (const Holder& holder : holders) {
+    if (holder.state == ComputeState::kStarting) continue;  // it was stopped
+    note_taker(cluster, holder.endpoint, endpoint.name);
+    if (!holder.serves()) continue;
+    if (wait_until_stopped(cluster.endpoint_files(holder.endpoint.name).pid_file, kFencedEndTimeout)) {
+      say("Endpoint '{}' was ended: '{}' took branch '{}' over", holder.endpoint.name, endpoint.name, endpoint.branch_name);
+    } else {
+      say("Endpoint '{}' cannot write to branch '{}' any more: '{}' took it over", holder.endpoint.name, endpoint.branch_name,
+          endpoint.name);
+    }
+  }
+}
+
+// Its start came to nothing: whom it ended is still wanted, unless storage was stopped or somebody has the branch by now.
+void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
+  const Result<Fd> lock = cluster.take_lock();
+  if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
+  const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
+  if (!storage) return;
+  for (Endpoint& other : load_endpoints(cluster)) {
+    if (!other.is_rival_of(endpoint) || !other.wanted || find_compute(cluster, other)) continue;
+    if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves)) continue;
+    const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
+    const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
+    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().message);
+  }
+}
+
+// It has the branch, unless it was stopped meanwhile; it may have been changed, too.
+Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  Result<Endpoint> endpoint = load_endpoint(cluster, name);
+  if (!endpoint || !find_compute(cluster, *endpoint)) return {};
+  return want(cluster, *endpoint, storage);
+}
+
+std::vector<std::string> agent_flags(StartWarmth warmth) {
+  std::vector<std::string> flags;
+  if (warmth.cold) flags.push_back("--cold");
+  if (warmth.prewarm) flags.push_back("--prewarm");
+  return flags;
+}
+
+// `begun` is set before others may end for its sake.
+Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth,
+                std::optional<Endpoint>& begun) {
+  constexpr int kPortAttempts = 3;
+  bool takes_over = false;
+  for (int attempt = 1;; ++attempt) {
+    Endpoint endpoint;
+    LaunchedCompute compute;
+    std::vector<Holder> holders;
+    ClusterIdentity storage;
+    {
+      HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+      HELIUM_TRY(cluster.load());
+      HELIUM_ASSIGN(endpoint, load_endpoint(cluster, name));
+      if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
+        say("endpoint {} is already running, pid: {}", name, *pid);
+        compute.pid = *pid;
+        std::error_code error;
+        compute.log_from = fs::file_size(cluster.endpoint_files(name).log_file, error);
+      } else {
+        HELIUM_ASSIGN(storage, check_pageserver(cluster.config, endpoint.tenant));
+        holders = other_holders(cluster, endpoint);
+        const auto serving = std::ranges::find_if(holders, &Holder::serves);
+        if (serving != holders.end() && when_served == WhenServed::kLeaveAlone) {
+          say("endpoint {} is left alone: {} serves branch '{}'", name, serving->endpoint.name, endpoint.branch_name);
+          return {};
+        }
+        HELIUM_TRY(check_holders(endpoint, holders, when_served == WhenServed::kTakeOver));
+        if (attempt == 1) say("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version, to_string(endpoint.timeline));
+        HELIUM_TRY(prepare_timeline(cluster, endpoint));
+        HELIUM_TRY(take_ports(cluster, endpoint));
+        make_room_to_launch(cluster, endpoint);
+        takes_over |= !holders.empty();
+        // Until it has the branch, another one is wanted.
+        HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : want(cluster, endpoint, storage));
+        begun = endpoint;
+        HELIUM_TRY(stop_starting(cluster, endpoint, holders));
+        const bool somebody_is_left =
+            std::ranges::any_of(holders, [](const Holder& holder) { return holder.state != ComputeState::kStarting; });
+        HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, somebody_is_left, agent_flags(warmth)));
+      }
+    }
+    const Status ready = wait_for_compute(cluster, endpoint, compute);
+    if (!ready) {
+      compute.leash.reset();  // it ends, unless it was elected
+      wait_until_stopped(cluster.endpoint_files(name).pid_file, kFencedEndTimeout);
+    }
+    if (ready || has_taken_over(cluster, endpoint)) tell_of_the_ended(cluster, endpoint, holders);
+    if (ready) {
+      if (!endpoint.wanted) HELIUM_TRY(want_if_it_runs(cluster, name, storage));
+      say("Starting postgres at '{}'", connection_string(cluster, endpoint));
+      for (const std::string& notice : compute_notices(cluster, endpoint)) say("warning: {}", notice);
+      if (endpoint.writes()) tell_standbys_of(cluster, endpoint);
+      return {};
+    }
+    // An outgoing connection may have taken its port between our look and its start.
+    const bool port_was_taken = !find_compute(cluster, endpoint) && !is_port_free({cluster.config.host, endpoint.pg_port});
+    if (!port_was_taken || attempt == kPortAttempts) return ready;
+  }
+}
+
+}  // namespace
+
+Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth) {
+  std::optional<Endpoint> begun;
+  Status started = bring_up(cluster, name, when_served, warmth, begun);
+  if (!started && begun) start_the_ended(cluster, *begun);
+  return started;
+}
+
+Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names) {
+  // Primaries first: a standby would have to start anew for one whose settings were raised.
+  std::vector<std::string> in_turn = names;
+  std::ranges::stable_partition(in_turn, [&](const std::string& name) { return load_endpoint(cluster, name).value_or(Endpoint()).writes(); });
+  Status first;
+  for (const std::string& name : in_turn) keep_first(first, start_one_endpoint(cluster, name, WhenServed::kLeaveAlone));
+  return first;
+}
+
+Status end_compute(const Cluster& cluster, const std::string& name, StopMode mode) {
+  HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
+  if (find_compute(cluster, endpoint)) {
+    return stop_computes(cluster, {endpoint}, mode, mode == StopMode::kFast ? kEndpointFastStopTimeout : kEndpointImmediateStopTimeout);
+  }
+  wait_until_stopped(cluster.endpoint_files(name).pid_file, Timeout(0));  // takes a stale pid file away
+  say("endpoint {} is not running", name);
+  return {};
+}
+
+Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
+  std::error_code error;
+  fs::remove_all(cluster.endpoint_files(name).folder, error);
+  if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
+  say("endpoint {} destroyed", name);
+  return {};
+}
+
+Status no_longer_want(const Cluster& cluster, const std::string& name) {
+  Result<Endpoint> endpoint = load_endpoint(cluster, name);
+  if (!endpoint || !endpoint->wanted) return {};
+  endpoint->wanted = false;
+  if (Status stored = store_endpoint(cluster, *endpoint); !stored) say("{}", stored.error().message);
+  return {};
+}
+
+}  // namespace helium::control

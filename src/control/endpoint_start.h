@@ -1,0 +1,25 @@
+// Starting and ending an endpoint, with all that belongs to it: its timeline, its rivals, its ports. Blocking; says what it does.
+#pragma once
+
+#include "control/endpoints.h"
+
+namespace helium::control {
+
+struct StartWarmth {
+  bool cold = false;
+  bool prewarm = false;
+};
+enum class WhenServed { kRefuse, kTakeOver, kLeaveAlone };
+
+// Starts it, if it does not run, and waits until it takes connections. `when_served`: by another endpoint of its branch.
+Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth = {});
+// Each in turn, where no other endpoint serves the branch; goes on behind one that cannot, and returns the first error.
+Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names);
+// Removes the folder of one that is stopped, and says so. Call under the cluster's lock.
+Status destroy_endpoint(const Cluster& cluster, const std::string& name);
+// Returns when its agent has ended; fine if none runs.
+Status end_compute(const Cluster& cluster, const std::string& name, StopMode mode);
+// 'helium start' leaves it alone from now on. Call under the cluster's lock.
+Status no_longer_want(const Cluster& cluster, const std::string& name);
+
+}  // namespace helium::control

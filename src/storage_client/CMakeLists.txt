@@ -1,0 +1,2 @@
+add_component(storage_client DEPS cluster pg wire walclient)
+target_compile_options(storage_client PRIVATE ${HELIUM_BARELY_OPTIMIZED})

@@ -1,0 +1,241 @@
+#include "storage_client/timelines.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "cluster/names.h"
+#include "cluster/notice.h"
+#include "cluster/output.h"
+#include "cluster/suggest.h"
+#include "storage_client/pageserver_call.h"
+#include "storage_client/storage_api.h"
+
+namespace helium::storage_client {
+namespace {
+
+bool has_confirmed(const TimelineConfig& timeline, uint64_t safekeeper_id) {
+  return std::ranges::find(timeline.confirmed_by, safekeeper_id) != timeline.confirmed_by.end();
+}
+
+bool is_member(const TimelineConfig& timeline, uint64_t safekeeper_id) {
+  return std::ranges::find(timeline.members, safekeeper_id) != timeline.members.end();
+}
+
+}  // namespace
+
+Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text) {
+  std::optional<TenantId> id = config.default_tenant;
+  if (!text.empty()) {
+    HELIUM_ASSIGN(id, parse_tenant_id(text));
+  }
+  if (!id && config.tenants.empty()) {
+    return fail(ErrorCode::kNotFound, "there is no tenant yet: create one with 'helium tenant create --set-default'");
+  }
+  if (!id) {
+    return fail(ErrorCode::kNotFound,
+                "no tenant is the default one: pass --tenant-id, or choose one with 'helium tenant set-default TENANT_ID'");
+  }
+  TenantConfig* tenant = config.find_tenant(*id);
+  if (tenant == nullptr) {
+    return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {}: 'helium tenant list' shows those that there are", to_string(*id)));
+  }
+  return tenant;
+}
+
+Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name) {
+  if (const TimelineConfig* timeline = tenant.find_branch(branch_name)) return timeline;
+  std::vector<std::string> names;
+  for (const TimelineConfig& timeline : tenant.timelines) names.push_back(timeline.branch_name);
+  const std::vector<std::string> meant = similar_words(branch_name, names);
+  return fail(ErrorCode::kNotFound,
+              fmt::format("tenant {} has no branch '{}' (branches: {}){}", to_string(tenant.id), branch_name, join_names(names),
+                          meant.empty() ? fmt::format(": 'helium timeline branch --branch-name {}' makes one", branch_name)
+                                        : fmt::format(": did you mean {}?", join_alternatives(meant))));
+}
+
+Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text) {
+  if (text.empty()) return random_id<TimelineId>();
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(text));
+  if (std::ranges::count(config.deletions, id, &TenantTimelineId::timeline) > 0) {
+    return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted: leave --timeline-id out to get a new id", text));
+  }
+  for (const TenantConfig& tenant : config.tenants) {
+    if (tenant.find_timeline(id) != nullptr) {
+      return fail(ErrorCode::kExists, fmt::format("timeline {} exists already: leave --timeline-id out to get a new id", text));
+    }
+  }
+  return id;
+}
+
+Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name) {
+  HELIUM_TRY(check_name("branch", branch_name));
+  if (tenant.find_branch(branch_name) != nullptr) {
+    return fail(ErrorCode::kExists, fmt::format("tenant {} has a branch '{}' already: choose another --branch-name",
+                                                to_string(tenant.id), branch_name));
+  }
+  return {};
+}
+
+Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline) {
+  if (timeline.members.empty()) {
+    // Before any safekeeper hears of it: a membership's number names these members for ever.
+    timeline.members = cluster.config.active_safekeepers();
+    HELIUM_TRY(cluster.store());
+  }
+  std::string first_error;
+  for (const uint64_t id : timeline.members) {
+    if (has_confirmed(timeline, id)) continue;
+    if (const Status created = create_on_safekeeper(cluster.config, id, tenant, timeline)) {
+      timeline.confirmed_by.push_back(id);
+      HELIUM_TRY(cluster.store());  // at once: see create_missed_timelines()
+    } else if (first_error.empty()) {
+      first_error = created.error().message;
+    }
+  }
+  if (timeline.has_wal()) return {};
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("only {} of {} safekeepers have timeline {}: {}; start them with 'helium start'",
+                          timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error));
+}
+
+std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline) {
+  std::vector<HostPort> addresses;
+  for (const uint64_t member : timeline.members) {
+    if (const SafekeeperConfig* safekeeper = config.find_safekeeper(member)) {
+      addresses.push_back(config.address_for_others(*safekeeper).pg());
+    }
+  }
+  return addresses;
+}
+
+namespace {
+
+// Whether the error says that nothing was made, and never will be.
+bool is_refusal(const Error& error) {
+  return error.code != ErrorCode::kTimeout && error.code != ErrorCode::kUnavailable && error.code != ErrorCode::kClosed;
+}
+
+Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant, const TimelineConfig& timeline) {
+  const TenantTimelineId id{tenant.id, timeline.id};
+  if (timeline.ancestor_id) {
+    const Notice notice("the pageserver to make the branch");
+    const TimelineConfig* ancestor = tenant.find_timeline(*timeline.ancestor_id);
+    BranchPoint point{*timeline.ancestor_id, timeline.creation->ancestor_lsn, timeline.creation->exact, {}};
+    if (ancestor != nullptr && point.exact) point.safekeepers = wal_addresses(config, *ancestor);
+    return create_branch(config, id, point);
+  }
+  const Notice notice(fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline.pg_version));
+  HELIUM_TRY(create_tenant(config, tenant.id));
+  return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
+}
+
+}  // namespace
+
+Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const TimelineId& timeline_id) {
+  TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
+  TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(timeline_id);
+  if (timeline == nullptr || !timeline->creation) return {};
+  if (timeline->ancestor_id) HELIUM_TRY(finish_creation(cluster, tenant_id, *timeline->ancestor_id));
+  const Result<PageserverTimeline> created = create_at_pageserver(cluster.config, *tenant, *timeline);
+  if (!created) {
+    if (is_refusal(created.error())) {
+      std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return each.id == timeline_id; });
+      if (tenant->timelines.empty()) cluster.config.forget_tenant(tenant_id);
+      HELIUM_TRY(cluster.store());
+      return fail(created.error());
+    }
+    return fail(created.error().code, fmt::format("{}; branch '{}' stays unfinished until 'helium start'",
+                                                  created.error().message, timeline->branch_name));
+  }
+  timeline->start_lsn = created->start_lsn;
+  if (!timeline->ancestor_id) {
+    timeline->system_id = created->system_id;
+    HELIUM_TRY(create_at_safekeepers(cluster, tenant_id, *timeline));
+  }
+  timeline->creation.reset();
+  return cluster.store();
+}
+
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point) {
+  TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
+  const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
+  TimelineConfig timeline;
+  timeline.id = id.timeline;
+  timeline.branch_name = name;
+  timeline.ancestor_id = ancestor.id;
+  timeline.pg_version = ancestor.pg_version;
+  timeline.system_id = ancestor.system_id;  // a branch is the same PostgreSQL cluster in another life
+  timeline.creation = Creation{.data_checksums = std::nullopt, .ancestor_lsn = point.lsn, .exact = point.exact};
+  tenant.timelines.push_back(std::move(timeline));
+  HELIUM_TRY(cluster.store());
+  return finish_creation(cluster, id.tenant, id.timeline);
+}
+
+Status finish_deletions(Cluster& cluster) {
+  ClusterConfig& config = cluster.config;
+  if (config.deletions.empty()) return {};
+  bool all_were_told = true;
+  for (const SafekeeperConfig& safekeeper : config.safekeepers) {
+    const auto is_told = [&](const TenantTimelineId& id) { return delete_on_safekeeper(config, safekeeper.id, id).has_value(); };
+    if (safekeeper.role == SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, is_told)) continue;
+    tell("safekeeper {} keeps WAL of deleted branches until it is started", safekeeper.id);
+    all_were_told = false;
+  }
+  if (!all_were_told) return {};
+  // Once more, for WAL that was offloaded meanwhile.
+  std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
+    const auto swept =
+        call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));
+    return swept || is_refusal(swept.error());
+  });
+  return cluster.store();
+}
+
+Status finish_all_creations(Cluster& cluster) {
+  const auto is_unfinished = [](const TimelineConfig& timeline) { return timeline.creation.has_value(); };
+  const auto any = [&] {
+    return std::ranges::any_of(cluster.config.tenants, [&](const TenantConfig& tenant) {
+      return std::ranges::any_of(tenant.timelines, is_unfinished);
+    });
+  };
+  if (!any()) return {};
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  std::vector<TenantTimelineId> unfinished;
+  for (const TenantConfig& tenant : cluster.config.tenants) {
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      if (is_unfinished(timeline)) unfinished.push_back({tenant.id, timeline.id});
+    }
+  }
+  Status first;
+  for (const TenantTimelineId& id : unfinished) {
+    say("Finishing the creation of timeline {} of tenant {}, which was interrupted ...", to_string(id.timeline), to_string(id.tenant));
+    keep_first(first, finish_creation(cluster, id.tenant, id.timeline));
+  }
+  return first;
+}
+
+Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  Status first = finish_deletions(cluster);
+  for (TenantConfig& tenant : cluster.config.tenants) {
+    for (TimelineConfig& timeline : tenant.timelines) {
+      if (timeline.creation || !is_member(timeline, safekeeper_id) || has_confirmed(timeline, safekeeper_id)) continue;
+      const Status created = create_on_safekeeper(cluster.config, safekeeper_id, tenant.id, timeline);
+      if (created) {
+        // At once: should this be forgotten, and then the safekeeper's disk be lost, it would get the timeline again, empty,
+        // and vote as if it had never acknowledged anything.
+        timeline.confirmed_by.push_back(safekeeper_id);
+        HELIUM_TRY(cluster.store());
+        continue;
+      }
+      keep_first(first, created);
+      if (!is_refusal(created.error())) return first;  // it does not answer
+    }
+  }
+  return first;
+}
+
+}  // namespace helium::storage_client
