@@ -1,7 +1,5 @@
 find_package(CLI11 REQUIRED)
 add_component(cli DEPS control LIBS CLI11::CLI11)
 target_compile_options(cli PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+target_compile_definitions(cli PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
 add_daemon(helium main.cc DEPS cli)
-if(TARGET helium_bin)
-  target_compile_definitions(helium_bin PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
-endif()

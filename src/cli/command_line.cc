@@ -1,0 +1,120 @@
+#include "cli/command_line.h"
+
+#include "cli/arguments.h"
+#include "cluster/suggest.h"
+
+namespace helium::cli {
+namespace {
+
+// The deepest command that was named, for "helium endpoint create --help".
+std::string command_path(const CLI::App& app) {
+  for (const CLI::App* command : app.get_subcommands()) return app.get_name() + " " + command_path(*command);
+  return app.get_name();
+}
+
+void collect_paths(const CLI::App& app, const std::string& prefix, std::vector<std::string>& paths) {
+  for (const CLI::App* command : app.get_subcommands([](const CLI::App*) { return true; })) {
+    const std::string path = prefix.empty() ? command->get_name() : prefix + " " + command->get_name();
+    paths.push_back(path);
+    collect_paths(*command, path, paths);
+  }
+}
+
+const CLI::App* find_command(const CLI::App& app, std::string_view word) {
+  for (const CLI::App* command : app.get_subcommands([](const CLI::App*) { return true; })) {
+    if (command->get_name() == word) return command;
+  }
+  return nullptr;
+}
+
+// What to say about a word that is no command of the group that it stands in; nothing when all words are known.
+std::optional<std::string> describe_unknown_command(const CLI::App& app, const std::vector<std::string>& arguments) {
+  const CLI::App* group = &app;
+  std::string path;
+  for (const std::string& word : arguments) {
+    if (word.starts_with('-')) return std::nullopt;
+    const CLI::App* command = find_command(*group, word);
+    if (command != nullptr) {
+      group = command;
+      path += word + " ";
+      if (group->get_subcommands([](const CLI::App*) { return true; }).empty()) return std::nullopt;
+      continue;
+    }
+    std::string text = fmt::format("unknown command '{}{}'", path, word);
+    if (word == "psql") return text + "; 'helium endpoint list' shows the address of each endpoint, psql -h HOST -p PORT -U cloud_admin postgres connects";
+    std::vector<std::string> paths;
+    collect_paths(*group, "", paths);
+    std::vector<std::string> meant = similar_commands(word, paths);
+    if (meant.empty() && group != &app) {  // 'helium endpoint branch'
+      paths.clear();
+      collect_paths(app, "", paths);
+      meant = similar_commands(word, paths);
+      path.clear();
+    }
+    for (std::string& each : meant) each = "helium " + path + each;
+    if (!meant.empty()) text += "; did you mean " + join_alternatives(meant) + "?";
+    return text;
+  }
+  return std::nullopt;
+}
+
+// "--safekeper-port" of `helium init`: did you mean '--safekeeper-port'?
+std::string describe_unknown_option(const CLI::App& app, const std::string& what) {
+  const CLI::App* command = &app;
+  while (!command->get_subcommands().empty()) command = command->get_subcommands().front();
+  const size_t at = what.find("--");
+  if (at == std::string::npos) return "";
+  const std::string option = what.substr(at, what.find_first_of(" =", at) - at);
+  std::vector<std::string> names;
+  for (const CLI::Option* each : command->get_options()) {
+    for (const std::string& name : each->get_lnames()) names.push_back("--" + name);
+  }
+  const std::vector<std::string> meant = similar_words(option, names);
+  return meant.empty() ? "" : "; did you mean " + join_alternatives(meant) + "?";
+}
+
+int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::vector<std::string>& arguments) {
+  if (error.get_exit_code() == 0) return app.exit(error);  // --help, --version
+  if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
+    fmt::print(stderr, "error: {} See '{} --help'\n", unknown->ends_with('?') ? *unknown : *unknown + ".", command_path(app));
+    return 2;
+  }
+  std::string what = error.what();
+  if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr) what += describe_unknown_option(app, what);
+  what = what.substr(0, what.find('\n'));
+  fmt::print(stderr, "error: {}; see '{} --help'\n", what, command_path(app));
+  return 2;
+}
+
+}  // namespace
+
+int run(int argc, char** argv) {
+  CommandLine line;
+  line.app.set_help_flag("-h,--help", "print this help");
+  line.app.set_version_flag("--version", "helium " HELIUM_VERSION);
+  line.app.require_subcommand(1);
+  add_cluster_commands(line);
+  add_tenant_commands(line);
+  add_timeline_commands(line);
+  add_transfer_commands(line);
+  add_history_commands(line);
+  add_lifecycle_commands(line);
+  add_endpoint_commands(line);
+  add_safekeeper_commands(line);
+  add_pageserver_commands(line);
+  add_broker_commands(line);
+  add_verify_command(line);
+  add_layer_commands(line);
+  try {
+    line.app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return report_usage(line.app, error, std::vector<std::string>(argv + 1, argv + argc));
+  }
+  const Status status = line.action();
+  if (status) return 0;
+  std::fflush(stdout);
+  fmt::print(stderr, "error: {}\n", status.error().message);
+  return 1;
+}
+
+}  // namespace helium::cli
