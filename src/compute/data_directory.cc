@@ -294,9 +294,9 @@ Status write_trial_directory(const fs::path& pgdata, const PgSettings& settings,
   return write_configuration(pgdata, settings);
 }
 
-Result<Fd> write_endpoint_hba(const fs::path& endpoint_dir) {
+Result<Fd> write_endpoint_hba(const fs::path& endpoint_dir, bool trusts_proxy) {
   const fs::path path = endpoint_dir / "pg_hba.conf";
-  HELIUM_TRY(write_plain(path, as_bytes(make_pg_hba())));
+  HELIUM_TRY(write_plain(path, as_bytes((trusts_proxy ? "" : make_pg_hba()) + make_socket_hba(trusts_proxy))));
   return open_file(path, O_RDONLY);
 }
 

@@ -76,7 +76,7 @@ struct DataDirectoryInput {
 Status write_data_directory(const std::filesystem::path& pgdata, const DataDirectoryInput& input);
 
 // pg_hba.conf of the endpoint itself, which trusts this machine: no base backup may find it. Open for reading.
-Result<Fd> write_endpoint_hba(const std::filesystem::path& endpoint_dir);
+Result<Fd> write_endpoint_hba(const std::filesystem::path& endpoint_dir, bool trusts_proxy);
 
 // A path relative to the data directory that stays inside: no empty, "." or ".." component.
 bool is_safe_relative_path(std::string_view path);

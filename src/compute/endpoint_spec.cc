@@ -132,7 +132,15 @@ Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
   return {};
 }
 
+Result<double> seconds_field(const json& object, const char* field) {
+  const auto it = object.find(field);
+  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return bad(field, "must be a number that is not negative");
+  return it->get<double>();
+}
+
 }  // namespace
+
+Result<double> parse_suspend_timeout(std::string_view text) { return seconds_field(json::parse(text, nullptr, false), "seconds"); }
 
 Result<std::vector<HostPort>> parse_pageservers(std::string_view text) { return pageserver_fields(json::parse(text, nullptr, false)); }
 
@@ -165,6 +173,10 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   if (object.contains("cache_bytes")) {
     HELIUM_ASSIGN(spec.cache_bytes, number_field(object, "cache_bytes", 1 << 20, INT64_MAX));
   }
+  if (object.contains("suspend_timeout_seconds")) {
+    HELIUM_ASSIGN(spec.suspend_timeout_seconds, seconds_field(object, "suspend_timeout_seconds"));
+  }
+  spec.trusts_proxy = spec.mode == EndpointMode::kStatic && object.value("trusts_proxy", json()) == true;
   HELIUM_ASSIGN(spec.safekeepers, parse_safekeepers(object));
   if (object.contains("generation")) {
     HELIUM_ASSIGN(const uint64_t generation, number_field(object, "generation", 0, UINT32_MAX));

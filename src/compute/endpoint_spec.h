@@ -52,6 +52,8 @@ struct EndpointSpec {
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
   Warmth warmth;
+  double suspend_timeout_seconds = 0;  // it sleeps when it was idle for so long; 0: never
+  bool trusts_proxy = false;           // of a point in time: its own passwords are those of the past, and do not count
   std::vector<SafekeeperAddress> safekeepers;
   uint32_t generation = 1;  // of the timeline's membership
   std::string pg_bin_dir;   // holds postgres
@@ -59,6 +61,8 @@ struct EndpointSpec {
 };
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
+// Of {"seconds": n}.
+Result<double> parse_suspend_timeout(std::string_view json);
 // Of an object that has just the fields which name them.
 Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
 // Of an object's field that is a list of "host:port"; none if it is missing.

@@ -8,6 +8,7 @@
 #include <limits>
 #include <nlohmann/json.hpp>
 
+#include "compute/catalog.h"
 #include "compute/replica_wal.h"
 #include "compute/static_wal.h"
 #include "compute/verify.h"
@@ -262,7 +263,7 @@ std::string status_json(const Compute& compute) {
   return body.dump();
 }
 
-http::Response stop(Compute& compute, const http::Request& request) {
+http::Response stop(Compute& compute, Doorman& doorman, const http::Request& request) {
   const auto mode = request.query.find("mode");
   StopMode wanted = StopMode::kFast;
   if (mode != request.query.end() && mode->second == "immediate") {
@@ -270,6 +271,7 @@ http::Response stop(Compute& compute, const http::Request& request) {
   } else if (mode != request.query.end() && mode->second != "fast") {
     return http::error_response({ErrorCode::kInvalid, fmt::format("mode '{}' is neither fast nor immediate", mode->second)});
   }
+  if (wanted == StopMode::kFast) doorman.try_to_sleep();
   compute.request_stop(wanted);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
   if (!ended) return http::error_response({ErrorCode::kTimeout, "PostgreSQL is still stopping; try mode=immediate"});
@@ -287,15 +289,49 @@ http::Response verify(Compute& compute, VerifyProgress& progress) {
   return {200, to_json(*report)};
 }
 
+Result<std::string> catalog_after(const Compute& compute, std::optional<std::string_view> changes) {
+  if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
+  HELIUM_ASSIGN(PgConnection connection, connect_quietly(compute.spec().pg_address));
+  if (changes) HELIUM_TRY(change_catalog(connection, *changes));
+  return catalog_json(connection);
+}
+
+void add_catalog_routes(http::Server& server, const Compute& compute) {
+  const auto answer = [&compute](std::optional<std::string_view> changes) {
+    Result<std::string> catalog = catalog_after(compute, changes);
+    if (catalog) return http::Response{200, *catalog};
+    if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;  // it may be falling asleep
+    return http::error_response(catalog.error());
+  };
+  server.route("GET", "/v1/catalog", [answer](const http::Request&) { return answer(std::nullopt); });
+  server.route("POST", "/v1/catalog", [answer](const http::Request& request) { return answer(request.body); });
+}
+
+void add_sleep_routes(http::Server& server, Doorman& doorman) {
+  server.route("PUT", "/v1/suspend_timeout", [&doorman](const http::Request& request) {
+    const Result<double> seconds = parse_suspend_timeout(request.body);
+    if (!seconds) return http::error_response(seconds.error());
+    doorman.set_suspend_timeout(*seconds);
+    return http::Response{200, "{}"};
+  });
+  server.route("GET", "/v1/activity", [&doorman](const http::Request&) {
+    const IdleClock clock = doorman.activity();
+    const double seconds = std::chrono::duration<double>(clock.idle()).count();
+    return http::Response{200, json{{"idle_seconds", seconds}, {"keeps_awake", clock.keeps_awake()}}.dump()};
+  });
+}
+
 }  // namespace
 
 std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute) {
   return std::make_shared<ComputeMetrics>(compute);
 }
 
-void add_routes(http::Server& server, Compute& compute) {
+void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
   server.set_status([&compute] { return status_json(compute); });
-  server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
+  server.route("POST", "/v1/stop", [&](const http::Request& request) { return stop(compute, doorman, request); });
+  add_catalog_routes(server, compute);
+  add_sleep_routes(server, doorman);
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
     if (!pageservers) return http::error_response(pageservers.error());

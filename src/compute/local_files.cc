@@ -10,6 +10,7 @@
 #include "io/durable_file.h"
 #include "pg/cache_notes.h"
 #include "vfs/disk_room.h"
+#include "wire/proxy_link.h"
 
 namespace helium::compute {
 namespace {
@@ -82,7 +83,9 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   message_key_ = auxiliary_key(control, spec_.timeline.timeline);
   if (!recovery) cache.set_auxiliary_key(message_key_);
   HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(hba_, write_endpoint_hba("."));
+  HELIUM_ASSIGN(hba_, write_endpoint_hba(".", spec_.trusts_proxy));
+  // A killed PostgreSQL has left it, and its pid may be somebody else's by now.
+  ::unlink(fmt::format("{}/{}.lock", wire::kSocketFolder, wire::postgres_socket(spec_.pg_address.port)).c_str());
   return {};
 }
 

@@ -27,10 +27,10 @@
 #include "compute/http_api.h"
 #include "compute/kept_settings.h"
 #include "compute/postgres_process.h"
-#include "compute/privileges.h"
 #include "compute/settings.h"
 #include "compute/settings_trial.h"
 #include "io/durable_file.h"
+#include "io/privileges.h"
 
 namespace helium::compute {
 namespace {
@@ -194,8 +194,10 @@ Result<int> run(const std::string& endpoint_dir, bool takes_over, Warmth warmth)
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
+  Doorman doorman(compute);
+  HELIUM_TRY(doorman.start());
   http::Server server(make_metrics(compute));
-  add_routes(server, compute);
+  add_routes(server, compute, doorman);
   HELIUM_TRY(server.start(spec.http_address));
   log::info("compute_ctl started", {{"endpoint", spec.name},
                                     {"timeline", spec.timeline.timeline},

@@ -7,6 +7,7 @@ namespace helium::compute {
 namespace {
 
 constexpr const char* kUser = "cloud_admin";
+constexpr const char* kOwnSockets = "/proc/self/cwd/sock";  // libpq wants an absolute path, and a short one
 constexpr const char* kConnectSeconds = "10";
 
 std::string trimmed(const char* message) {
@@ -22,7 +23,7 @@ void PgConnection::Close::operator()(pg_conn* connection) const { PQfinish(conne
 Result<PgConnection> PgConnection::connect(const HostPort& address, const std::string& database) {
   const std::string port = std::to_string(address.port);
   const char* const names[] = {"host", "port", "user", "dbname", "connect_timeout", "application_name", "sslmode", nullptr};
-  const char* const values[] = {address.host.c_str(), port.c_str(), kUser,     database.c_str(),
+  const char* const values[] = {kOwnSockets, port.c_str(), kUser,     database.c_str(),
                                 kConnectSeconds,      "compute_ctl", "disable", nullptr};
   PgConnection connection(PQconnectdbParams(names, values, 0));
   if (PQstatus(connection.connection_.get()) != CONNECTION_OK) {

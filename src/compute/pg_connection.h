@@ -1,4 +1,4 @@
-// PgConnection: a client connection of compute_ctl to its own PostgreSQL.
+// PgConnection: a client connection of compute_ctl to its own PostgreSQL, by the Unix socket in the endpoint's folder.
 // Owns the connection. Errors: kUnavailable: no connection; kInternal: the statement failed, with PostgreSQL's text.
 // Threads: one at a time.
 

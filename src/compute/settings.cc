@@ -249,7 +249,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
 
   force("port", std::to_string(input.pg_address.port));
   force("listen_addresses", input.pg_address.host);
-  force("unix_socket_directories", "");
+  force("unix_socket_directories", "../sock");
   force("fsync", "on");
   force("full_page_writes", result.full_page_writes ? "on" : "off");
   force("wal_sync_method", "fdatasync");
@@ -271,6 +271,11 @@ std::string make_pg_hba() {
          "host all all ::1/128 trust\n"
          "host replication all 127.0.0.1/32 trust\n"
          "host replication all ::1/128 trust\n";
+}
+
+std::string make_socket_hba(bool trusts_proxy) {
+  return fmt::format("local all,replication cloud_admin trust\nlocal all,replication all {}\n",
+                     trusts_proxy ? "trust" : "scram-sha-256");
 }
 
 std::string make_backup_pg_hba() {

@@ -69,6 +69,8 @@ Result<PgSettings> make_settings(const SettingsInput& input);
 
 // The endpoint's pg_hba.conf, outside the data directory: trust for connections from this machine, nothing else.
 std::string make_pg_hba();
+// Its lines for the Unix socket, which only Helium can reach.
+std::string make_socket_hba(bool trusts_proxy);
 // The one inside, which only a base backup's server reads: passwords, or the user of the operating system.
 std::string make_backup_pg_hba();
 

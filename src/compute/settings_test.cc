@@ -25,7 +25,7 @@ TEST(Settings, TheFileLayersNeedsAreOnTheCommandLine) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);
   for (const char* text : {"fsync=on", "wal_sync_method=fdatasync", "restart_after_crash=off", "port=55432",
-                           "listen_addresses=127.0.0.1", "unix_socket_directories=", "wal_init_zero=off"}) {
+                           "listen_addresses=127.0.0.1", "unix_socket_directories=../sock", "wal_init_zero=off"}) {
     EXPECT_TRUE(forced(*settings, text)) << text;
   }
   EXPECT_FALSE(settings->full_page_writes);

@@ -19,9 +19,9 @@
 
 #include "compute/data_directory.h"
 #include "compute/postgres_process.h"
-#include "compute/privileges.h"
 #include "io/durable_file.h"
 #include "io/fd.h"
+#include "io/privileges.h"
 
 namespace helium::compute {
 namespace {

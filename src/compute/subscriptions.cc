@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "compute/pg_connection.h"
+#include "compute/catalog.h"
 #include "io/durable_file.h"
 #include "vfs/preload/launcher.h"
 
@@ -13,8 +13,6 @@ namespace {
 
 // Origins are not inherited: one that has applied something here is the branch's own, made under an earlier release.
 constexpr const char* kDetach = R"(
-  SET TRANSACTION READ WRITE; SET search_path = pg_catalog; SET synchronous_commit = local;
-  SET statement_timeout = 0; SET lock_timeout = '10s';
   UPDATE pg_subscription SET subenabled = false, subslotname = NULL
   WHERE NOT EXISTS (SELECT FROM pg_replication_origin_status WHERE external_id = 'pg_' || oid) RETURNING subname)";
 
@@ -43,10 +41,8 @@ Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient&
 }
 
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres) {
-  Result<PgConnection> connection = PgConnection::connect(postgres, "postgres");
-  if (!connection) connection = PgConnection::connect(postgres, "template1");
-  if (!connection) return fail(connection.error());
-  HELIUM_ASSIGN(const auto rows, connection->query(kDetach));
+  HELIUM_ASSIGN(PgConnection connection, connect_quietly(postgres));
+  HELIUM_ASSIGN(const auto rows, connection.query(kDetach));
   for (const auto& row : rows) log::info("an inherited subscription is disabled, and has no slot", {{"subscription", row[0]}});
   ::unlink((pgdata / vfs::kLauncherHold).c_str());
   return {};

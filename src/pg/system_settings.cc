@@ -51,7 +51,7 @@ struct Guard {
 constexpr Guard kGuards[] = {
     {"port", GuardRule::kManaged, "", "the endpoint's port is chosen at 'endpoint create'"},
     {"listen_addresses", GuardRule::kManaged, "", "the endpoint's address is chosen by Helium"},
-    {"unix_socket_directories", GuardRule::kManaged, "", "endpoints are reached over TCP"},
+    {"unix_socket_directories", GuardRule::kManaged, "", "the socket lies in the endpoint's folder"},
     {"data_directory", GuardRule::kManaged, "", "the data directory is Helium's cache"},
     {"config_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
     {"hba_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},

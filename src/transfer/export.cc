@@ -8,8 +8,8 @@
 #include <algorithm>
 
 #include "compute/bootstrap_files.h"
-#include "compute/privileges.h"
 #include "io/durable_file.h"
+#include "io/privileges.h"
 #include "pg/constants.h"
 #include "pg/data_folder.h"
 #include "transfer/progress.h"
@@ -167,11 +167,11 @@ Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
   return write_durable(pgdata / "pg_ident.conf", as_bytes(fmt::format("owner \"{}\" cloud_admin\n", owner)));
 }
 
-Result<compute::RunAs> owner_for(const struct stat& status) {
-  HELIUM_ASSIGN(const auto chosen, compute::choose_user());
+Result<RunAs> owner_for(const struct stat& status) {
+  HELIUM_ASSIGN(const auto chosen, choose_user());
   if (chosen && status.st_uid == 0) return *chosen;
   const passwd* entry = ::getpwuid(status.st_uid);
-  return compute::RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
+  return RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
 }
 
 Status fill_and_publish(const ExportSource& source, const std::string& owner, const Fd& version_file,
@@ -209,7 +209,7 @@ Status export_here(const ExportSource& source, const std::string& owner, const s
 Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
   struct stat before {};
   if (::stat(".", &before) != 0) return fail_errno("look at the folder", errno);
-  HELIUM_ASSIGN(const compute::RunAs owner, owner_for(before));
+  HELIUM_ASSIGN(const RunAs owner, owner_for(before));
   const bool is_root = ::geteuid() == 0;
   if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 || ::setegid(owner.gid) != 0 ||
                   ::seteuid(owner.uid) != 0))

@@ -12,9 +12,9 @@
 #include <csignal>
 
 #include "base/log.h"
-#include "compute/privileges.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
+#include "io/privileges.h"
 #include "pg/data_folder.h"
 #include "transfer/export.h"
 #include "transfer/settle.h"
@@ -37,10 +37,10 @@ Status copy_path(const fs::path& source, const CheckVersion& check_version, Scra
 
 Status enter_as_postgres_user(const fs::path& pgdata) {
   if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("enter '{}'", pgdata.string()), errno);
-  HELIUM_ASSIGN(const auto user, compute::choose_user());
+  HELIUM_ASSIGN(const auto user, choose_user());
   if (!user) return {};
-  HELIUM_TRY(compute::give_folder(".", *user));
-  HELIUM_TRY(compute::step_down(*user));
+  HELIUM_TRY(give_folder(".", *user));
+  HELIUM_TRY(step_down(*user));
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // which a change of user forgets
   ::prctl(PR_SET_DUMPABLE, 0);         // our environment has root's passwords and keys
   return {};

@@ -1,4 +1,4 @@
-#include "compute/privileges.h"
+#include "io/privileges.h"
 
 #include <fmt/format.h>
 #include <grp.h>
@@ -11,7 +11,7 @@
 #include <cstdlib>
 #include <filesystem>
 
-namespace helium::compute {
+namespace helium {
 namespace {
 
 namespace fs = std::filesystem;
@@ -73,4 +73,4 @@ Status step_down(const RunAs& user) {
   return {};
 }
 
-}  // namespace helium::compute
+}  // namespace helium

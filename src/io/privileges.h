@@ -13,7 +13,7 @@
 
 #include "base/result.h"
 
-namespace helium::compute {
+namespace helium {
 
 struct RunAs {
   std::string name;
@@ -28,4 +28,4 @@ Status give_folder(const std::string& folder, const RunAs& user);
 // No way back: groups, group and user of all threads.
 Status step_down(const RunAs& user);
 
-}  // namespace helium::compute
+}  // namespace helium

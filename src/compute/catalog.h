@@ -1,0 +1,29 @@
+// Roles and databases: what the control plane orders and lists, and the verifiers that proxies ask for. pg_authid is the truth.
+//
+// No password comes here, only verifiers, and no statement reaches PostgreSQL's log or statistics.
+// Errors: kInvalid: a bad or reserved name; kNotFound; kExists: PostgreSQL refuses, with its words; kUnavailable.
+// Threads: as the connection. JSON: docs/protocols/compute_spec.md.
+
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "compute/pg_connection.h"
+#include "wire/proxy_link.h"
+
+namespace helium::compute {
+
+// A session that nothing logs, and that no setting of a user's leads astray.
+Result<PgConnection> connect_quietly(const HostPort& postgres);
+
+// Each change is an ensure. They are made in order, up to the first that fails.
+Status change_catalog(PgConnection& connection, std::string_view changes_json);
+Result<std::string> catalog_json(PgConnection& connection);
+
+// Those who can log in by SCRAM: all, or the one of that name (in hex digits).
+Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name = {});
+
+}  // namespace helium::compute
