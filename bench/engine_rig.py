@@ -23,7 +23,7 @@ SEGMENT = 16 << 20
 def new_cluster(*options):
     with tempfile.TemporaryDirectory(prefix="helium-bench-") as folder:
         pathlib.Path(folder).chmod(0o755)
-        cluster = Cluster(folder, init_options=["--num-safekeepers", "1", *options])
+        cluster = Cluster(folder, init_options=["--num-safekeepers", "1", *options], auth=False)
         try:
             yield cluster
         finally:

@@ -1,1 +1,2 @@
-add_component(auth DEPS base LIBS fmt::fmt)
+pkg_check_modules(CRYPTO REQUIRED IMPORTED_TARGET libcrypto)
+add_component(auth DEPS base io LIBS fmt::fmt PkgConfig::CRYPTO)

@@ -30,6 +30,9 @@ enum class Bug {
   kJointNeedsOneHalf,       // rule 9: a majority of the old members decides alone in a joint membership
   kNewcomerVotesEmpty,      // rule 8, 9: a newcomer counts before it holds what the old members have
   kChangerSkipsPrepare,     // rule 9: a changer does not ask for promises
+  kVoteOfAnyStart,          // a compute gets a vote for a term that its token does not own
+  kElectedOfAnyStart,       // … is believed that it has won one
+  kAppendOfAnyStart,        // … may write in one
   kSkipsInAnyTerm,          // a member skips expired WAL in a term whose log does not have it
   kServesSkippedFiles,      // a reader gets what a crash has left of the files before the horizon
   kAckBeforeFsync,          // an acknowledgement does not wait for the disk

@@ -18,5 +18,5 @@ protobuf_generate(TARGET broker_proto LANGUAGE grpc
                   GENERATE_EXTENSIONS .grpc.pb.h .grpc.pb.cc
                   PLUGIN protoc-gen-grpc=${HELIUM_GRPC_PLUGIN})
 
-add_component(broker DEPS base io LIBS broker_proto FUZZED message.cc WAITS)
+add_component(broker DEPS base io auth LIBS broker_proto FUZZED message.cc WAITS)
 add_daemon(storage_broker main.cc DEPS broker http LIBS CLI11::CLI11 prometheus-cpp::core nlohmann_json::nlohmann_json)

@@ -9,6 +9,7 @@
 #include <map>
 #include <mutex>
 
+#include "auth/test_keys.h"
 #include "base/cluster_identity.h"
 #include "broker/broker.grpc.pb.h"
 #include "broker/client.h"
@@ -232,6 +233,44 @@ TEST(Broker, AnotherClustersProcessIsRefused) {
   ours.publish(progress(1, 2, 7));
   EXPECT_TRUE(inbox.wait_for(progress(1, 2, 7), 20s));
   set_own_cluster({});
+}
+
+TEST(Broker, OnlyASafekeeperTellsOfItselfAndOnlyDaemonsHearIt) {
+  using auth::Role;
+  const auth::TestKeys keys, foreign;
+  keys.become({Role::kBroker});
+  const auto server = start_broker();
+  const auto stub = v1::Broker::NewStub(grpc::CreateChannel(to_string(address(*server)), grpc::InsecureChannelCredentials()));
+  const auto publish = [&](const std::string& token) {
+    grpc::ClientContext context;
+    context.AddMetadata(kTokenMetadata, token);
+    const auto stream = stub->Publish(&context);
+    stream->Write(to_message(progress(1, 1, 1)));
+    stream->WritesDone();
+    return stream->Finish().error_code();
+  };
+  const auto hears = [&](const std::string& token) {
+    grpc::ClientContext context;
+    context.AddMetadata(kTokenMetadata, token);
+    const auto stream = stub->Subscribe(&context, to_request(std::nullopt));
+    v1::TimelineProgress message;
+    const bool heard = stream->Read(&message);
+    if (heard) keys.rotate();  // which ends the stream
+    EXPECT_FALSE(stream->Finish().ok());
+    return heard;
+  };
+  const std::string compute = keys.token({Role::kCompute, 1, progress(1, 1, 1).id}),
+                    pageserver = keys.token({Role::kPageserver, 1});
+  EXPECT_EQ(publish(""), grpc::UNAUTHENTICATED);
+  EXPECT_EQ(publish(foreign.token({Role::kSafekeeper, 1})), grpc::UNAUTHENTICATED);
+  for (const std::string& token : {compute, pageserver, keys.token({Role::kSafekeeper, 2})})
+    EXPECT_EQ(publish(token), grpc::PERMISSION_DENIED);
+  EXPECT_EQ(server->counts().entries, 0u);
+  ASSERT_EQ(publish(keys.token({Role::kSafekeeper, 1})), grpc::OK);
+  EXPECT_FALSE(hears(""));
+  EXPECT_FALSE(hears(compute));
+  EXPECT_TRUE(hears(pageserver));
+  EXPECT_FALSE(hears(pageserver));
 }
 
 TEST(Broker, MalformedMessagesEndTheStreamWithAReason) {

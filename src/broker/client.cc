@@ -1,5 +1,7 @@
 #include "broker/client.h"
 
+#include <fcntl.h>
+#include <grpcpp/create_channel_posix.h>
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
@@ -10,6 +12,7 @@
 #include <set>
 #include <thread>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/log.h"
 #include "base/thread.h"
@@ -23,19 +26,23 @@ using std::chrono::milliseconds;
 constexpr milliseconds kBackoffMin{50};
 constexpr milliseconds kBackoffMax{1000};
 constexpr int kPingMs = 5000;
-constexpr int kConnectTimeoutMs = 2000;
+constexpr milliseconds kConnectPatience{500};  // bounds how long a stop takes
 
-std::shared_ptr<grpc::Channel> make_channel(const HostPort& broker) {
-  route_grpc_log();
+using UseStream = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
+
+// We connect, not gRPC: the token goes only where we have looked who listens.
+grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const UseStream& use) {
+  const auth::Pass pass = auth::own_pass();
+  Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectPatience);
+  if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().message};
+  if (!pass.token.empty()) context.AddMetadata(kTokenMetadata, pass.token);
+  ::fcntl(socket->get(), F_SETFL, O_NONBLOCK);
   grpc::ChannelArguments arguments;
-  arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, static_cast<int>(kBackoffMin.count()));
-  arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kConnectTimeoutMs);  // gRPC's name for how long one attempt may take
-  arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, static_cast<int>(kBackoffMax.count()));
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kPingMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kPingMs);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // as many as keepalive wants
-  arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);     // clients of one process do not share back-off
-  return grpc::CreateCustomChannel(to_string(broker), grpc::InsecureChannelCredentials(), arguments);
+  v1::Broker::Stub stub(grpc::CreateCustomInsecureChannelFromFd(to_string(broker), socket->release(), arguments));
+  return use(stub, context);
 }
 
 }  // namespace
@@ -44,12 +51,13 @@ std::shared_ptr<grpc::Channel> make_channel(const HostPort& broker) {
 struct BrokerClient::Impl {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
-  explicit Impl(const HostPort& broker)
-      : address(to_string(broker)), channel(make_channel(broker)), stub(v1::Broker::NewStub(channel)) {}
+  explicit Impl(const HostPort& broker) : address(broker) {
+    route_grpc_log();
+    grpc_init();  // or else it would begin and end with each connection
+  }
+  ~Impl() { grpc_shutdown(); }
 
-  const std::string address;
-  const std::shared_ptr<grpc::Channel> channel;
-  const std::unique_ptr<v1::Broker::Stub> stub;
+  const HostPort address;
 
   std::mutex mutex;
   std::condition_variable changed;
@@ -65,12 +73,11 @@ struct BrokerClient::Impl {
   void stop();
 
   // Calls `use` with a registered context again and again, until stop(). `use` returns how its stream ended.
-  void keep_connected(const char* purpose, const std::function<grpc::Status(grpc::ClientContext&)>& use);
-  grpc::Status publish_stream(grpc::ClientContext& context);
+  void keep_connected(const char* purpose, const UseStream& use);
+  grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
 };
 
-void BrokerClient::Impl::keep_connected(const char* purpose,
-                                        const std::function<grpc::Status(grpc::ClientContext&)>& use) {
+void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
   milliseconds backoff = kBackoffMin;
   bool reported = false;  // one line when the broker is lost, not one per attempt
   std::unique_lock lock(mutex);
@@ -83,7 +90,7 @@ void BrokerClient::Impl::keep_connected(const char* purpose,
     open.insert(&context);
     lock.unlock();
     const auto began = std::chrono::steady_clock::now();
-    const grpc::Status status = use(context);
+    const grpc::Status status = with_connection(address, context, use);
     const bool worked = std::chrono::steady_clock::now() - began > kBackoffMax;
     lock.lock();
     open.erase(&context);
@@ -94,7 +101,7 @@ void BrokerClient::Impl::keep_connected(const char* purpose,
     }
     if (!reported) {
       log::info("no stream to the storage broker, trying on",
-                {{"purpose", purpose}, {"broker", address}, {"reason", status.error_message()}});
+                {{"purpose", purpose}, {"broker", to_string(address)}, {"reason", status.error_message()}});
       reported = true;
     }
     changed.wait_for(lock, backoff, [&] { return stopping; });
@@ -112,15 +119,15 @@ void BrokerClient::Impl::publish(const TimelineProgress& progress) {
     if (!publisher_started) {
       publisher_started = true;
       threads.emplace_back([this] {
-        keep_connected("publish", [this](grpc::ClientContext& context) { return publish_stream(context); });
+        keep_connected("publish", std::bind_front(&Impl::publish_stream, this));
       });
     }
   }
   changed.notify_all();
 }
 
-grpc::Status BrokerClient::Impl::publish_stream(grpc::ClientContext& context) {
-  const auto stream = stub->Publish(&context);
+grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
+  const auto stream = stub.Publish(&context);
   bool broken = false;  // guarded by mutex
   // Replies never come; a read that returns is how a broken stream is noticed while there is nothing to say.
   auto reader = start_thread([&] {
@@ -160,8 +167,8 @@ void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
   const std::lock_guard lock(mutex);
   if (stopping) return;
   threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
-    keep_connected("subscribe", [&](grpc::ClientContext& context) {
-      const auto stream = stub->Subscribe(&context, to_request(id));
+    keep_connected("subscribe", [&](v1::Broker::Stub& stub, grpc::ClientContext& context) {
+      const auto stream = stub.Subscribe(&context, to_request(id));
       v1::TimelineProgress message;
       while (stream->Read(&message)) {
         if (const auto progress = from_message(message)) on_progress(*progress);

@@ -42,7 +42,7 @@ struct TimelineProgress {
 class BrokerClient {
  public:
   explicit BrokerClient(HostPort broker);
-  // Ends all threads, within 200 ms; values that were not sent yet are dropped. No callback runs afterwards.
+  // Ends all threads, within a second; values that were not sent yet are dropped. No callback runs afterwards.
   ~BrokerClient();
   BrokerClient(const BrokerClient&) = delete;
   BrokerClient& operator=(const BrokerClient&) = delete;

@@ -11,6 +11,7 @@
 
 #include <cstdio>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/daemon.h"
 #include "base/log.h"
@@ -90,13 +91,16 @@ int main(int argc, char** argv) {
   ::umask(0077);  // what lies here is nobody else's to read
   std::string listen = "127.0.0.1:50051", listen_http;
   ClusterIdentity cluster;
+  std::string credentials;
   CLI::App app("Helium's storage broker.");
   app.add_option("--listen", listen, "HOST:PORT for gRPC")->capture_default_str();
   app.add_option("--listen-http", listen_http, "HOST:PORT for /metrics and /v1/status");
+  app.add_option("--credentials", credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", cluster.id, "the cluster's id: processes of another one are refused");
   app.add_option("--cluster-folder", cluster.folder, "where it lies; the broker ends when that folder is deleted");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
+  if (const Status adopted = auth::adopt_credentials(credentials); !adopted) return complain(adopted.error());
 
   const auto address = parse_host_port(listen);
   if (!address) return complain(address.error());

@@ -8,6 +8,8 @@
 
 namespace helium::broker {
 
+inline constexpr const char* kTokenMetadata = "helium-token";
+
 v1::TimelineProgress to_message(const TimelineProgress& progress);
 // Errors: kInvalid: an id that is not 16 bytes or all zero, an address of more than 255 bytes.
 Result<TimelineProgress> from_message(const v1::TimelineProgress& message);

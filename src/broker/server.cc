@@ -4,6 +4,7 @@
 
 #include <mutex>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/log.h"
 #include "broker/broker.grpc.pb.h"
@@ -15,8 +16,14 @@ namespace {
 constexpr int kMessageSizeMax = 64 * 1024;  // real ones have about 150 bytes
 constexpr int kKeepaliveMs = 5000;          // a peer that vanished is noticed within twice that
 
-// A stream of another cluster's process is refused at once.
-grpc::Status check_peer(const grpc::CallbackServerContext& context) {
+// Who has opened a stream. It ends with the stream.
+struct StreamPeer {
+  grpc::Status refusal;
+  std::optional<auth::Claims> claims{};
+  std::unique_ptr<auth::TokenWatch> watch{};
+};
+
+StreamPeer check_peer(grpc::CallbackServerContext& context, auth::Action action) {
   const auto& metadata = context.client_metadata();
   const auto value = [&](const char* key) {
     const auto found = metadata.find(key);
@@ -24,15 +31,19 @@ grpc::Status check_peer(const grpc::CallbackServerContext& context) {
   };
   const ClusterIdentity theirs{value(kClusterIdName), decode_folder(value(kClusterFolderName))};
   const Status same = check_same_cluster(own_cluster(), theirs, "this storage broker");
-  return same ? grpc::Status::OK : grpc::Status(grpc::StatusCode::FAILED_PRECONDITION, same.error().message);
+  if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().message}};
+  const Result<auth::Caller> caller = auth::authenticate(value(kTokenMetadata));
+  if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().message}};
+  if (const Status allowed = caller->may(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().message}};
+  return {grpc::Status::OK, caller->claims, std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
 }
 
 // One publisher's stream: reads until it ends.
 class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply> {
  public:
-  PublishReactor(Hub& hub, const grpc::Status& peer) : hub_(hub) {
-    if (!peer.ok()) {
-      Finish(peer);
+  PublishReactor(Hub& hub, StreamPeer peer) : hub_(hub), peer_(std::move(peer)) {
+    if (!peer_.refusal.ok()) {
+      Finish(peer_.refusal);
       return;
     }
     StartSendInitialMetadata();  // tells the publisher that it is connected
@@ -48,6 +59,10 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
       Finish({grpc::StatusCode::INVALID_ARGUMENT, progress.error().message});
       return;
     }
+    if (peer_.claims && peer_.claims->number != progress->safekeeper_id) {
+      Finish({grpc::StatusCode::PERMISSION_DENIED, "a safekeeper speaks for itself only"});
+      return;
+    }
     hub_.publish(*progress);
     StartRead(&message_);
   }
@@ -55,6 +70,7 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
 
  private:
   Hub& hub_;
+  const StreamPeer peer_;
   v1::TimelineProgress message_;
 };
 
@@ -65,10 +81,11 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
  public:
   explicit SubscribeReactor(Hub& hub) : hub_(hub) {}
 
-  void start(const v1::SubscribeRequest& request, const grpc::Status& peer) {
+  void start(const v1::SubscribeRequest& request, StreamPeer peer) {
     self_ = shared_from_this();
-    if (!peer.ok()) {
-      finish(peer);
+    watch_ = std::move(peer.watch);
+    if (!peer.refusal.ok()) {
+      finish(peer.refusal);
       return;
     }
     const auto filter = filter_from(request);
@@ -106,6 +123,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
     write_next();
   }
   void OnDone() override {
+    watch_.reset();
     if (id_ != 0) hub_.unsubscribe(id_);
     self_.reset();  // may delete this
   }
@@ -143,6 +161,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
 
   Hub& hub_;
   std::shared_ptr<SubscribeReactor> self_;
+  std::unique_ptr<auth::TokenWatch> watch_;
   std::mutex mutex_;
   Hub::SubscriberId id_ = 0;
   bool writing_ = false;
@@ -155,12 +174,12 @@ class Service final : public v1::Broker::CallbackService {
  public:
   explicit Service(Hub& hub) : hub_(hub) {}
   grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply>* Publish(grpc::CallbackServerContext* context) override {
-    return new PublishReactor(hub_, check_peer(*context));
+    return new PublishReactor(hub_, check_peer(*context, auth::Action::kPublish));
   }
   grpc::ServerWriteReactor<v1::TimelineProgress>* Subscribe(grpc::CallbackServerContext* context,
                                                             const v1::SubscribeRequest* request) override {
     const auto reactor = std::make_shared<SubscribeReactor>(hub_);
-    reactor->start(*request, check_peer(*context));
+    reactor->start(*request, check_peer(*context, auth::Action::kSubscribe));
     return reactor.get();  // it holds itself
   }
 

@@ -26,6 +26,11 @@ inline CLI::App* add_command(CLI::App& parent, const std::string& name, const st
   return command;
 }
 
+inline CLI::App* add_action(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
+                            Action action) {
+  return add_command(parent, name, description)->callback([&line, action] { line.action = action; });
+}
+
 inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std::string& description) {
   CLI::App* group = add_command(parent, name, description);
   group->require_subcommand(1);
@@ -90,6 +95,7 @@ void add_transfer_commands(CommandLine& line);
 void add_history_commands(CommandLine& line);
 void add_lifecycle_commands(CommandLine& line);
 void add_layer_commands(CommandLine& line);
+void add_auth_commands(CommandLine& line);
 void add_verify_command(CommandLine& line);
 void add_endpoint_commands(CommandLine& line);
 void add_cluster_commands(CommandLine& line);

@@ -7,6 +7,13 @@ namespace helium::cli {
 void add_cluster_commands(CommandLine& line) {
   static InitOptions init;
   CLI::App* command = add_command(line.app, "init", "create a cluster: its folder and its configuration");
+  init.config.auth = init.config.pgpass = true;
+  command
+      ->add_option_function<std::string>("--auth", [](const std::string& word) { init.config.auth = word == "on"; },
+                                         "off: no tokens and no passwords, anybody on this machine may do anything")
+      ->check(CLI::IsMember({"on", "off"}))
+      ->default_str("on");
+  command->add_flag_callback("--no-pgpass", [] { init.config.pgpass = false; }, "keep cloud_admin's password out of ~/.pgpass");
   command->add_option("--num-safekeepers", init.safekeeper_count, "how many safekeepers keep the WAL")->capture_default_str();
   command->add_option("--num-pageservers", init.pageserver_count, "how many pageservers share the tenants")
       ->check(CLI::Range(1, 64))

@@ -103,6 +103,7 @@ int run(int argc, char** argv) {
   add_safekeeper_commands(line);
   add_pageserver_commands(line);
   add_broker_commands(line);
+  add_auth_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
   try {

@@ -4,6 +4,7 @@
 
 #include "cli/commands.h"
 #include "cli/commands_transfer.h"
+#include "cluster/keys.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
 #include "control/endpoints.h"
@@ -33,7 +34,7 @@ Status check_place(const Cluster& cluster) {
   for (fs::directory_iterator entry(cluster.folder(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename();
     const bool is_ours = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
-                         name.starts_with("pageserver_");
+                         name == "keys" || name.starts_with("pageserver_");
     if (!is_ours) {
       return fail(ErrorCode::kExists, fmt::format("'{}' is no cluster and not empty (it holds '{}'): choose another folder with "
                                                   "HELIUM_REPO_DIR",
@@ -146,6 +147,7 @@ Status init_cluster(InitOptions options) {
     HELIUM_TRY(make_folders(cluster.safekeeper_files(safekeeper.id).folder));
   }
   HELIUM_TRY(make_folders(cluster.endpoints_folder()));
+  if (cluster.config.auth) HELIUM_TRY(create_keys(cluster));
   HELIUM_TRY(cluster.store());  // last: from here on it is a cluster
   warn_of_taken_ports(cluster);
   return {};

@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "base/quantity.h"
+#include "cluster/keys.h"
 #include "cluster/notice.h"
 #include "cluster/output.h"
 #include "io/durable_file.h"
@@ -223,7 +224,7 @@ Status export_timeline(const ExportOptions& options) {
   return become_sibling(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
                                            to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
                                            to_string(branch->id), std::to_string(branch->pg_version), to_string(point.lsn),
-                                           to_string(point.renewal_lsn)});
+                                           to_string(point.renewal_lsn), credentials_file(cluster, auth::kControlHolder).string()});
 }
 
 }  // namespace helium::cli

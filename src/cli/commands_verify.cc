@@ -113,21 +113,20 @@ Result<json> verify_storage(const ClusterConfig& config, const Target& target, c
 }
 
 // The agent's part. Its answer comes when all is done; meanwhile it is asked how far it is.
-Result<json> verify_compute(const ClusterConfig& config, const Endpoint& endpoint) {
-  const HostPort agent{config.host, endpoint.http_port};
+Result<json> verify_compute(const Cluster& cluster, const Endpoint& endpoint) {
   std::atomic<bool> ended{false};
   std::thread watcher([&] {
     for (int polls = 1; !ended; ++polls) {
       std::this_thread::sleep_for(kPoll);
       if (ended || polls % kPollsPerLine != 0) continue;
-      const auto answer = http::expect_ok(http::request(agent, "GET", "/v1/verify", "", std::chrono::seconds(2)));
+      const auto answer = http::expect_ok(call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
       const json progress = answer ? json::parse(*answer, nullptr, false) : json();
       if (!progress.is_object()) continue;
       fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n", progress.value("blocks_done", uint64_t{0}),
                  progress.value("blocks_all", uint64_t{0}), progress.value("round", uint64_t{0}));
     }
   });
-  const auto answer = http::expect_ok(http::request(agent, "POST", "/v1/verify", "{}", kComputePatience));
+  const auto answer = http::expect_ok(call_agent(cluster, endpoint, "POST", "/v1/verify", "{}", kComputePatience));
   ended = true;
   watcher.join();
   if (!answer) return fail(Error(answer.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
@@ -195,7 +194,7 @@ Status verify_command(const VerifyOptions& options) {
   const bool with_compute = target.running && options.pages && !failed;
   json compute;
   if (with_compute) {
-    HELIUM_ASSIGN(compute, verify_compute(cluster.config, *target.running));
+    HELIUM_ASSIGN(compute, verify_compute(cluster, *target.running));
     compute["by_fork"] = compute.value("blocks_by_fork", json::object());
   }
   const uint64_t differences = storage.value("differences", uint64_t{0}) +

@@ -1,2 +1,2 @@
-add_component(cluster DEPS base io store http LIBS nlohmann_json::nlohmann_json)
+add_component(cluster DEPS base io auth store http LIBS nlohmann_json::nlohmann_json)
 target_compile_options(cluster PRIVATE ${HELIUM_BARELY_OPTIMIZED})

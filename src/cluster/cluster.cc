@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "cluster/failpoint.h"
+#include "cluster/keys.h"
 #include "cluster/output.h"
 #include "io/durable_file.h"
 
@@ -72,6 +73,7 @@ Status Cluster::load() {
   }
   config = std::move(*decoded);
   set_own_cluster(identity());  // our requests name it from now on
+  become_control(*this);
   return {};
 }
 

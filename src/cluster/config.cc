@@ -163,6 +163,8 @@ ClusterConfig decode_or_throw(const json& in) {
   for (const json& safekeeper : in.at("safekeepers")) config.safekeepers.push_back(decode_safekeeper(safekeeper));
   config.endpoint_port = in.at("endpoint_port").get<uint16_t>();
   config.pg_distrib_dir = in.at("pg_distrib_dir").get<std::string>();
+  config.auth = in.value("auth", false);
+  config.pgpass = in.value("pgpass", false);
   config.check_redo = in.value("check_redo", false);
   config.object_store = in.value("object_store", "");
   if (const auto s3 = in.find("s3"); s3 != in.end()) {
@@ -341,6 +343,8 @@ std::string encode_config(const ClusterConfig& config) {
            {"safekeepers", json::array()},
            {"endpoint_port", config.endpoint_port},
            {"pg_distrib_dir", config.pg_distrib_dir},
+           {"auth", config.auth},
+           {"pgpass", config.pgpass},
            {"check_redo", config.check_redo},
            {"object_store", config.object_store},
            {"tenants", json::array()}};

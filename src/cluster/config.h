@@ -23,7 +23,7 @@
 
 namespace helium::cluster {
 
-inline constexpr int kConfigFormatVersion = 2;  // 1 had one pageserver
+inline constexpr int kConfigFormatVersion = 3;  // 1 had one pageserver; programs of 2 would pass `auth` over
 inline constexpr int kDefaultPgVersion = 15;
 
 // What a branch without an ancestor begins as: an empty PostgreSQL cluster.
@@ -120,6 +120,8 @@ struct ClusterConfig {
   std::vector<SafekeeperConfig> safekeepers;
   uint16_t endpoint_port = 55432;  // of the first endpoint; its HTTP port is the next one
   std::string pg_distrib_dir;      // holds vNN/bin/postgres; empty: Debian's directories
+  bool auth = false;               // docs/security.md; off in a cluster of an earlier release
+  bool pgpass = false;             // an endpoint's start puts cloud_admin's password into the user's password file
   bool check_redo = false;         // the pageserver compares its redo with PostgreSQL's page images
   std::string object_store;        // a folder or s3://BUCKET/PREFIX; empty: object_store in the cluster's folder; "none": none
   S3Access s3;

@@ -15,7 +15,7 @@ ClusterConfig sample() {
   config.safekeepers = make_safekeepers(3, 5454, 7676);
   config.cluster_id = new_cluster_id();
   config.pg_distrib_dir = "/opt/pg with blank";
-  config.check_redo = true;
+  config.check_redo = config.auth = config.pgpass = true;
   config.object_store = "/mnt/wal store";
   config.s3 = {"https://s3.example.com", "north-1", "/etc/keys", "/etc/ca.pem"};
   config.keep_wal_mb = 0;

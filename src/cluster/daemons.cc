@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "cluster/keys.h"
 #include "cluster/names.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
@@ -57,6 +58,7 @@ Result<Started> launch(const Daemon& daemon) {
   HELIUM_TRY(make_folders(daemon.files.folder));
   std::vector<std::string> argv{program.string()};
   argv.insert(argv.end(), daemon.arguments.begin(), daemon.arguments.end());
+  if (daemon.admit) HELIUM_TRY(daemon.admit(argv));
   Started started;
   started.log_from = size_or_zero(daemon.files.log_file);
   HELIUM_ASSIGN(started.pid, spawn_daemon(argv, daemon.files));
@@ -120,6 +122,7 @@ Daemon broker_daemon(const Cluster& cluster) {
   daemon.name = "storage_broker";
   daemon.announced = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
   daemon.program = "storage_broker";
+  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kBroker, 0});
   daemon.arguments = {"--listen", to_string(config.broker()), "--listen-http", to_string(config.broker_http())};
   daemon.files = cluster.broker_files();
   daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
@@ -137,6 +140,7 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
   daemon.announced = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages), cluster.shown());
   daemon.program = "pageserver";
+  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kPageserver, pageserver.id});
   daemon.is_dispensable = config.pageservers.size() > 1;
   daemon.files = cluster.pageserver_files(pageserver.id);
   daemon.arguments = {"--id",          std::to_string(pageserver.id),
@@ -173,6 +177,7 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
   daemon.name = fmt::format("safekeeper {}", id);
   daemon.announced = fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.shown(), id);
   daemon.program = "safekeeper";
+  daemon.admit = std::bind_front(admit_daemon, std::cref(cluster), auth::Claims{auth::Role::kSafekeeper, id});
   daemon.files = cluster.safekeeper_files(id);
   daemon.arguments = {"--id",          std::to_string(id),
                       "--datadir",     daemon.files.folder.string(),

@@ -4,6 +4,7 @@
 
 #pragma once
 
+#include <functional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -25,8 +26,10 @@ struct Daemon {
   HostPort status;                                      // answers /v1/status when it is ready
   std::string remedy;                                   // what to do about a port that another program has
   bool is_dispensable = false;                          // one of several pageservers: other tenants do without it
+  std::function<Status(std::vector<std::string>& argv)> admit;  // before each launch, if it needs credentials
 };
 
+// The cluster outlives what these return.
 Daemon broker_daemon(const Cluster& cluster);
 Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver);
 // kNotFound for an id that the cluster does not have; names those that it has.

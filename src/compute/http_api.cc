@@ -8,6 +8,7 @@
 #include <limits>
 #include <nlohmann/json.hpp>
 
+#include "auth/identity.h"
 #include "compute/catalog.h"
 #include "compute/replica_wal.h"
 #include "compute/static_wal.h"
@@ -247,7 +248,8 @@ std::string status_json(const Compute& compute) {
       {"postgres_pid", state.postgres_pid},
       {"restarts", state.restarts},
       {"start_milliseconds", state.start_milliseconds},
-      {"error", state.error},
+      // Anybody may ask, and PostgreSQL's log, which follows the first line, quotes statements.
+      {"error", auth::is_on() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
   };
   if (const std::shared_ptr<ComputeLife> life = compute.life()) {

@@ -18,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/daemon.h"
 #include "base/log.h"
@@ -167,13 +168,14 @@ void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
-Result<int> run(const std::string& endpoint_dir, bool takes_over, Warmth warmth) {
+Result<int> run(const std::string& endpoint_dir, const std::string& credentials, bool takes_over, Warmth warmth) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd leash;
   if (takes_over) {
     HELIUM_ASSIGN(leash, take_leash());
   }
+  HELIUM_TRY(auth::adopt_credentials(credentials));
   HELIUM_ASSIGN(Fd library, open_library());
   if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("enter the endpoint's folder '{}'", endpoint_dir), errno);
   const FolderWatch folder(endpoint_dir);
@@ -228,9 +230,10 @@ constexpr int kExitUsage = 2;
 int main(int argc, char** argv) {
   helium::block_stop_signals();
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
-  std::string endpoint_dir;
+  std::string endpoint_dir, credentials;
   bool only_check = false, takes_over = false;
   CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "the endpoint's folder; endpoint.json in it says what to run");
+  app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
   app.add_flag("--check-spec", only_check, "only say whether PostgreSQL takes the settings of the endpoint.json on stdin")
       ->excludes(folder);
   app.add_flag("--take-over", takes_over, "another compute serves the timeline now: try PostgreSQL out before it is ended, and give up if stdin "
@@ -250,7 +253,7 @@ int main(int argc, char** argv) {
     warmth.keeps = false;
   }
   const helium::Result<int> status =
-      only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, takes_over, warmth);
+      only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, credentials, takes_over, warmth);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().message.c_str());
     return helium::compute::kExitFailed;

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cerrno>
 
+#include "auth/identity.h"
 #include "base/log.h"
 
 namespace helium::compute {
@@ -197,7 +198,7 @@ Result<PageClient::Link> PageClient::connect_any() {
 }
 
 Result<PageClient::Link> PageClient::connect(const HostPort& pageserver, uint16_t version) {
-  HELIUM_ASSIGN(Fd socket, tcp_connect(pageserver, kConnectTimeout));
+  HELIUM_ASSIGN(Fd socket, auth::connect_to_daemon(pageserver, auth::own_pass(), kConnectTimeout));
   notice_dead_peers(socket);
   HELIUM_TRY(greet(socket, version));
   return Link{std::make_shared<Fd>(std::move(socket)), pageserver, version};
@@ -206,7 +207,7 @@ Result<PageClient::Link> PageClient::connect(const HostPort& pageserver, uint16_
 Status PageClient::greet(const Fd& socket, uint16_t version) {
   set_recv_timeout(socket, kGreetingTimeout);
   Bytes greeting;
-  if (own_cluster().is_known()) greeting = wire::encode(wire::ClusterName{own_cluster()});
+  if (own_cluster().is_known() || auth::is_on()) greeting = wire::encode(wire::ClusterName{own_cluster(), auth::own_pass().token});
   const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, options_.primary, version});
   greeting.insert(greeting.end(), hello.begin(), hello.end());
   HELIUM_TRY(send_all(socket, greeting));

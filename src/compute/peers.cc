@@ -16,8 +16,8 @@ using nlohmann::json;
 constexpr Timeout kPeerPatience{2000};
 
 // Empty without an answer.
-json ask_peer(const HostPort& api, const std::string& path) {
-  json answer = json::parse(http::expect_ok(http::request(api, "GET", path, "", kPeerPatience)).value_or(""), nullptr, false);
+json ask_peer(const HostPort& api, const std::string& path, const auth::Pass& pass) {
+  json answer = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerPatience)).value_or(""), nullptr, false);
   return answer.is_object() ? answer : json::object();
 }
 
@@ -54,12 +54,13 @@ std::optional<Peers::Primary> Peers::ask_for_primary() const {
   std::optional<Primary> found;
   uint64_t latest_term = 0;
   for (const HostPort& api : apis) {
-    json status = ask_peer(api, "/v1/status");
+    json status = ask_peer(api, "/v1/status", {.token = "", .server = ::geteuid()});
     if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
-    if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned()) continue;
+    if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() || !status["pid"].is_number_unsigned())
+      continue;
     if (status["term"].get<uint64_t>() <= latest_term) continue;
     latest_term = status["term"].get<uint64_t>();
-    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"])};
+    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"]), status["pid"].get<pid_t>()};
   }
   return found;
 }
@@ -70,7 +71,7 @@ void Peers::ask_safekeepers() {
   std::unique_lock lock(mutex_);
   for (const SafekeeperAddress& asked : std::vector(members_)) {
     lock.unlock();
-    json status = ask_peer(asked.http, path);
+    json status = ask_peer(asked.http, path, auth::own_pass());
     lock.lock();
     const Lsn start_lsn = lsn_or_none(status["start_lsn"]), commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
     if (!start_lsn.is_valid()) continue;

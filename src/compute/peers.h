@@ -25,6 +25,7 @@ class Peers {
   struct Primary {
     HostPort pg_address;
     Lsn commit_lsn;
+    pid_t agent = 0;
   };
   void set_primary_apis(std::vector<HostPort> apis);
   std::optional<Primary> ask_for_primary() const;  // of those that run on our timeline, the one with the latest term

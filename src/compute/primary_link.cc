@@ -1,5 +1,11 @@
 #include "compute/primary_link.h"
 
+#include <fcntl.h>
+
+#include "auth/identity.h"
+#include "io/durable_file.h"
+#include "io/unix_socket.h"
+
 namespace helium::compute {
 namespace {
 
@@ -20,9 +26,18 @@ Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& st
   return fail(ErrorCode::kTimeout, "the primary does not answer");
 }
 
-Result<PgSocket> connect_primary(const HostPort& address, const std::string& name, std::map<std::string, std::string> parameters,
-                                 const std::stop_token& stop) {
-  HELIUM_ASSIGN(Fd fd, tcp_connect(address, kPrimaryPatience));
+// No agent knows a password. On the socket in the primary's folder none is asked for.
+Result<Fd> reach_primary(const Peers::Primary& primary) {
+  if (!auth::is_on()) return tcp_connect(primary.pg_address, kPrimaryPatience);
+  HELIUM_ASSIGN(const Fd folder, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(folder, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
+  ::fcntl(socket.get(), F_SETFL, 0);  // blocking
+  return socket;
+}
+
+Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::string& name,
+                                 std::map<std::string, std::string> parameters, const std::stop_token& stop) {
+  HELIUM_ASSIGN(Fd fd, reach_primary(primary));
   set_send_timeout(fd, kPrimaryPatience);
   PgSocket socket(std::move(fd));
   parameters.insert({{"user", "cloud_admin"}, {"application_name", name}});
@@ -50,7 +65,7 @@ Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn) {
 }  // namespace
 
 Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {
-  HELIUM_ASSIGN(PgSocket socket, connect_primary(primary.pg_address, name, {{"database", "postgres"}}, stop));
+  HELIUM_ASSIGN(PgSocket socket, connect_primary(primary, name, {{"database", "postgres"}}, stop));
   HELIUM_TRY(socket.send(wire::MessageWriter().begin('Q').text("CHECKPOINT").end().begin('X').end().view()));
   return await_ready(socket, kCheckpointPatience, stop);
 }
@@ -65,7 +80,7 @@ Status pass_feedback_on(const Peers::Primary& primary, const std::string& name, 
                         const std::function<void()>& on_connected) {
   // A primary that stops waits for its standbys, so long at most.
   HELIUM_ASSIGN(PgSocket socket,
-                connect_primary(primary.pg_address, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
+                connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryPatience));
   on_connected();

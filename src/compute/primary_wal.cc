@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "auth/identity.h"
 #include "base/log.h"
 #include "compute/auxiliary_files.h"
 #include "compute/sequences.h"
@@ -28,6 +29,7 @@ bool definite(ErrorCode code) {
 
 PrimaryWal::PrimaryWal(const EndpointSpec& spec, Heritage heritage, Events events)
     : spec_(spec), events_(std::move(events)), heritage_(std::move(heritage)) {
+  if (const auto claims = auth::own_claims()) heritage_.terms.owned = wire::TermRange::of_start(claims->number);
   if (!heritage_.wal_service.empty()) return;
   for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
 }

@@ -9,6 +9,8 @@
 #include <string_view>
 #include <thread>
 
+#include "auth/identity.h"
+
 namespace helium::compute {
 namespace {
 
@@ -266,11 +268,9 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
 }
 
 std::string make_pg_hba() {
-  return "# Written by compute_ctl at each start.\n"
-         "host all all 127.0.0.1/32 trust\n"
-         "host all all ::1/128 trust\n"
-         "host replication all 127.0.0.1/32 trust\n"
-         "host replication all ::1/128 trust\n";
+  const std::string head = "# Written by compute_ctl at each start.\n";
+  if (auth::is_on()) return head + "host all,replication all all scram-sha-256\n";
+  return head + "host all,replication all 127.0.0.1/32 trust\nhost all,replication all ::1/128 trust\n";
 }
 
 std::string make_socket_hba(bool trusts_proxy) {

@@ -67,7 +67,7 @@ Status check_kept_setting(const pg::SystemSetting& kept);
 
 Result<PgSettings> make_settings(const SettingsInput& input);
 
-// The endpoint's pg_hba.conf, outside the data directory: trust for connections from this machine, nothing else.
+// The endpoint's pg_hba.conf, outside the data directory: SCRAM; with authentication off, trust for this machine.
 std::string make_pg_hba();
 // Its lines for the Unix socket, which only Helium can reach.
 std::string make_socket_hba(bool trusts_proxy);

@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "base/log.h"
+#include "compute/admin_password.h"
 #include "compute/subscriptions.h"
 #include "io/durable_file.h"
 #include "pg/cache_notes.h"
@@ -57,7 +58,7 @@ Status StateKeeper::start(PageClient& client, Lsn start_lsn) {
   if (inherits_subscriptions_) {
     HELIUM_ASSIGN(holds_subscriptions_, hold_subscriptions(kPgdata, client, start_lsn));
   }
-  ready_ = !holds_subscriptions_ && news().empty();
+  ready_ = !holds_subscriptions_ && news().empty() && !admin_may_lack_password(spec_);
   return {};
 }
 
@@ -77,6 +78,8 @@ void StateKeeper::run(const std::stop_token& stop) {
     holds_subscriptions_ = !detached;
     if (!detached) log::warn("no subscription runs until a start can disable the inherited ones", {{"error", detached.error()}});
   }
+  if (const Status given = admin_may_lack_password(spec_) ? give_admin_password(spec_) : Status(); !given)
+    log::info("cloud_admin may have no password: 'helium psql' needs none", {{"error", given.error()}});
   std::mutex mutex;
   std::condition_variable_any pause;
   std::unique_lock lock(mutex);

@@ -9,6 +9,8 @@
 #include <memory>
 #include <string>
 
+#include "auth/identity.h"
+
 namespace helium::compute {
 namespace {
 
@@ -56,6 +58,8 @@ Status wait_connected(const Connection& connection, Clock::time_point deadline, 
   while (next != PGRES_POLLING_OK) {
     if (next == PGRES_POLLING_FAILED) return failed(connection);
     HELIUM_TRY(wait_ready(connection, next == PGRES_POLLING_READING ? POLLIN : POLLOUT, deadline, canceled));
+    // libpq gives the token to whoever asks for it.
+    if (next == PGRES_POLLING_READING) HELIUM_TRY(auth::check_server(PQsocket(connection.get()), auth::own_pass(), kTick));
     next = PQconnectPoll(connection.get());
   }
   return {};
@@ -66,10 +70,11 @@ Result<Connection> start_replication(const HostPort& safekeeper, const TenantTim
   const std::string port = std::to_string(safekeeper.port);
   const std::string options = fmt::format("-c tenant_id={} -c timeline_id={} -c wal_sender_timeout=0",
                                           to_string(timeline.tenant), to_string(timeline.timeline));
+  const std::string token = auth::own_pass().token;
   const char* const names[] = {"host",    "port",             "user",    "replication",
-                               "options", "application_name", "sslmode", "gssencmode", nullptr};
+                               "options", "application_name", "sslmode", "gssencmode", "password", nullptr};
   const char* const values[] = {safekeeper.host.c_str(), port.c_str(),  "cloud_admin", "true",
-                                options.c_str(),         "compute_ctl", "disable",     "disable", nullptr};
+                                options.c_str(),         "compute_ctl", "disable",     "disable", token.c_str(), nullptr};
   Connection connection(PQconnectStartParams(names, values, 0));
   if (!connection) return fail(ErrorCode::kUnavailable, "out of memory");
   HELIUM_TRY(wait_connected(connection, deadline, canceled));

@@ -4,6 +4,7 @@
 
 #include "cluster/output.h"
 #include "cluster/ports.h"
+#include "control/endpoint_keys.h"
 #include "storage_client/timelines.h"
 
 namespace helium::control {
@@ -211,6 +212,7 @@ Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
   if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
+  forget_credentials(cluster, name);
   say("endpoint {} destroyed", name);
   return {};
 }

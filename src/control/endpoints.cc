@@ -16,6 +16,7 @@
 #include "cluster/output.h"
 #include "cluster/ports.h"
 #include "cluster/suggest.h"
+#include "control/endpoint_keys.h"
 #include "http/client.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
@@ -293,6 +294,12 @@ std::string_view to_string(ComputeState state) {
   return "unknown";
 }
 
+Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout) {
+  HELIUM_ASSIGN(const auth::Pass pass, agent_pass(cluster, endpoint.name));
+  return http::request(pass, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
+}
+
 Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint) {
   return http::expect_ok(
       http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
@@ -304,7 +311,7 @@ Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::s
   constexpr std::chrono::seconds kPatience{10};  // an agent opens its HTTP port a moment after it began to exist
   const auto deadline = std::chrono::steady_clock::now() + kPatience;
   while (find_compute(cluster, endpoint)) {
-    const auto response = http::request({cluster.config.host, endpoint.http_port}, "PUT", "/v1/" + of_what, body, kPatience);
+    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + of_what, body, kPatience);
     may_die_here();
     const Result<std::string> told = http::expect_ok(response);
     if (told) break;
@@ -399,6 +406,7 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   for (const char* of_an_earlier_run : {kTakerFile, kElectedFile}) fs::remove(files.folder / of_an_earlier_run, error);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
+  HELIUM_TRY(admit_compute(cluster, endpoint, argv));
   Fd leash_end;
   if (takes_over) {
     argv.push_back("--take-over");

@@ -14,6 +14,7 @@
 #include "base/result.h"
 #include "cluster/cluster.h"
 #include "cluster/daemons.h"
+#include "http/server.h"
 #include "storage_client/storage_api.h"
 #include "wire/endpoint_mode.h"
 
@@ -76,6 +77,9 @@ std::string_view to_string(ComputeState state);
 // branch, kSilent when it runs and does not answer.
 ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint);
 
+// Any request to its agent.
+Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout);
 // The JSON of its agent's /v1/status.
 Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
 // Tells one that runs where its tenant is, and where it is moving to. Call under the cluster's lock.

@@ -2,6 +2,6 @@ find_package(prometheus-cpp REQUIRED)
 # The package's flags decide how large its classes are: never the header without them.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
-add_component(http DEPS base io LIBS prometheus-cpp::core nlohmann_json::nlohmann_json WAITS)
+add_component(http DEPS base io auth LIBS prometheus-cpp::core nlohmann_json::nlohmann_json WAITS)
 target_link_libraries(http PRIVATE PkgConfig::HTTPLIB)
 target_link_libraries(http_test PRIVATE PkgConfig::HTTPLIB)

@@ -8,10 +8,44 @@
 #include "base/cluster_identity.h"
 
 namespace helium::http {
+namespace {
+
+// Its connection is to somebody who may see the token.
+class CheckingClient : public httplib::ClientImpl {
+ public:
+  CheckingClient(const HostPort& server, const auth::Pass& pass, Timeout timeout)
+      : ClientImpl(server.host, server.port), pass_(pass), timeout_(timeout) {}
+  Status checked;
+
+ private:
+  bool create_and_connect_socket(Socket& socket, httplib::Error& error) override {
+    if (!ClientImpl::create_and_connect_socket(socket, error)) return false;
+    checked = auth::check_server(socket.sock, pass_, timeout_);
+    if (!checked) ::close(std::exchange(socket.sock, INVALID_SOCKET));
+    return checked.has_value();
+  }
+
+  const auth::Pass& pass_;
+  const Timeout timeout_;
+};
+
+}  // namespace
 
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
-  httplib::Client client(server.host, server.port);
+  if (path == "/v1/status" || path == "/metrics") return request(auth::Pass(), server, method, path, json_body, timeout);
+  while (true) {
+    const auth::Pass pass = auth::own_pass();
+    Result<Response> response = request(pass, server, method, path, json_body, timeout);
+    const bool was_rotated_out = response && response->status == 401 && auth::own_pass().token != pass.token;
+    if (!was_rotated_out) return response;
+  }
+}
+
+Result<Response> request(const auth::Pass& pass, const HostPort& server, std::string_view method, const std::string& path,
+                         const std::string& json_body, Timeout timeout) {
+  CheckingClient client(server, pass, timeout);
+  if (!pass.token.empty()) client.set_bearer_token_auth(pass.token);
   client.set_connection_timeout(std::min<Timeout>(timeout, std::chrono::seconds(5)));
   client.set_read_timeout(timeout);
   client.set_write_timeout(timeout);
@@ -30,6 +64,8 @@ Result<Response> request(const HostPort& server, std::string_view method, const 
     outgoing.set_header(kClusterFolderName, encode_folder(ours.folder));
   }
   const httplib::Result result = client.send(outgoing);
+  if (!client.checked)
+    return fail(std::move(client.checked).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
   if (!result) {
     const auto code =
         result.error() == httplib::Error::Read ? ErrorCode::kTimeout : ErrorCode::kUnavailable;

@@ -21,11 +21,13 @@
 #include <thread>
 #include <vector>
 
+#include "auth/identity.h"
 #include "base/check.h"
 #include "base/cluster_identity.h"
 #include "base/log.h"
 #include "base/thread.h"
 #include "http/browser_guard.h"
+#include "http/workers.h"
 #include "io/fd.h"
 
 namespace helium::http {
@@ -90,6 +92,38 @@ std::optional<Response> refuse_other_cluster(const ClusterIdentity& ours, const 
   return Response{421, nlohmann::json{{"msg", same.error().message}}.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
 }
 
+Result<auth::Caller> caller_of(const httplib::Request& request) {
+  constexpr std::string_view kBearer = "Bearer ";
+  const std::string header = request.get_header_value("Authorization");
+  const bool has_one = header.starts_with(kBearer) && request.get_header_value_count("Authorization") == 1;
+  return auth::authenticate(has_one ? header.substr(kBearer.size()) : "");
+}
+
+std::optional<Response> refuse_stranger(const httplib::Request& request) {
+  const bool is_local = request.remote_addr.starts_with("127.");
+  if (request.method == "GET" && (request.path == "/v1/status" || (request.path == "/metrics" && is_local))) return std::nullopt;
+  const Result<auth::Caller> caller = caller_of(request);
+  if (!caller) return refused(401, caller.error().message);
+  const Status allowed = request.path == "/metrics" ? caller->may(auth::Action::kManage) : Status();
+  return allowed ? std::nullopt : std::optional(refused(403, allowed.error().message));
+}
+
+std::optional<TenantTimelineId> timeline_in_path(const Request& request) {
+  if (!request.params.contains("tenant_id") || !request.params.contains("timeline_id")) return std::nullopt;
+  const Result<TenantId> tenant = parse_tenant_id(request.params.at("tenant_id"));
+  const Result<TimelineId> timeline = parse_timeline_id(request.params.at("timeline_id"));
+  return tenant && timeline ? std::optional(TenantTimelineId{*tenant, *timeline}) : std::nullopt;
+}
+
+std::optional<Response> refuse_action(const httplib::Request& from, const Request& request, auth::Action action) {
+  const Result<auth::Caller> caller = caller_of(from);
+  if (!caller) return refused(401, caller.error().message);
+  // An agent is called with its own token, so that it never sees a better one.
+  if (caller->claims && caller->claims->is_endpoint() && caller->claims == auth::own_claims()) return std::nullopt;
+  const Status allowed = caller->may(action, timeline_in_path(request));
+  return allowed ? std::nullopt : std::optional(refused(403, allowed.error().message));
+}
+
 }  // namespace
 
 // cpp-httplib ends, and closes its socket, when one connection cannot be accepted, as when memory or the machine's file table is
@@ -99,8 +133,8 @@ class Listener : public httplib::Server {
   Status start() {
     socket_ = duplicate();
     if (!socket_) return fail(ErrorCode::kIo, fmt::format("keep the HTTP socket: {}", strerror(errno)));
-    workers_ = std::make_unique<httplib::ThreadPool>(kWorkers);
-    new_task_queue = [this] { return new Workers(*workers_); };
+    workers_ = std::make_unique<Workers>();
+    new_task_queue = [this] { return new Tasks(*workers_); };
     HELIUM_ASSIGN(thread_, start_thread([this] { run(); }));
     return {};
   }
@@ -110,26 +144,24 @@ class Listener : public httplib::Server {
     shutdown_socket(socket_);  // for whoever accepts on it, now or later
     svr_sock_ = INVALID_SOCKET;  // without a free descriptor accept() does not even look at it
     if (thread_.joinable()) thread_.join();
-    workers_->shutdown();
     workers_.reset();
     socket_.reset();
   }
 
  private:
   using Clock = std::chrono::steady_clock;
-  static constexpr size_t kWorkers = 4;
   static constexpr std::chrono::milliseconds kPause{100};
   static constexpr std::chrono::minutes kSayAgain{1};
 
   // The threads, as cpp-httplib has them while it listens.
-  class Workers : public httplib::TaskQueue {
+  class Tasks : public httplib::TaskQueue {
    public:
-    explicit Workers(httplib::ThreadPool& pool) : pool_(pool) {}
-    void enqueue(std::function<void()> task) override { pool_.enqueue(std::move(task)); }
+    explicit Tasks(Workers& pool) : pool_(pool) {}
+    void enqueue(std::function<void()> task) override { pool_.run(std::move(task)); }
     void shutdown() override {}
 
    private:
-    httplib::ThreadPool& pool_;
+    Workers& pool_;
   };
 
   Fd duplicate() const { return Fd(::fcntl(socket_ ? socket_.get() : svr_sock_.load(), F_DUPFD_CLOEXEC, 0)); }
@@ -150,7 +182,7 @@ class Listener : public httplib::Server {
 
   Fd socket_;
   std::atomic<bool> stopping_{false};
-  std::unique_ptr<httplib::ThreadPool> workers_;
+  std::unique_ptr<Workers> workers_;
   std::thread thread_;
 };
 
@@ -192,7 +224,7 @@ Server::Server(std::shared_ptr<prometheus::Registry> registry) : impl_(std::make
 
 Server::~Server() { stop(); }
 
-void Server::route(std::string_view method, std::string pattern, Handler handler) {
+void Server::route(std::string_view method, std::string pattern, Handler handler, auth::Action action) {
   // "/v1/tenant/:tenant_id" becomes a regular expression with the names kept aside.
   std::vector<std::string> names;
   std::string expression;
@@ -207,12 +239,13 @@ void Server::route(std::string_view method, std::string pattern, Handler handler
       expression += part;
     }
   }
-  auto adapter = [names, handler = std::move(handler)](const httplib::Request& from, httplib::Response& to) {
+  auto adapter = [names, action, handler = std::move(handler)](const httplib::Request& from, httplib::Response& to) {
     Request request;
     for (size_t i = 0; i < names.size(); ++i) request.params[names[i]] = from.matches[i + 1].str();
     for (const auto& [name, value] : from.params) request.query[name] = value;
     request.body = from.body;
-    const Response response = handler(request);
+    const std::optional<Response> refusal = refuse_action(from, request, action);
+    const Response response = refusal ? *refusal : handler(request);
     to.status = response.status;
     to.set_content(response.body, response.content_type);
   };
@@ -240,6 +273,7 @@ Status Server::start(const HostPort& address) {
                                             const httplib::Request& request, httplib::Response& response) {
     std::optional<Response> refusal = refuse_unread(request, listen_host, machine);
     if (!refusal && ours.is_known()) refusal = refuse_other_cluster(ours, request);
+    if (!refusal) refusal = refuse_stranger(request);
     if (!refusal) return httplib::Server::HandlerResponse::Unhandled;
     response.status = refusal->status;
     response.set_content(refusal->body, refusal->content_type);

@@ -3,6 +3,8 @@
 // Routes are added before start(); handlers run on the server's own threads, several at a time. Errors are
 // JSON: {"msg":"what is wrong and what to do"}. /v1/status and /metrics are always there. Every answer names the cluster
 // that this process belongs to at start() (base/cluster_identity.h); a request that names another one is refused: 421.
+// With authentication on (auth/identity.h) all but /v1/status, and /metrics from this machine, needs "Authorization: Bearer TOKEN":
+// 401 without a good one, 403 when it does not permit the call.
 
 #pragma once
 
@@ -12,6 +14,7 @@
 #include <string>
 #include <string_view>
 
+#include "auth/claims.h"
 #include "base/cluster_identity.h"
 #include "base/result.h"
 #include "io/net.h"
@@ -47,7 +50,8 @@ class Server {
   ~Server();  // stops
 
   // method: "GET", "PUT", "POST" or "DELETE"; pattern: "/v1/tenant/:tenant_id/timeline".
-  void route(std::string_view method, std::string pattern, Handler handler);
+  // The caller's token must permit `action`, on the timeline that :tenant_id and :timeline_id name.
+  void route(std::string_view method, std::string pattern, Handler handler, auth::Action action = auth::Action::kManage);
   // What /v1/status answers, a JSON object; "{}" by default.
   void set_status(std::function<std::string()> status);
 

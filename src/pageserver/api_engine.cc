@@ -188,9 +188,10 @@ Result<json> move_layers(Tenants& tenants, const http::Request& request) {
 }  // namespace
 
 void add_engine_routes(http::Server& server, Tenants& tenants) {
-  const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&)) {
+  const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&),
+                         auth::Action action = auth::Action::kManage) {
     server.route(method, std::string("/v1/tenant/:tenant_id") + path,
-                 [&tenants, handle](const http::Request& request) { return answer(handle(tenants, request)); });
+                 [&tenants, handle](const http::Request& request) { return answer(handle(tenants, request)); }, action);
   };
   route("DELETE", "", act_on_tenant<&Tenants::delete_tenant>);
   route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
@@ -202,7 +203,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("PUT", "/config", tenant_config<true>);
   route("DELETE", "/timeline/:timeline_id", delete_timeline);
   route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
-  route("POST", "/timeline/:timeline_id/lsn_lease", lease);
+  route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
   route("GET", "/timeline/:timeline_id/size", timeline_size);
   route("GET", "/timeline/:timeline_id/wal", kept_wal);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);

@@ -10,6 +10,7 @@
 
 #include <cstdio>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/daemon.h"
 #include "base/log.h"
@@ -50,6 +51,7 @@ struct Arguments {
   std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
   std::string fsck_tenant;
   ClusterIdentity cluster;
+  std::string credentials;
 };
 
 int complain(const Error& error) {
@@ -199,10 +201,12 @@ int main(int argc, char** argv) {
   app.add_option("--job-budget", arguments.job_budget, "what compaction writes a second, before compression; 0: no limit")
       ->capture_default_str();
   app.add_option("--fsck", arguments.fsck_tenant, "do not serve: check what the object store has of this tenant")->needs(store);
+  app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");
   app.add_option("--cluster-folder", arguments.cluster.folder, "where it lies, for messages");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
+  if (const Status adopted = auth::adopt_credentials(arguments.credentials); !adopted) return complain(adopted.error());
   const auto ended = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
   return ended ? *ended : complain(ended.error());
 }

@@ -2,6 +2,7 @@
 
 #include <atomic>
 
+#include "auth/identity.h"
 #include "base/log.h"
 #include "base/thread.h"
 #include "io/accept_backoff.h"
@@ -10,7 +11,7 @@
 #include "pageserver/progress.h"
 #include "pageserver/request_reader.h"
 #include "pg/page.h"
-#include "wire/term_limits.h"
+#include "wire/term_range.h"
 
 namespace helium::pageserver {
 
@@ -22,6 +23,7 @@ struct PageServiceServer::Connection {
   RequestReader input{output.socket()};
   Bytes gathered;  // answers of its own thread, which sends them before it waits for anything
   wire::Hello hello;
+  std::optional<auth::TokenWatch> watch;
   std::shared_ptr<Timeline> timeline;  // set by greet()
   std::thread thread;
   std::atomic<bool> greeted{false};
@@ -212,6 +214,13 @@ Lsn needed_lsn(const ClientMessage& message) {
       message);
 }
 
+// A primary's token is for a term of its start, by which it is fenced; with any other, nobody is fenced.
+Status check_hello(const auth::Caller& caller, const wire::Hello& hello) {
+  HELIUM_TRY(caller.may(hello.primary ? auth::Action::kWriteWal : auth::Action::kReadPages, hello.timeline));
+  if (!caller.claims || caller.claims->role != auth::Role::kCompute) return {};
+  return wire::TermRange::of_start(caller.claims->number).check(hello.primary ? hello.term : 0);
+}
+
 }  // namespace
 
 void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
@@ -237,18 +246,23 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
 Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   set_recv_timeout(connection->output.socket(), std::chrono::seconds(10));
   HELIUM_ASSIGN(ClientMessage message, connection->input.next());
+  std::string token;
   if (const auto* name = std::get_if<wire::ClusterName>(&message)) {
+    token = name->token;
     const Status same = check_same_cluster(own_cluster(), name->cluster, "this pageserver");
     HELIUM_ASSIGN(message, connection->input.next());  // what is unread at the end would reset the connection
     HELIUM_TRY(same);
   }
   const auto* hello = std::get_if<wire::Hello>(&message);
   if (!hello) return fail(ErrorCode::kCorrupt, "the first message must be Hello");
+  HELIUM_ASSIGN(const auth::Caller caller, auth::authenticate(token));
+  HELIUM_TRY(check_hello(caller, *hello));
+  connection->watch.emplace(caller, [&socket = connection->output.socket()] { shutdown_socket(socket); });
   HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));
   connection->hello = *hello;
-  // It is taken at its word: but nobody who claims an absurd term may end the others.
+  // Without a token it is taken at its word: but nobody who claims an absurd term may end the others.
   if (const uint64_t known = connection->timeline->fence().latest_term();
-      hello->term > known && hello->term - known > wire::kGreetedTermStep) {
+      !caller.claims && hello->term > known && hello->term - known > wire::kGreetedTermStep) {
     return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: the latest one of timeline {} is {}", hello->term,
                                                  hello->timeline.timeline, known));
   }
@@ -305,7 +319,7 @@ void PageServiceServer::hand_over(const std::shared_ptr<Connection>& connection,
   job->answer_bytes = answer_bytes;
   job->request = std::move(request);
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&job->request.message))
-    if (const auto source = parse_host_port(bootstrap->wal_source))
+    if (const auto source = parse_host_port(bootstrap->wal_source); source && auth::is_safekeeper_address(bootstrap->wal_source))
       tenants_.hint_source(connection->hello.timeline, *source, bootstrap->lsn);
   const auto since = Clock::now();
   connection->timeline->when_readable(needed_lsn(job->request.message), since + kLongestWait, [this, job, since](Status wait) {

@@ -3,6 +3,7 @@
 
 #pragma once
 
+#include "auth/identity.h"
 #include "pageserver/tenants.h"
 #include "wire/page_service.h"
 
@@ -15,7 +16,8 @@ inline wire::ProgressReply answer_progress(const Tenants& tenants, Timeline& tim
   reply.flushed_lsn = timeline.disk_consistent_lsn();
   reply.received_lsn = std::max(timeline.last_record_lsn(), reply.flushed_lsn);
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.give_memory_back();
-  if (const auto source = parse_host_port(request.safekeeper)) tenants.hint_source(timeline.id(), *source, request.commit_lsn);
+  if (const auto source = parse_host_port(request.safekeeper); source && auth::is_safekeeper_address(request.safekeeper))
+    tenants.hint_source(timeline.id(), *source, request.commit_lsn);
   return reply;
 }
 

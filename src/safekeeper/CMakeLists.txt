@@ -1,6 +1,6 @@
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
-add_component(safekeeper DEPS base io pg wire http broker walclient store LIBS prometheus-cpp::core CLI11::CLI11 nlohmann_json::nlohmann_json
+add_component(safekeeper DEPS base io auth pg wire http broker walclient store LIBS prometheus-cpp::core CLI11::CLI11 nlohmann_json::nlohmann_json
               NO_UNITY inspect_command.cc FUZZED control_file.cc)
 set_property(SOURCE inspect_command.cc PROPERTY COMPILE_OPTIONS ${HELIUM_BARELY_OPTIMIZED})  # mostly CLI11
 add_daemon(safekeeper main.cc DEPS safekeeper LIBS CLI11::CLI11)

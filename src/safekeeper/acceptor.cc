@@ -14,16 +14,20 @@ namespace helium::safekeeper {
 namespace {
 
 // A promise for ever is not given for the asking. Nobody counts on a newcomer: it may come from any term.
-Status check_term_step(const AcceptorState& state, uint64_t term) {
-  if (term <= state.term || term - state.term <= wire::kTermStep || state.filling) return {};
+Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
+  if (term <= state.term || term - state.term <= step || state.filling) return {};
   return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: this safekeeper has promised term {}, and takes {} at a time",
-                                               term, state.term, wire::kTermStep));
+                                               term, state.term, step));
 }
 
 }  // namespace
 
-Acceptor::Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn)
-    : safekeeper_id_(safekeeper_id), state_(std::move(durable)), flush_lsn_(flush_lsn), written_lsn_(flush_lsn) {
+Acceptor::Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn, uint64_t term_step)
+    : safekeeper_id_(safekeeper_id),
+      state_(std::move(durable)),
+      flush_lsn_(flush_lsn),
+      written_lsn_(flush_lsn),
+      term_step_(term_step) {
   check_invariants();
 }
 
@@ -88,7 +92,7 @@ Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& requ
 
 Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request) const {
   const bool holds = std::pair(log_term(), flush_lsn_) >= std::pair(request.log_term, request.flush_lsn);
-  const bool is_absurd = request.term > wire::kTermMax || !check_term_step(state_, request.term);
+  const bool is_absurd = request.term > wire::kTermMax || !check_term_step(state_, term_step_, request.term);
   if (request.generation != state_.membership.generation || !check_member() || !holds || is_absurd ||
       (!state_.filling && state_.term >= request.term)) {
     return {.persist = std::nullopt, .reply = membership_reply()};
@@ -124,7 +128,7 @@ Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest
   if (state_.filling) {
     return fail(ErrorCode::kUnavailable, "this newcomer is being filled: it does not vote yet");
   }
-  HELIUM_TRY(check_term_step(state_, request.term));
+  HELIUM_TRY(check_term_step(state_, term_step_, request.term));
   CHECK(written_lsn_ == flush_lsn_ || planted(Bug::kVoteBeforeFlush));
 
   VoteDecision decision;
@@ -165,7 +169,7 @@ Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) 
     return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is none of term {} on a timeline that starts at {}",
                                                  to_string(message.history), message.term, to_string(state_.start_lsn)));
   }
-  HELIUM_TRY(check_term_step(state_, message.term));
+  HELIUM_TRY(check_term_step(state_, term_step_, message.term));
   const std::optional<Lsn> fork = fork_point(state_.history, flush_lsn_, message.history);
   if (!fork && !state_.filling) {
     return fail(ErrorCode::kCorrupt,

@@ -16,6 +16,7 @@
 #include "base/lsn.h"
 #include "base/result.h"
 #include "wire/membership.h"
+#include "wire/term_limits.h"
 #include "wire/wal_commit.h"
 
 namespace helium::safekeeper {
@@ -50,7 +51,8 @@ struct MemberProgress {
 class Acceptor {
  public:
   // flush_lsn: the end of the last complete record on disk, as recovery found it.
-  Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn);
+  // term_step: by how much one message may raise the promise.
+  Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn, uint64_t term_step = wire::kTermStep);
 
   const AcceptorState& state() const { return state_; }
   Lsn flush_lsn() const { return flush_lsn_; }      // the end of the last complete record that is synced
@@ -154,6 +156,7 @@ class Acceptor {
   AcceptorState state_;
   Lsn flush_lsn_;
   Lsn written_lsn_;
+  uint64_t term_step_;
 };
 
 }  // namespace helium::safekeeper

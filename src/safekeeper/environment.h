@@ -15,6 +15,7 @@
 #include "io/time_source.h"
 #include "store/object_store.h"
 #include "wire/term_history.h"
+#include "wire/term_limits.h"
 
 namespace helium::safekeeper {
 
@@ -36,6 +37,8 @@ struct Environment {
   // The history of its log, as far as it is committed there. Blocks for seconds.
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =
       read_history_over_network;
+
+  uint64_t term_step = wire::kTermStep;  // wire::kTermMax where tokens prove terms
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
   static Status read_wal_over_network(const PeerWal& wanted, const Consume& consume);

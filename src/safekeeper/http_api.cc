@@ -209,8 +209,8 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
 }
 
 Result<TenantTimelineId> id_of(const http::Request& request) {
-  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant")));
-  HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(request.params.at("timeline")));
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(request.params.at("timeline_id")));
   return TenantTimelineId{tenant, timeline};
 }
 
@@ -322,21 +322,21 @@ Result<json> fill(Safekeeper& safekeeper, const http::Request& request) {
 }  // namespace
 
 void add_routes(http::Server& server, Safekeeper& safekeeper) {
-  const auto route = [&](std::string_view method, std::string pattern, auto handle) {
+  const auto route = [&](std::string_view method, std::string pattern, auto handle, auth::Action action = auth::Action::kManage) {
     server.route(method, std::move(pattern), [&safekeeper, handle](const http::Request& request) {
       const Result<json> result = handle(safekeeper, request);
       return result ? respond(*result) : respond(result.error());
-    });
+    }, action);
   };
   route("GET", "/v1/timeline", [](Safekeeper& s, const http::Request&) { return list(s); });
   route("POST", "/v1/tenant/timeline", create);
-  route("GET", "/v1/tenant/:tenant/timeline/:timeline", show);
-  route("DELETE", "/v1/tenant/:tenant/timeline/:timeline", remove);
-  route("POST", "/v1/tenant/:tenant/timeline/:timeline/catch_up", catch_up);
-  route("GET", "/v1/tenant/:tenant/timeline/:timeline/membership", membership);
-  route("POST", "/v1/tenant/:tenant/timeline/:timeline/membership/prepare", prepare);
-  route("POST", "/v1/tenant/:tenant/timeline/:timeline/membership/accept", accept);
-  route("POST", "/v1/tenant/:tenant/timeline/:timeline/membership/fill", fill);
+  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", show, auth::Action::kSeeTimeline);
+  route("DELETE", "/v1/tenant/:tenant_id/timeline/:timeline_id", remove);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up", catch_up);
+  route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership", membership, auth::Action::kSeeTimeline);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/prepare", prepare);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/accept", accept);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/fill", fill);
 }
 
 }  // namespace helium::safekeeper

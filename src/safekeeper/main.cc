@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/daemon.h"
 #include "base/log.h"
@@ -30,6 +31,7 @@ struct Arguments {
   uint64_t keep_wal_mb = 1024;
   uint64_t evict_idle_after = 15 * 60;
   ClusterIdentity cluster;
+  std::string credentials;
 };
 
 Result<Arguments> parse(int argc, char** argv, int& help_exit) {
@@ -51,6 +53,7 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
   app.add_option("--evict-idle-after", arguments.evict_idle_after,
                  "seconds after which a timeline that nobody uses leaves memory, and with --object-store the disk")
       ->capture_default_str();
+  app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");
   app.add_option("--cluster-folder", arguments.cluster.folder, "where it lies, for messages");
   help_exit = -1;
@@ -82,7 +85,9 @@ Result<Arguments> parse(int argc, char** argv, int& help_exit) {
 
 Status run(const Arguments& arguments) {
   set_own_cluster(arguments.cluster);
+  HELIUM_TRY(auth::adopt_credentials(arguments.credentials));
   Environment environment;
+  if (auth::is_on()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
     const auto when_away = [](const Error& error) { log::warn("WAL stays here until the object store is back", {{"error", error}}); };
     HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, when_away));

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 #include "base/log.h"
 #include "base/thread.h"
@@ -55,8 +56,54 @@ class Connection {
         case wire::StartupKind::kStartup: break;
       }
       HELIUM_TRY(read_parameters(packet->parameters));
+      HELIUM_TRY(authenticate());
       return greet();
     }
+  }
+
+  // The token is the password.
+  Result<std::string> ask_for_token() {
+    constexpr uint32_t kCleartextPassword = 3;
+    if (!auth::is_on()) return "";
+    HELIUM_TRY(socket_->send(wire::MessageWriter().begin('R').u32(kCleartextPassword).end().view()));
+    HELIUM_ASSIGN(const auto message, socket_->receive(kStartupTimeout));
+    const std::string_view text = message && message->type == 'p' ? as_text(message->payload) : "";
+    return std::string(text.substr(0, text.find('\0')));
+  }
+
+  Status authenticate() {
+    HELIUM_ASSIGN(const std::string token, ask_for_token());
+    Result<auth::Caller> caller = auth::authenticate(token);
+    if (!caller) {
+      log::info("WAL service client refused", {{"error", caller.error()}});
+      return send_error("FATAL", "28P01", caller.error().message);
+    }
+    caller_ = std::move(*caller);
+    if (const std::optional<auth::Claims>& claims = caller_.claims) {
+      if (claims->role == auth::Role::kCompute) owned_ = wire::TermRange::of_start(claims->number);
+      if (claims->role == auth::Role::kReplica && !id_) id_ = claims->timeline;
+    }
+    HELIUM_TRY(require(auth::Action::kStreamWal));
+    watch_.emplace(caller_, [this] { socket_->shutdown(); });
+    socket_->set_payload_max(wire::kMaxAppendBytes + 17 * 1024 * 1024);
+    return {};
+  }
+
+  Status require(auth::Action action) {
+    const Status allowed = caller_.may(action, id_);
+    return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message);
+  }
+
+  // A compute's token ends with the promise to a later start: it reads nothing of its successor's.
+  Status while_token_lasts(Timeline& timeline, const std::function<Status()>& read) {
+    if (owned_.is_all()) return read();
+    const auto has_ended = [&] { return timeline.current_term() >= owned_.end; };
+    const uint64_t listener = timeline.add_listener([&] {
+      if (has_ended()) socket_->shutdown();
+    });
+    Status done = has_ended() ? send_error("FATAL", "42501", "permission denied: the timeline has a later start") : read();
+    timeline.remove_listener(listener);
+    return done;
   }
 
   Status read_parameters(const std::map<std::string, std::string>& parameters) {
@@ -227,7 +274,10 @@ class Connection {
     if (!command.slot.empty() && !slots_.contains(command.slot)) return send_no_such_slot(command.slot);
     return feed(command.start, FeedKind::kReplication);
   }
-  Status execute(const wire::StartWalFeed& command) { return feed(command.start, FeedKind::kFeed); }
+  Status execute(const wire::StartWalFeed& command) {
+    HELIUM_TRY(require(auth::Action::kFeedWal));
+    return feed(command.start, FeedKind::kFeed);
+  }
 
   Status feed(Lsn start, FeedKind kind) {
     const auto found = timeline();
@@ -241,17 +291,20 @@ class Connection {
                                                                      to_string(start), to_string(*id_),
                                                                      to_string(first))});
     }
-    return run_feed(*socket_, **found,
-                    {.start = start, .kind = kind, .reader_name = name_, .sender_timeout = sender_timeout_});
+    const FeedOptions options{.start = start, .kind = kind, .reader_name = name_, .sender_timeout = sender_timeout_};
+    return while_token_lasts(**found, [&] { return run_feed(*socket_, **found, options); });
   }
 
   Status execute(const wire::StartWalPush&) {
+    HELIUM_TRY(require(auth::Action::kWriteWal));
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
-    return run_push(socket_, **found);
+    return run_push(socket_, **found, owned_);
   }
 
   Status execute(const wire::ReadWal& command) {
+    HELIUM_TRY(require(auth::Action::kReadTail));
+    if (const Status is_owned = owned_.check(command.term); !is_owned) return send_error("ERROR", is_owned.error());
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
     if (command.start < (*found)->view().start_lsn || command.start > command.end) {
@@ -287,6 +340,9 @@ class Connection {
 
   Safekeeper& safekeeper_;
   const std::shared_ptr<walclient::PgSocket> socket_;
+  auth::Caller caller_;
+  wire::TermRange owned_;
+  std::optional<auth::TokenWatch> watch_;
   std::string name_ = "unnamed";
   std::optional<TenantTimelineId> id_;
   ReplyTimer::Milliseconds sender_timeout_ = ReplyTimer::kDefault;
@@ -333,7 +389,7 @@ void PgServer::accept_loop() {
       continue;
     }
     const uint64_t number = next_number_++;
-    auto socket = std::make_shared<walclient::PgSocket>(std::move(*accepted), wire::kMaxAppendBytes + 17 * 1024 * 1024);
+    auto socket = std::make_shared<walclient::PgSocket>(std::move(*accepted), wire::kMaxStartupPacket);
     auto thread = start_thread([this, number, socket]() mutable { serve(number, std::move(socket)); });
     if (!thread) {
       log::warn("connection refused", {{"port", "WAL service"}, {"error", thread.error()}});

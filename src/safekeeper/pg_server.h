@@ -1,7 +1,7 @@
 // PgServer: the safekeeper's PostgreSQL protocol port: one thread per connection.
 //
 // A connection names its timeline in the startup packet's options (`-c tenant_id=… -c timeline_id=…`); without one every
-// command that needs WAL fails with an error that says so (rule 10). Anybody may connect ("trust").
+// command that needs WAL fails with an error that says so (rule 10). The password is a token (auth/identity.h).
 // Commands: docs/protocols/wal_commit.md (push, feed, read) and PostgreSQL's streaming replication protocol.
 // Threads: start() and stop() from one thread.
 

@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "base/thread.h"
+#include "safekeeper/membership_inquiry.h"
 #include "safekeeper/sessions.h"
 
 namespace helium::safekeeper {
@@ -19,8 +20,8 @@ constexpr size_t kSyncAsideBytes = 64 * 1024;
 // last ones. A sync begins when the socket has nothing more or kSyncAsideBytes were written, unless one is running.
 class PushSession {
  public:
-  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline)
-      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline) {
+  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned)
+      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline), owned_(owned) {
     // A later term must reach the proposer at once, also while it is silent: its connection's thread wakes up.
     listener_ = timeline_.add_listener([this] {
       if (fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
@@ -57,6 +58,7 @@ class PushSession {
       }
       const auto decoded = wire::decode_proposer_message((*message)->payload);
       if (!decoded) return refuse(decoded.error());
+      if (const Status is_owned = wire::check_owned(owned_, *decoded); !is_owned) return refuse(is_owned.error());
       HELIUM_TRY(std::visit([this](const auto& m) { return on(m); }, *decoded));
     }
   }
@@ -75,7 +77,9 @@ class PushSession {
   Status on(const wire::TellMembership& told) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "a membership before the greeting"});
     generation_ = 0;  // it may change under our hands
-    const auto reply = timeline_.accept({.membership = told.membership, .changer = {}});
+    const bool is_believed = owned_.is_all();  // without authentication
+    if (!is_believed) inquiry_.emplace(timeline_, told.membership);
+    const auto reply = is_believed ? timeline_.accept({.membership = told.membership, .changer = {}}) : timeline_.membership();
     if (!reply) return refuse(reply.error());
     return send(wire::MembershipTold{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
   }
@@ -180,6 +184,8 @@ class PushSession {
   const std::shared_ptr<walclient::PgSocket> socket_;
   Timeline& timeline_;
   const Timeline::Writer writer_;
+  const wire::TermRange owned_;
+  std::optional<MembershipInquiry> inquiry_;
   uint64_t listener_ = 0;
   bool greeted_ = false;
   bool elected_ = false;
@@ -199,10 +205,10 @@ class PushSession {
 
 }  // namespace
 
-Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline) {
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned) {
   wire::MessageWriter out;
   HELIUM_TRY(socket->send(out.copy_both_response().view()));
-  return PushSession(socket, timeline).run();
+  return PushSession(socket, timeline, owned).run();
 }
 
 }  // namespace helium::safekeeper

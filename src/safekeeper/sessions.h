@@ -13,6 +13,7 @@
 #include "safekeeper/timeline.h"
 #include "walclient/pg_socket.h"
 #include "wire/pgwire.h"
+#include "wire/term_range.h"
 
 namespace helium::safekeeper {
 
@@ -20,7 +21,7 @@ namespace helium::safekeeper {
 const char* sqlstate(ErrorCode code);
 
 // START_WAL_PUSH: a proposer's messages, until it leaves, is refused or fenced.
-Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline);
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned);
 
 struct FeedOptions {
   Lsn start;

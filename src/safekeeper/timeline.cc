@@ -67,7 +67,8 @@ Timeline::Timeline(const Environment& environment, std::filesystem::path folder,
       control_(std::move(control)),
       control_written_(now()),
       // Until it is recovered, the least that it has.
-      acceptor_(control_.safekeeper_id, control_.acceptor, std::max(control_.flushed_lsn, control_.acceptor.commit_lsn)),
+      acceptor_(control_.safekeeper_id, control_.acceptor, std::max(control_.flushed_lsn, control_.acceptor.commit_lsn),
+                environment_.term_step),
       keeping_{.residency = control_.evicted       ? Residency::kEvicted
                             : control_.clean_close ? Residency::kClosed
                                                    : Residency::kRecovering,

@@ -3,11 +3,11 @@
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
 file(GLOB simulated CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/safekeeper/*.cc)
-list(FILTER simulated EXCLUDE REGEX "(_test|_fuzz|_bench|main|pg_server|http_api|push_session|feed_session|inspect[a-z_]*)\\.cc$")
+list(FILTER simulated EXCLUDE REGEX "(_test|_fuzz|_bench|main|pg_server|http_api|membership_inquiry|push_session|feed_session|inspect[a-z_]*)\\.cc$")
 list(APPEND simulated ${PROJECT_SOURCE_DIR}/src/walclient/proposer.cc
      ${PROJECT_SOURCE_DIR}/src/walclient/membership_change.cc)
 
-add_component(sim DEPS base io pg wire http broker walclient store LIBS prometheus-cpp::core nlohmann_json::nlohmann_json)
+add_component(sim DEPS base io auth pg wire http broker walclient store LIBS prometheus-cpp::core nlohmann_json::nlohmann_json)
 add_sources(sim ${simulated})
 use_precompiled_header(sim)
 target_compile_definitions(sim PUBLIC HELIUM_PLANTED_BUGS)

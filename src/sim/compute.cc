@@ -14,7 +14,8 @@ namespace helium::sim {
 
 using walclient::Proposer;
 
-Compute::Compute(World& world, Address address) : world_(world), address_(address), core_(proposer_id()) {}
+Compute::Compute(World& world, Address address)
+    : world_(world), address_(address), core_(Proposer(proposer_id(), {.owned = world.terms_of(address)})) {}
 
 ProposerId Compute::proposer_id() const {
   return ProposerId{{static_cast<uint8_t>(address_), static_cast<uint8_t>(address_ >> 8), 1, life_}};
@@ -108,6 +109,22 @@ void Compute::send_wal(Node& node, Lsn from) {
   send(node, append);
 }
 
+void Compute::forge(Node& node, const Compute& successor) {
+  if (!successor.runs()) return;
+  const uint32_t generation = node.said().membership.generation;
+  const uint64_t huge = successor.core().term() + 1000 * wire::kTermsPerStart;
+  if (world_.random.one_in(4)) return send(node, wire::VoteRequest{generation, huge, proposer_id()});
+  WalWriter writer = successor.writer_;
+  const Lsn end = writer.end();
+  if (world_.random.one_in(3)) {
+    TermHistory history = successor.core().history();
+    history.push_back({huge, end});
+    return send(node, wire::Elected{generation, huge, proposer_id(), history});
+  }
+  const Bytes wal = writer.record(50, 66);
+  send(node, wire::Append{generation, successor.core().term(), false, end, Lsn(), wal});
+}
+
 void Compute::receive(Node& from, const Bytes& message) {
   auto decoded = wire::decode_acceptor_message(message);
   CHECK(decoded.has_value());
@@ -120,6 +137,7 @@ void Compute::receive(Node& from, const Bytes& message) {
 void Compute::check_end() {
   const uint64_t term = *core_->fenced_by();
   world_.trace("compute {} is fenced by term {}", address_, term);
+  if (term >= world_.terms_of(address_).end && world_.was_given_out(term)) return;  // by a later start, elected or not
   if (term > last_won_ && world_.truth.knows(term)) return;
   world_.truth.violated(fmt::format("compute {} ends by term {}, which nobody else won", address_, term));
 }
@@ -158,6 +176,7 @@ void Compute::on(Node& from, const wire::AppendReply& reply) {
 
 void Compute::won() {
   ++world_.figures.elections;
+  CHECK(world_.terms_of(address_).contains(core_->term()));
   begun_ = true;
   last_won_ = core_->term();
   const Vote* vote = world_.vote_of(core_->donor(), core_->term(), proposer_id());

@@ -37,6 +37,8 @@ class Compute {
   void receive(Node& from, const Bytes& message);
   // One more record; 0: of some length.
   void write(size_t size = 0);
+  // Speaks in a term that is not its own.
+  void forge(Node& node, const Compute& successor);
 
  private:
   void send(Node& node, const wire::ProposerMessage& message);

@@ -117,6 +117,7 @@ void Node::start() {
                             .read_peer_wal = {}, .read_peer_history = {}};
     environment.read_peer_wal = [this](const auto& wanted, const auto& consume) { return read_from_peer(wanted, consume); };
     environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) { return read_history(peer); };
+    if (world_.has_tokens()) environment.term_step = wire::kTermMax;
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
     if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // later
     if (!opened) return world_.truth.violated(fmt::format("node {} does not start: {}", id_, opened.error().message));
@@ -304,8 +305,21 @@ struct Node::OfPush {
     node.reply(from, std::move(answer));
     return {};
   }
+  // As a MembershipInquiry: the latest of those that peers have, as far as they are reached.
+  wire::Membership ask_peers(const wire::Membership& rumour) const {
+    wire::Membership latest = timeline.view().membership;
+    for (const wire::Membership& known : {rumour, latest}) {
+      for (const wire::Member& member : wire::all_members(known)) {
+        const auto peer = node.world_.node(member.id)->timeline();
+        if (!peer || !node.world_.network.connected(static_cast<int>(node.id_), static_cast<int>(member.id))) continue;
+        if (peer->current_generation() > latest.generation) latest = peer->view().membership;
+      }
+    }
+    return latest;
+  }
   Status operator()(const wire::TellMembership& told) const {
-    HELIUM_ASSIGN(const auto answer, timeline.accept({.membership = told.membership, .changer = {}}));
+    const wire::Membership later = node.world_.has_tokens() ? ask_peers(told.membership) : told.membership;
+    HELIUM_ASSIGN(const auto answer, timeline.accept({.membership = later, .changer = {}}));
     node.reply(from, wire::MembershipTold{.term = answer.term, .filling = answer.filling, .membership = answer.membership});
     return {};
   }
@@ -341,7 +355,8 @@ void Node::on_push(int from, const Bytes& message) {
     if (!here) return;
     const auto decoded = wire::decode_proposer_message(message);
     CHECK(decoded.has_value());
-    const Status done = std::visit(OfPush{*this, *here, from}, *decoded);
+    Status done = wire::check_owned(world_.terms_of(from), *decoded);
+    if (done) done = std::visit(OfPush{*this, *here, from}, *decoded);
     if (!done) refuse(from, done.error());
   });
 }

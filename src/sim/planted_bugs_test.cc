@@ -32,7 +32,8 @@ TEST_P(PlantedBugs, AreFound) {
   log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));
   // Where it was found last; schedules change with the code, so all are looked at if it is not there.
   if (finds(GetParam().seed)) return;
-  for (uint64_t seed = 1; seed <= kSchedulesMost; ++seed) {
+  const uint64_t before = GetParam().seed / kSeedsWithTokens * kSeedsWithTokens;
+  for (uint64_t seed = before + 1; seed <= before + kSchedulesMost; ++seed) {
     if (profile_of(seed) == GetParam().profile && finds(seed)) return;
   }
   ADD_FAILURE() << kSchedulesMost << " schedules did not find it";

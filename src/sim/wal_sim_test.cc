@@ -68,6 +68,12 @@ TEST_F(WalSim, FixedSchedulesKeepEveryPromise) {
   EXPECT_GT(sum.records_read, 10 * sum.schedules);
 }
 
+TEST_F(WalSim, SchedulesWithTokensKeepEveryPromise) {
+  if (std::getenv("HELIUM_SIM_SEED") != nullptr) return;
+  const Figures sum = run_all(kSeedsWithTokens, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules / 5));
+  EXPECT_GT(sum.commits, 2 * sum.schedules);
+}
+
 TEST_F(WalSim, NewSchedulesKeepEveryPromise) {
   if (std::getenv("HELIUM_SIM_SEED") != nullptr) return;
   const uint64_t first = uint64_t{std::random_device()()} * 1000 + 1000;

@@ -51,7 +51,8 @@ Lsn World::choose_start() {
 }
 
 World::World(uint64_t seed)
-    : random(seed), network(random), profile_(profile_of(seed)), has_expiry_(seed / 8 % 4 == 2), start_(choose_start()),
+    : random(seed), network(random), profile_(profile_of(seed)), has_expiry_(seed / 8 % 4 == 2),
+      has_tokens_(seed / kSeedsWithTokens % 2 == 1), start_(choose_start()),
       truth(start_), tracing_(std::getenv("HELIUM_SIM_TRACE") != nullptr) {
   const bool is_small = profile_ != Profile::kGeneral && random.chance(75);
   member_count_ = is_small ? 3 : random.chance(75) ? 3 : random.chance(60) ? 5 : random.chance(50) ? 4 : 2;
@@ -137,6 +138,9 @@ Changer* World::live_changer() {
   if (live_changers_.size() < 2) return live_changers_.empty() ? nullptr : live_changers_.front();
   return live_changers_[random.below(live_changers_.size())];
 }
+wire::TermRange World::terms_of(Address compute) const {
+  return has_tokens_ ? wire::TermRange::of_start(static_cast<uint64_t>(compute - kNobody)) : wire::TermRange();
+}
 void World::new_compute() {
   computes_.push_back(std::make_unique<Compute>(*this, kFirstCompute + static_cast<Address>(computes_.size())));
 }
@@ -166,6 +170,10 @@ void World::deliver_one() {
 }
 
 void World::work() {
+  if (has_tokens_ && computes_.size() > 1 && random.one_in(20)) {
+    Compute& deposed = *computes_[random.below(computes_.size() - 1)];
+    deposed.forge(any_node(), newest_compute());
+  }
   // Changers ask everybody there is, over and over.
   for (int i = 0; profile_ == Profile::kChanges && i < 3; ++i) deliver_one();
   if (profile_ == Profile::kChanges && random.one_in(4)) {
@@ -579,7 +587,8 @@ void World::prove_coming_back() {
   for (size_t i = members.size(); i > 1; --i) std::swap(members[i - 1], members[random.below(i)]);
   const wire::VoteRequest request{.generation = membership.generation, .term = members.front()->said().term + random.between(1, 3),
                                   .proposer = ProposerId{{1, 2, 3}}};
-  members.front()->on_push(kNobody, wire::encode(wire::ProposerMessage(request)));
+  // With tokens that can only be an earlier life of its own: who has promised a later start does not come back.
+  members.front()->on_push(has_tokens_ ? compute.address() : kNobody, wire::encode(wire::ProposerMessage(request)));
   for (; members.size() > majority(membership.members.size()); members.pop_back()) members.back()->power_off();
   Lsn target;
   for (int round = 0; round < kProgressRounds && !truth.violation(); ++round) {

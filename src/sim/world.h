@@ -57,6 +57,8 @@ enum class Profile {
   kDisks,    // the same networks, so that logs part; kills, cuts at truncations, always near a segment's end
 };
 Profile profile_of(uint64_t seed);
+// In every other million of seeds authentication is on: each compute is a start that owns its terms, and deposed ones forge.
+inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
 
 Outcome run(uint64_t seed, Bug bug = Bug::kNone, int steps = kSteps);
 
@@ -94,6 +96,9 @@ class World {
   Compute* compute(Address address);  // null: it is gone
   Changer* changer(Address address);
   safekeeper::ControlFile initial_control(uint64_t node) const;
+  bool has_tokens() const { return has_tokens_; }
+  wire::TermRange terms_of(Address compute) const;
+  bool was_given_out(uint64_t term) const { return term < terms_of(computes_.back()->address()).end; }
   bool faulty() const { return !quiet_; }
   bool is_slow(uint64_t node) const { return !quiet_ && slow_node_ == node; }
   void aim_at_truncation(SimDisk& disk);
@@ -117,6 +122,7 @@ class World {
   Lsn choose_start();
   const Profile profile_;
   const bool has_expiry_;
+  const bool has_tokens_;
 
  public:
   const Lsn start_;

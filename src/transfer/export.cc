@@ -159,7 +159,7 @@ struct DirectoryWriter {
   }
 };
 
-// cloud_admin has no password: who owns the files gets in as that role, over the socket.
+// cloud_admin may have no password: who owns the files gets in as that role, over the socket.
 Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
   std::string rules = compute::make_backup_pg_hba();
   rules.replace(0, rules.find('\n'), "local all cloud_admin peer map=owner");

@@ -2,7 +2,7 @@
 //
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR
 //       makes the empty folder PGDATA a cluster that the pageserver can import. On stdout: notes, or with status 1 the error
-//   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN
+//   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
 //       speaks to the user itself
 
 #include <fmt/format.h>
@@ -11,6 +11,7 @@
 
 #include <csignal>
 
+#include "auth/identity.h"
 #include "base/log.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
@@ -65,6 +66,7 @@ Status stage(bool from_server, const std::string& source, const fs::path& pgdata
 }
 
 Status export_to(const std::vector<std::string>& words) {
+  HELIUM_TRY(auth::adopt_credentials(words[9]));
   ExportSource source;
   HELIUM_ASSIGN(source.page_service, parse_host_port(words[2]));
   HELIUM_ASSIGN(source.http, parse_host_port(words[3]));
@@ -87,7 +89,7 @@ int run(const std::vector<std::string>& words) {
     if (!done) fmt::print("{}", done.error().message);
     return done ? 0 : 1;
   }
-  if (words.size() == 9 && words[0] == "export") {
+  if (words.size() == 10 && words[0] == "export") {
     const Status done = export_to(words);
     if (!done) fmt::print(stderr, "error: {}\n", done.error().message);
     return done ? 0 : 1;

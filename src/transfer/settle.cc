@@ -39,6 +39,7 @@ UPDATE pg_database SET datallowconn = true WHERE datname = 'postgres' AND NOT da
 
 DO $$ BEGIN
   IF to_regrole('cloud_admin') IS NULL THEN CREATE ROLE cloud_admin LOGIN SUPERUSER CREATEDB CREATEROLE REPLICATION BYPASSRLS; END IF;
+  ALTER ROLE cloud_admin PASSWORD NULL;  -- this cluster's comes with the first start
 END $$;
 
 )";

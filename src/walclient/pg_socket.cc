@@ -7,6 +7,7 @@
 #include <chrono>
 #include <map>
 
+#include "auth/identity.h"
 #include "base/cluster_identity.h"
 
 namespace helium::walclient {
@@ -133,6 +134,7 @@ Error to_error(ByteView payload) {
   if (fields->sqlstate == "42704") code = ErrorCode::kNotFound;
   if (fields->sqlstate == "58P01") code = ErrorCode::kLsnTooOld;
   if (fields->sqlstate == "57P01") code = ErrorCode::kClosed;
+  if (fields->sqlstate == "28P01" || fields->sqlstate == "42501") code = ErrorCode::kUnavailable;
   if (fields->sqlstate == "XX001") code = ErrorCode::kCorrupt;
   return Error{code, fields->message};
 }
@@ -140,7 +142,8 @@ Error to_error(ByteView payload) {
 Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimelineId& timeline, Timeout timeout,
                                      std::string_view application_name) {
   const auto deadline = Clock::now() + timeout;
-  HELIUM_ASSIGN(Fd fd, tcp_connect(address, timeout));
+  const auth::Pass pass = auth::own_pass();
+  HELIUM_ASSIGN(Fd fd, auth::connect_to_daemon(address, pass, timeout));
   PgSocket socket(std::move(fd));
   std::map<std::string, std::string> parameters{
       {"user", "cloud_admin"},
@@ -158,6 +161,8 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
     if (!message) return fail(ErrorCode::kTimeout, fmt::format("connect to {}: no answer in time", to_string(address)));
     if (message->type == 'E') return fail(to_error(message->payload));
     if (message->type == 'Z') return socket;
+    const bool asks_for_password = message->type == 'R' && ByteReader(message->payload).u32() != 0;
+    if (asks_for_password) HELIUM_TRY(socket.send(wire::MessageWriter().begin('p').text(pass.token).end().view()));
   }
 }
 

@@ -23,6 +23,7 @@ class PgSocket {
  public:
   // payload_max: of a received message.
   explicit PgSocket(Fd socket, uint32_t payload_max = 8 * 1024 * 1024);
+  void set_payload_max(uint32_t payload_max) { payload_max_ = payload_max; }
 
   struct Message {
     char type = 0;
@@ -52,7 +53,7 @@ class PgSocket {
   Result<bool> fill(size_t need, std::optional<Timeout> timeout);
 
   Fd socket_;
-  const uint32_t payload_max_;
+  uint32_t payload_max_;
   Bytes buffer_;       // received bytes are [begin_, end_)
   size_t begin_ = 0;
   size_t end_ = 0;

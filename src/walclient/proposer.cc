@@ -77,12 +77,17 @@ bool Proposer::has_left(uint64_t safekeeper_id) const {
   return found != acceptors_.end() && found->second.term > term_;
 }
 
+bool Proposer::follows_later_start(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return found != acceptors_.end() && found->second.term >= earlier_.owned.end;
+}
+
 bool Proposer::is_abandoned(const std::set<uint64_t>& reached) const {
   bool could_go_on = false;
   for (const auto& [generation, membership] : memberships_) {
     std::set<uint64_t> here, following;
     for (const uint64_t id : reached) {
-      if (!counts_in(generation_of(id), generation)) continue;
+      if (!counts_in(generation_of(id), generation) || follows_later_start(id)) continue;
       here.insert(id);
       if (!has_left(id)) following.insert(id);
     }
@@ -100,15 +105,17 @@ std::optional<wire::VoteRequest> Proposer::question(uint64_t safekeeper_id) cons
   if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // it is asked for its vote
   const auto membership = memberships_.find(acceptor.generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
-  return wire::VoteRequest{.generation = acceptor.generation, .term = 1, .proposer = id_};
+  return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kQuestionTerm, .proposer = id_};
 }
 
 EarlierTerms Proposer::terms() const {
   uint64_t highest = std::max(term_, earlier_.highest);
-  for (const auto& [id, acceptor] : acceptors_) highest = std::max(highest, acceptor.term);
+  for (const auto& [id, acceptor] : acceptors_) {
+    if (!follows_later_start(id)) highest = std::max(highest, acceptor.term);
+  }
   // Whoever wanted a term while this one was being elected has had its time; while this one served, perhaps not.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
-  return {.highest = highest, .settled = settled, .won = won_, .was_elected = has_begun()};
+  return {.highest = highest, .settled = settled, .won = won_, .was_elected = has_begun(), .owned = earlier_.owned};
 }
 
 uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
@@ -148,6 +155,7 @@ const wire::Membership* Proposer::electable() const {
 
 std::optional<uint64_t> Proposer::claim(uint64_t safekeeper_id) const {
   const auto found = acceptors_.find(safekeeper_id);
+  if (follows_later_start(safekeeper_id)) return found->second.term;
   if (!earlier_.was_elected || found == acceptors_.end()) return std::nullopt;
   return found->second.term > std::max(term_, earlier_.settled) ? std::optional(found->second.term) : std::nullopt;
 }
@@ -156,9 +164,9 @@ std::optional<uint64_t> Proposer::next_term() const {
   if (electable() == nullptr) return std::nullopt;
   uint64_t highest = std::max(term_, earlier_.highest);
   for (const auto& [id, acceptor] : acceptors_) {
-    if (is_known(id)) highest = std::max(highest, acceptor.term);
+    if (is_known(id) && !follows_later_start(id)) highest = std::max(highest, acceptor.term);
   }
-  return highest + 1;
+  return std::max(highest + 1, earlier_.owned.begin);
 }
 
 wire::VoteRequest Proposer::request_votes(uint64_t term) {
@@ -199,11 +207,24 @@ Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteRep
 // Before its start is committed, a term that nobody follows is a lost election. Later, promises may be all that is left of
 // somebody who was not elected.
 void Proposer::judge() {
+  judge_starts();
   if (!commit_lsn_.is_valid()) return judge_votes();
   if (!planted(Bug::kPromiseEnds)) return;
   for (const auto& [id, acceptor] : acceptors_) {
     if (acceptor.term > term_) fenced_by_ = std::max(fenced_by_.value_or(0), acceptor.term);
   }
+}
+
+void Proposer::judge_starts() {
+  if (newest() == nullptr || std::ranges::none_of(acceptors_, [&](const auto& each) { return follows_later_start(each.first); }))
+    return;
+  std::set<uint64_t> left;
+  uint64_t latest = fenced_by_.value_or(0);
+  for (const wire::Member& member : wire::all_members(*newest())) {
+    if (follows_later_start(member.id)) latest = std::max(latest, acceptors_.at(member.id).term);
+    else left.insert(member.id);
+  }
+  if (!is_quorum(*newest(), left)) fenced_by_ = latest;
 }
 
 // Won, lost, or still open: who has refused, or follows others by now, will not help.

@@ -22,6 +22,7 @@
 #include "base/ids.h"
 #include "base/lsn.h"
 #include "wire/membership.h"
+#include "wire/term_range.h"
 #include "wire/wal_commit.h"
 
 namespace helium::walclient {
@@ -32,6 +33,7 @@ struct EarlierTerms {
   uint64_t settled = 0;      // up to here they are its own, or came to nothing: nobody waits for whoever wanted them
   uint64_t won = 0;          // the last that it won: WAL of a later one is another compute's
   bool was_elected = false;  // it comes back to its own timeline, and leaves it to whoever has written there since
+  wire::TermRange owned{};   // its token's: it asks for no other, and never outbids a later start
   friend bool operator==(const EarlierTerms&, const EarlierTerms&) = default;
 };
 
@@ -77,6 +79,7 @@ class Proposer {
   std::optional<uint64_t> next_term() const;
   // A compute that comes back: a later term than the settled ones, which that member has promised. Whoever asked for it may
   // win it as long as this proposer lives; if this one is not elected, the compute's next one takes no notice.
+  // Any compute: a term of a later start.
   std::optional<uint64_t> claim(uint64_t safekeeper_id) const;
 
   // Forgets votes of an earlier attempt. `term`: from next_term(). The request goes to acceptors of its generation only.
@@ -102,7 +105,8 @@ class Proposer {
   // Members that durably hold this term's log up to `upto`, as far as is known.
   std::vector<uint64_t> members_with(Lsn upto) const;
 
-  // Another compute has the timeline: this one was elected, and a member has WAL of a later term. Promises end nobody.
+  // Another compute has the timeline: this one was elected, and a member has WAL of a later term. Promises end nobody,
+  // but those to a later start that leave no quorum: they cannot be outbid.
   std::optional<uint64_t> fenced_by() const { return fenced_by_; }
   // It has promised a later term, and takes nothing of this one any more.
   bool has_left(uint64_t safekeeper_id) const;
@@ -126,6 +130,8 @@ class Proposer {
     Lsn lsn;
   };
   bool has_begun() const { return earlier_.was_elected || commit_lsn_.is_valid(); }
+  bool follows_later_start(uint64_t safekeeper_id) const;
+  void judge_starts();
   void see_term(uint64_t safekeeper_id, uint64_t term);
   void see_log(uint64_t safekeeper_id, uint64_t log_term);
   std::set<uint64_t> heard_in(uint32_t generation) const;

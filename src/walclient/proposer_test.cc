@@ -60,6 +60,20 @@ TEST(ProposerElection, ATermAboveAllThatAMajorityTellsOf) {
   EXPECT_EQ(proposer.next_term(), 7u);
 }
 
+TEST(ProposerElection, AStartNeverOutbidsALaterOneAndEndsWhenThatLeavesNoQuorum) {
+  const wire::TermRange owned = wire::TermRange::of_start(5);
+  Proposer proposer(kMe, {.owned = owned});
+  greet(proposer, 1, 4);
+  greet(proposer, 2, owned.end);
+  EXPECT_EQ(proposer.next_term(), std::nullopt);
+  greet(proposer, 3, 6);
+  EXPECT_EQ(proposer.next_term(), owned.begin);
+  EXPECT_EQ(proposer.terms(), (EarlierTerms{.highest = 6, .settled = 6, .owned = owned}));
+  EXPECT_EQ(proposer.fenced_by(), std::nullopt);
+  greet(proposer, 3, owned.end);
+  EXPECT_EQ(proposer.fenced_by(), owned.end);
+}
+
 // Safekeepers 2 and 3 could not write for a while: 1 alone holds the votes that earlier proposers of this compute asked for.
 TEST(ProposerElection, VotesThatTheSameComputeAskedForEarlierAreNoRival) {
   Proposer proposer(kMe, {.highest = 7});

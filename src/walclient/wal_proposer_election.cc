@@ -200,6 +200,7 @@ Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
 
 // An acceptor takes no term that is far above its own: one that was away for very long is led up by votes that nobody counts.
 Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
+  if (!options.earlier.owned.is_all()) return {};  // the token proves the term
   const uint64_t target = step.term;
   while (peer.promised < target && target - peer.promised > wire::kTermStep) {
     step.term = peer.promised + wire::kTermStep;

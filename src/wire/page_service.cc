@@ -126,7 +126,9 @@ Result<ClientMessage> decode_cluster_name(FrameReader& in) {
   ClusterName message;
   message.cluster.id = in.text();
   message.cluster.folder = in.text();
-  if (!in.complete()) return malformed("ClusterName");
+  const bool has_token = in.remaining() > 0;
+  if (has_token) message.token = in.text();
+  if (!in.complete() || has_token == message.token.empty()) return malformed("ClusterName");
   return message;
 }
 
@@ -355,6 +357,7 @@ Bytes encode(const ClusterName& message) {
   FrameWriter out(PageMessageType::kClusterName);
   out.text(message.cluster.id);
   out.text(message.cluster.folder);
+  if (!message.token.empty()) out.text(message.token);
   return out.finish();
 }
 

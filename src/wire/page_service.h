@@ -83,6 +83,7 @@ struct ReadAt {
 // Which cluster the client belongs to. Not answered; a pageserver of another cluster answers the Hello with kInvalid.
 struct ClusterName {
   ClusterIdentity cluster;
+  std::string token{};  // which proves it; not sent if empty
   friend bool operator==(const ClusterName&, const ClusterName&) = default;
 };
 

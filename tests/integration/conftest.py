@@ -35,6 +35,8 @@ def make_cluster_of(folder, request):
     clusters = []
 
     def make(kind, name="cluster", **options):
+        if request.node.get_closest_marker("auth_off"):
+            options["auth"] = False
         cluster = kind.__new__(kind)
         clusters.append(cluster)  # before it starts: a half-started cluster is taken down as well
         cluster.__init__(folder / name, **options)

@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import re
+import secrets
 import shutil
 import signal
 import socket
@@ -26,6 +27,9 @@ os.environ.setdefault("HELIUM_COLD", "1")
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
 USER = "cloud_admin"
+# Every cluster of this process has this password, and every client brings it. The user's password file is never touched.
+PASSWORD = secrets.token_hex(12)
+os.environ |= {"HELIUM_ADMIN_PASSWORD": PASSWORD, "PGPASSWORD": PASSWORD, "PGPASSFILE": "/dev/null/pgpass"}
 
 # Where stock servers of other versions are: vNN/bin/postgres.
 PG_DISTRIB_DIR = pathlib.Path(subprocess.run([ROOT / "scripts" / "pg_versions", "--dir"], capture_output=True, text=True,
@@ -90,11 +94,16 @@ def wait_until(condition, timeout=30, what="the condition", interval=0.05):
         time.sleep(interval)
 
 
+_cluster_at = {}  # port: the cluster that got it last
+
+
 def http(method, port, path, body=None, timeout=60):
-    """One request; the JSON of a 2xx answer. Raises urllib.error.HTTPError otherwise."""
+    """One request, as the control plane; the JSON of a 2xx answer. Raises urllib.error.HTTPError otherwise."""
     data = json.dumps(body).encode() if body is not None else None
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data=data, method=method,
                                      headers={"Content-Type": "application/json"})
+    if port in _cluster_at and (token := _cluster_at[port].token()):
+        request.add_header("Authorization", f"Bearer {token}")
     with urllib.request.urlopen(request, timeout=timeout) as answer:
         text = answer.read().decode()
     try:
@@ -151,7 +160,8 @@ class HeliumError(Exception):
 
 
 class Cluster:
-    def __init__(self, folder, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN):
+    def __init__(self, folder, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
+                 auth=True):
         self.folder = pathlib.Path(folder)
         self.folder.mkdir(parents=True, exist_ok=True)
         self.repo = self.folder / ".helium"
@@ -159,6 +169,7 @@ class Cluster:
         self.run_as = list(run_as or [])  # a command prefix that changes the user
         self.expected_log = []
         self.first_port = free_port_block()
+        _cluster_at.update(dict.fromkeys(range(self.first_port, self.first_port + PORTS_PER_CLUSTER), self))
         self.pageserver_port = self.first_port
         self.pageserver_http = self.first_port + 1
         self.broker_port = self.first_port + 2
@@ -168,6 +179,7 @@ class Cluster:
         self.endpoint_port = self.first_port + 20
         self.endpoints = {}
         self.init_options = list(init_options)
+        self.auth_options = ["--no-pgpass"] if auth else ["--auth", "off"]
         if start:
             self.init()
             self.start()
@@ -207,7 +219,7 @@ class Cluster:
                 "--endpoint-port", str(self.endpoint_port)]
 
     def init(self):
-        return self.helium("init", *self.port_options(), *self.init_options)
+        return self.helium("init", *self.port_options(), *self.auth_options, *self.init_options)
 
     def start(self):
         """Storage alone: tests start their endpoints themselves."""
@@ -284,6 +296,11 @@ class Cluster:
         self.wait_for_attach()
 
     # --- HTTP
+
+    def token(self, holder="control"):
+        """That of "endpoint-main", "safekeeper-1", …; None with authentication off."""
+        with contextlib.suppress(FileNotFoundError):
+            return re.search(r"^token (\S+)$", (self.repo / "keys" / "holders" / holder).read_text(), re.M).group(1)
 
     def pageserver(self, method, path, body=None, **options):
         return http(method, self.pageserver_http, path, body, **options)
@@ -418,7 +435,7 @@ class Endpoint:
     # --- SQL
 
     def dsn(self, database="postgres"):
-        return f"host=127.0.0.1 port={self.pg_port} user={self.user} dbname={database} connect_timeout=10"
+        return f"host=127.0.0.1 port={self.pg_port} user={self.user} password={PASSWORD} dbname={database} connect_timeout=10"
 
     def connect(self, database="postgres", autocommit=True):
         return psycopg.connect(self.dsn(database), autocommit=autocommit)

@@ -15,7 +15,7 @@ AS_USER = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"] 
 def connection_string(cluster, timeline_id, safekeeper=1, application_name=None, **settings):
     """For tools and for primary_conninfo: which timeline is meant travels in the options."""
     options = {"tenant_id": cluster.tenant_id, "timeline_id": timeline_id} | settings
-    text = (f"host=127.0.0.1 port={cluster.safekeeper_port + safekeeper - 1} user={USER} "
+    text = (f"host=127.0.0.1 port={cluster.safekeeper_port + safekeeper - 1} user={USER} password={cluster.token()} "
             "options='" + " ".join(f"-c {name}={value}" for name, value in options.items()) + "'")
     return text + (f" application_name={application_name}" if application_name else "")
 

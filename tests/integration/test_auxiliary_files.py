@@ -14,7 +14,7 @@ import urllib.request
 import psycopg
 import pytest
 
-from harness import parse_lsn, pid_alive, wait_until
+from harness import PASSWORD, parse_lsn, pid_alive, wait_until
 
 LOGICAL = {"wal_level": "logical"}
 
@@ -271,7 +271,7 @@ def test_a_forged_message_changes_nothing_and_is_counted(cluster):
     cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint()
     endpoint.sql("SELECT pg_create_physical_replication_slot('mine', true)")
-    endpoint.sql("CREATE ROLE somebody LOGIN")
+    endpoint.sql(f"CREATE ROLE somebody LOGIN PASSWORD '{PASSWORD}'")
     dsn = endpoint.dsn().replace("user=cloud_admin", "user=somebody")
     sent = 0
     with psycopg.connect(dsn, autocommit=True) as connection:

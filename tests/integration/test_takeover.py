@@ -5,14 +5,13 @@ import json
 import os
 import shutil
 import signal
-import socket
-import struct
 import tempfile
 import time
 
 import psycopg
 import pytest
 
+from by_hand import Push
 from harness import PG_BIN, pid_alive, wait_until
 
 
@@ -170,38 +169,14 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
     assert second.sql("SELECT who FROM t") == [("second",)]
 
 
-def take_one_vote(cluster, safekeeper, term):
-    """As a compute that wants the timeline, and dies behind its first vote (docs/protocols/wal_commit.md)."""
-    with socket.create_connection(("127.0.0.1", cluster.safekeeper_port + safekeeper - 1), timeout=10) as push:
-        def answer():
-            kind, size = struct.unpack("!cI", push.recv(5, socket.MSG_WAITALL))
-            return kind, push.recv(size - 4, socket.MSG_WAITALL) if size > 4 else b""
-
-        def say(message):
-            push.sendall(b"d" + struct.pack("!I", len(message) + 4) + message)
-            return answer()[1]
-
-        options = f"-c tenant_id={cluster.tenant_id} -c timeline_id={cluster.main_id}"
-        startup = struct.pack("!I", 3 << 16) + b"user\0test\0options\0" + options.encode() + b"\0\0"
-        push.sendall(struct.pack("!I", len(startup) + 4) + startup)
-        while answer()[0] != b"Z":
-            pass
-        command = b"START_WAL_PUSH\0"
-        push.sendall(b"Q" + struct.pack("!I", len(command) + 4) + command)
-        assert answer()[0] == b"W"
-        proposer, timeline = bytes(range(16)), bytes.fromhex(cluster.tenant_id + cluster.main_id)
-        generation = say(b"g" + struct.pack("<II", 2, 0) + proposer + timeline + struct.pack("<IQ", 15, 0))[5:9]
-        vote = say(b"v" + generation + struct.pack("<Q", term) + proposer)
-        assert vote[:1] == b"V" and vote[13] == 1, vote
-
-
+@pytest.mark.auth_off
 def test_a_dead_take_over_and_a_dead_safekeeper_stop_commits_for_seconds_only(cluster):
     """Two of three safekeepers live, and one of these has promised its vote to nobody any more."""
     cluster.expect_log(".")
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     agent, postgres = endpoint.agent_pid, endpoint.status()["postgres_pid"]
-    take_one_vote(cluster, 3, 9)
+    assert Push(cluster, "", safekeeper=3).vote(9)  # as a compute that dies behind its first vote
     endpoint.sql("INSERT INTO t VALUES (2)")
     assert endpoint.status()["postgres_pid"] == postgres
     cluster.kill("sk2")

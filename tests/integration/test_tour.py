@@ -28,6 +28,16 @@ def expect(output, pattern):
 
 
 def tour(cluster):
+    """With a random password, which clients find in the password file."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("HELIUM_ADMIN_PASSWORD")
+        patch.delenv("PGPASSWORD")
+        patch.setenv("PGPASSFILE", str(cluster.folder / "pgpass"))
+        cluster.auth_options = []
+        walk(cluster)
+
+
+def walk(cluster):
     ports = cluster
     shown = re.escape(".helium")
     expect(cluster.init(),

@@ -54,7 +54,7 @@ def check_prev_links(lines):
 
 
 def connection_string(cluster, timeline_id):
-    return (f"host=127.0.0.1 port={cluster.safekeeper_port} user=cloud_admin "
+    return (f"host=127.0.0.1 port={cluster.safekeeper_port} user=cloud_admin password={cluster.token()} "
             f"options='-c tenant_id={cluster.tenant_id} -c timeline_id={timeline_id}'")
 
 
@@ -151,6 +151,7 @@ def test_a_replication_connection_without_a_timeline_is_refused(cluster, folder)
     target = folder / "received"
     target.mkdir()
     result = subprocess.run([PG_BIN / "pg_receivewal", "-D", target, "--no-loop", "-d",
-                             f"host=127.0.0.1 port={cluster.safekeeper_port} user=x"], capture_output=True, text=True, timeout=30)
+                             f"host=127.0.0.1 port={cluster.safekeeper_port} user=x password={cluster.token()}"],
+                            capture_output=True, text=True, timeout=30)
     assert result.returncode != 0
     assert "timeline" in result.stderr, result.stderr

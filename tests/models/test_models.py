@@ -69,3 +69,16 @@ def test_a_change_of_members_loses_nothing(tmp_path):
 def test_a_broken_rule_of_membership_is_found(tmp_path, model, bug, bounds):
     errors, _ = search(tmp_path, model, f"BUG_{bug}", bounds)
     assert errors == 1
+
+
+def test_no_start_takes_the_timeline_from_a_later_one(tmp_path):
+    errors, states = search(tmp_path, "start_terms.pml")
+    assert errors == 0
+    assert states > 10_000
+
+
+@pytest.mark.parametrize("bug", ["VOTE_OF_ANY_START", "ELECTED_OF_ANY_START", "APPEND_OF_ANY_START", "START_NOT_ABOVE_STORAGE",
+                                 "NEWCOMER_FORGETS_PROMISES"])
+def test_a_broken_rule_of_starts_is_found(tmp_path, bug):
+    errors, _ = search(tmp_path, "start_terms.pml", f"BUG_{bug}")
+    assert errors == 1

@@ -100,7 +100,7 @@ class Run:
             (distrib / f"v{self.args.pg_version}").symlink_to(bin_dir.parent)
             init += ["--pg-distrib-dir", str(distrib)]
         self.installation = suites.Installation(bin_dir, self.args.drivers)
-        self.cluster = harness.Cluster(self.work / "cluster", init_options=init, tenant=False)
+        self.cluster = harness.Cluster(self.work / "cluster", init_options=init, tenant=False, auth=False)  # suites log in as any role
         self.cluster.create_tenant("--pg-version", str(self.args.pg_version))
         settings = SETTINGS | {"full_page_writes": self.args.full_page_writes, "wal_compression": self.args.wal_compression}
         self.endpoint = self.cluster.endpoint(settings=settings | (CACHE_SETTINGS if self.is_about_cache else {}), start=False)

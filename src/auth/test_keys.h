@@ -1,0 +1,27 @@
+// For tests: a keyring in a folder of its own. When it ends, authentication is off again in this process.
+
+#pragma once
+
+#include "auth/identity.h"
+#include "auth/keyring.h"
+
+namespace helium::auth {
+
+struct TestKeys {
+  TestKeys() { Keyring::create(folder, "password").value(); }
+  ~TestKeys() {
+    adopt_credentials("").value();
+    std::filesystem::remove_all(folder);
+  }
+  Keyring open() const { return Keyring::open(folder).value(); }
+  void become(const Claims& claims) const { adopt_credentials(open().issue("test", claims).value()).value(); }
+  std::string token(const Claims& claims) const { return sign_token(open().state().signer, claims); }
+  void rotate() const {
+    open().begin_rotation().value();
+    open().end_rotation().value();
+  }
+
+  const std::filesystem::path folder = std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
+};
+
+}  // namespace helium::auth

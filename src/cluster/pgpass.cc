@@ -1,0 +1,72 @@
+#include "cluster/pgpass.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <pwd.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <sstream>
+#include <thread>
+
+#include "io/durable_file.h"
+
+namespace helium::cluster {
+namespace {
+
+std::string pgpass_field(std::string_view text) {
+  std::string field;
+  for (const char c : text) field += c == ':' || c == '\\' ? std::string{'\\', c} : std::string{c};
+  return field;
+}
+
+std::string with_entry(const std::string& pgpass, std::string_view host, uint16_t port, std::string_view password) {
+  const std::string where = fmt::format("{}:{}:*:cloud_admin:", pgpass_field(host), port), ours = where + pgpass_field(password);
+  std::string changed = ours + "\n";
+  std::istringstream lines(pgpass);
+  for (std::string line; std::getline(lines, line);) {
+    if (line == ours) return pgpass;
+    if (!line.starts_with(where)) changed += line + "\n";
+  }
+  return changed;
+}
+
+}  // namespace
+
+std::filesystem::path pgpass_file() {
+  if (const char* file = std::getenv("PGPASSFILE"); file != nullptr && *file != '\0') return file;
+  const char* home = std::getenv("HOME");
+  passwd entry, *user = nullptr;
+  char texts[4096];
+  if (home == nullptr || *home == '\0')
+    home = ::getpwuid_r(::geteuid(), &entry, texts, sizeof texts, &user) == 0 && user ? user->pw_dir : "/";
+  return std::filesystem::path(home) / ".pgpass";
+}
+
+std::string with_admin_password(const std::string& pgpass, const HostPort& endpoint, std::string_view password) {
+  std::string text = pgpass;
+  for (const char* host : {"localhost", "127.0.0.1", endpoint.host.c_str()}) text = with_entry(text, host, endpoint.port, password);
+  return text;
+}
+
+Status put_admin_password(const std::filesystem::path& pgpass, const HostPort& endpoint, std::string_view password) {
+  std::error_code error;
+  const std::filesystem::path file =
+      std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass, error), error);  // a link stays
+  if (error) return fail_errno("find it", error.value());
+  HELIUM_ASSIGN(const Fd folder, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
+  // Whoever may read the folder can lock it for ever.
+  for (int ms = 0; ms < 1000 && ::flock(folder.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  std::string before;
+  if (struct stat status {}; ::lstat(file.c_str(), &status) == 0) {
+    if (!S_ISREG(status.st_mode) || status.st_uid != ::geteuid())
+      return fail(ErrorCode::kInvalid, "it is no plain file of this user");
+    HELIUM_ASSIGN(before, read_text_file(file));
+  }
+  const std::string after = with_admin_password(before, endpoint, password);
+  return after == before ? Status() : write_durable(file, as_bytes(after));
+}
+
+}  // namespace helium::cluster

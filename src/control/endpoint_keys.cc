@@ -1,0 +1,60 @@
+#include "control/endpoint_keys.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cluster/keys.h"
+#include "cluster/output.h"
+#include "cluster/pgpass.h"
+#include "io/durable_file.h"
+#include "wire/term_range.h"
+
+namespace helium::control {
+namespace {
+
+std::string holder_of_endpoint(const std::string& name) { return "endpoint-" + name; }
+
+uint64_t latest_start_at_safekeepers(const ClusterConfig& config, const TenantTimelineId& id) {
+  const TenantConfig* tenant = config.find_tenant(id.tenant);
+  const TimelineConfig* timeline = tenant ? tenant->find_timeline(id.timeline) : nullptr;
+  if (timeline == nullptr) return 0;
+  uint64_t term = 0;
+  for (const SafekeeperTimeline& member : ask_safekeepers(config, timeline->members, id)) term = std::max(term, member.term);
+  return term / wire::kTermsPerStart;
+}
+
+}  // namespace
+
+Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
+  if (!cluster.config.auth) return {};
+  auth::Claims claims{endpoint.writes() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
+  const uint64_t seen = endpoint.writes() ? latest_start_at_safekeepers(cluster.config, claims.timeline) : 0;
+  HELIUM_ASSIGN(const auth::Keyring keys, open_keys(cluster));
+  HELIUM_ASSIGN(claims.number, keys.next_start(seen));
+  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(holder_of_endpoint(endpoint.name), claims));
+  argv.insert(argv.end(), {"--credentials", file.string()});
+  if (!cluster.config.pgpass) return {};
+  const Status put = put_admin_password(pgpass_file(), {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
+  if (!put)
+    tell("warning: the password is not in '{}' ({}): 'helium auth password' shows it", pgpass_file().string(),
+         put.error().message);
+  return {};
+}
+
+Result<auth::Pass> agent_pass(const Cluster& cluster, const std::string& name) {
+  if (!cluster.config.auth) return auth::Pass();
+  struct stat folder {};
+  if (::stat(cluster.endpoint_files(name).folder.c_str(), &folder) != 0) return fail_errno("look at the endpoint's folder", errno);
+  HELIUM_ASSIGN(const auth::Keyring lock, open_keys(cluster));
+  const Result<auth::Credentials> its =
+      auth::decode_credentials(read_text_file(credentials_file(cluster, holder_of_endpoint(name))).value_or(""));
+  if (!its)
+    return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{0}' has no credentials: 'helium endpoint restart {0}'", name));
+  return auth::Pass{its->token, folder.st_uid};
+}
+
+void forget_credentials(const Cluster& cluster, const std::string& name) {
+  if (cluster.config.auth) ::unlink(credentials_file(cluster, holder_of_endpoint(name)).c_str());
+}
+
+}  // namespace helium::control

@@ -1,0 +1,76 @@
+// Workers: the threads of an HTTP server. A connection keeps one for as long as its client likes, so who finds none idle gets a
+// new one: slow clients delay nobody. Beyond kMost, or when the system has none, connections wait. All but kLeast end when idle.
+//
+// Safe from any thread. The destructor waits until all is done.
+
+#pragma once
+
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+
+#include "base/thread.h"
+
+namespace helium::http {
+
+class Workers {
+ public:
+  static constexpr size_t kLeast = 2, kMost = 512;
+
+  Workers() {
+    const std::lock_guard lock(shared_->mutex);
+    for (size_t i = 0; i < kLeast; ++i) add_thread();
+  }
+  ~Workers() {
+    std::unique_lock lock(shared_->mutex);
+    shared_->stopping = true;
+    shared_->changed.notify_all();
+    shared_->changed.wait(lock, [this] { return shared_->threads == 0; });
+  }
+
+  void run(std::function<void()> task) {
+    const std::lock_guard lock(shared_->mutex);
+    shared_->tasks.push_back(std::move(task));
+    if (shared_->threads < std::min(shared_->busy + shared_->tasks.size(), kMost)) add_thread();
+    shared_->changed.notify_one();
+  }
+
+ private:
+  struct Shared {
+    std::mutex mutex;
+    std::condition_variable changed;
+    std::deque<std::function<void()>> tasks;
+    size_t threads = 0, busy = 0;
+    bool stopping = false;
+
+    void work() {
+      std::unique_lock lock(mutex);
+      while (true) {
+        changed.wait(lock, [this] { return stopping || !tasks.empty() || threads - busy > kLeast; });
+        if (tasks.empty()) break;
+        const std::function<void()> task = std::move(tasks.front());
+        tasks.pop_front();
+        ++busy;
+        lock.unlock();
+        task();
+        lock.lock();
+        --busy;
+      }
+      --threads;
+      changed.notify_all();
+    }
+  };
+
+  void add_thread() {
+    Result<std::thread> thread = start_thread([shared = shared_] { shared->work(); });
+    if (!thread) return;
+    thread->detach();
+    ++shared_->threads;
+  }
+
+  const std::shared_ptr<Shared> shared_ = std::make_shared<Shared>();
+};
+
+}  // namespace helium::http

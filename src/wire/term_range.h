@@ -1,0 +1,42 @@
+// A start owns its terms: the compute whose token has start number n speaks in terms n * 2^24 to (n + 1) * 2^24 - 1, and in no
+// other. So a later start is a higher term, whatever an earlier one does. Pure. docs/protocols/wal_commit.md.
+
+#pragma once
+
+#include <string>
+#include <variant>
+
+#include "base/planted_bugs.h"
+#include "wire/term_limits.h"
+#include "wire/wal_commit.h"
+
+namespace helium::wire {
+
+inline constexpr uint64_t kTermsPerStart = uint64_t{1} << 24;
+// A vote request for it only asks what an acceptor's log is.
+inline constexpr uint64_t kQuestionTerm = 1;
+
+struct TermRange {
+  uint64_t begin = 0;  // as it is made: all, for without authentication nobody owns any
+  uint64_t end = UINT64_MAX;
+
+  static TermRange of_start(uint64_t start) { return {start * kTermsPerStart, (start + 1) * kTermsPerStart}; }
+  bool is_all() const { return *this == TermRange(); }
+  bool contains(uint64_t term) const { return begin <= term && term < end; }
+  Status check(uint64_t term) const {
+    if (contains(term)) return {};
+    return fail(ErrorCode::kInvalid, "term " + std::to_string(term) + " is refused: it is not one of this token's start");
+  }
+  friend bool operator==(const TermRange&, const TermRange&) = default;
+};
+
+// What an acceptor's host asks before the acceptor sees a proposer's message. Errors: kInvalid.
+inline Status check_owned(const TermRange& owned, const ProposerMessage& message) {
+  if (const auto* append = std::get_if<Append>(&message); append && !planted(Bug::kAppendOfAnyStart))
+    return owned.check(append->term);
+  if (const auto* won = std::get_if<Elected>(&message); won && !planted(Bug::kElectedOfAnyStart)) return owned.check(won->term);
+  const auto* vote = std::get_if<VoteRequest>(&message);
+  return vote && vote->term != kQuestionTerm && !planted(Bug::kVoteOfAnyStart) ? owned.check(vote->term) : Status();
+}
+
+}  // namespace helium::wire
