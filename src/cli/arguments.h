@@ -37,6 +37,11 @@ inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std:
   return group;
 }
 
+Status on_the_cluster(auto command, const auto& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  return command(cluster, options);
+}
+
 inline void add_mode(CLI::App* command, StopMode& mode) {
   command
       ->add_option_function<std::string>(
@@ -102,5 +107,7 @@ void add_cluster_commands(CommandLine& line);
 void add_safekeeper_commands(CommandLine& line);
 void add_pageserver_commands(CommandLine& line);
 void add_broker_commands(CommandLine& line);
+void add_front_options(CLI::App* init, ClusterConfig& config);
+void add_front_commands(CommandLine& line);
 
 }  // namespace helium::cli

@@ -46,7 +46,7 @@ void add_timeline_commands(CommandLine& line) {
   add_moment(command, "--ancestor-start-lsn", branch.moment);
   add_tenant_id(command, branch.tenant_id);
   command->add_option("--timeline-id", branch.timeline_id, "32 hex digits; a new one if not given");
-  command->callback([&line] { line.action = [] { return branch_timeline(branch); }; });
+  command->callback([&line] { line.action = [] { return on_the_cluster(branch_timeline, branch); }; });
 
   static std::string tenant_id;
   static bool as_json = false;

@@ -39,16 +39,19 @@ void add_cluster_commands(CommandLine& line) {
                       "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
                       "seconds after which a branch that nobody uses leaves the safekeepers' memory and disks");
+  add_front_options(command, init.config);
   add_budgets(command, init.pageserver, "all", "1GB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
-  command = add_command(line.app, "start", "start the storage daemons (broker, pageservers, safekeepers) and the endpoints that ran");
+  command =
+      add_command(line.app, "start",
+                  "start the storage daemons (broker, pageservers, safekeepers), the API, the proxy and the endpoints that ran");
   command->add_flag("--no-endpoints", without_endpoints, "only the storage daemons");
   command->callback([&line] { line.action = [] { return start_cluster(!without_endpoints); }; });
 
   static StopMode mode = StopMode::kFast;
-  command = add_command(line.app, "stop", "stop all endpoints and all storage daemons");
+  command = add_command(line.app, "stop", "stop all endpoints and all daemons");
   add_mode(command, mode);
   command->callback([&line] { line.action = [] { return stop_cluster(mode); }; });
 }

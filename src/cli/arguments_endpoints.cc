@@ -43,7 +43,7 @@ void add_endpoint_commands(CommandLine& line) {
       ->allow_extra_args(false);
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
-  command->callback([&line] { line.action = [] { return create_endpoint(create); }; });
+  command->callback([&line] { line.action = [] { return on_the_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
   command = add_command(*group, "set", "change an endpoint's settings and ports; in force from its next start on");

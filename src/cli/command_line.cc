@@ -2,6 +2,7 @@
 
 #include "cli/arguments.h"
 #include "cluster/suggest.h"
+#include "control/routes.h"
 
 namespace helium::cli {
 namespace {
@@ -89,11 +90,13 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 }  // namespace
 
 int run(int argc, char** argv) {
+  Cluster::on_change = publish_changes;
   CommandLine line;
   line.app.set_help_flag("-h,--help", "print this help");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION);
   line.app.require_subcommand(1);
   add_cluster_commands(line);
+  add_front_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);
   add_transfer_commands(line);

@@ -1,5 +1,5 @@
 // The commands of `helium`, one function each: they print what the user sees and return one-line errors.
-// main.cc turns arguments into these calls. Blocking; each call is one run of the program.
+// arguments_*.cc turn arguments into these calls. Blocking; each call is one run of the program.
 
 #pragma once
 
@@ -26,9 +26,12 @@ struct InitOptions {
   uint16_t safekeeper_http_port = 7676;
 };
 Status init_cluster(InitOptions options);
-// Storage, and the endpoints that ran when it ended.
+// Storage; then the control plane, the proxy, and the endpoints that ran when it ended.
 Status start_cluster(bool with_endpoints);
 Status stop_cluster(StopMode mode);
+Status cluster_status(bool as_json);
+// Of the control plane and the proxy, the one with this name, or both.
+Status start_front(Cluster& cluster, std::string_view only = "");
 
 struct TenantCreateOptions {
   std::string tenant_id;    // "": a new one
@@ -56,7 +59,10 @@ struct BranchOptions {
   std::string ancestor_branch_name = "main";
   Moment moment;
 };
-Status branch_timeline(const BranchOptions& options);
+Status branch_timeline(Cluster& cluster, const BranchOptions& options);
+// Writes a branch down, with its ancestor's roles, and makes it so. Call under the cluster's lock.
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point,
+                  std::optional<TimelineId> replaced = std::nullopt);
 Status list_timelines(const std::string& tenant_id, bool as_json);
 Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
 
@@ -105,7 +111,7 @@ struct EndpointCreateOptions {
   std::vector<std::string> backpressure;  // "received=64MB:512MB"
   std::string cache_size;                 // "1GB", "auto"
 };
-Status create_endpoint(const EndpointCreateOptions& options);
+Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options);
 struct EndpointSetOptions {
   std::string name;
   std::vector<std::string> settings;  // "name=value"

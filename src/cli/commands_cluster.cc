@@ -4,6 +4,7 @@
 
 #include "cli/commands.h"
 #include "cli/commands_transfer.h"
+#include "cluster/front.h"
 #include "cluster/keys.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
@@ -34,7 +35,7 @@ Status check_place(const Cluster& cluster) {
   for (fs::directory_iterator entry(cluster.folder(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename();
     const bool is_ours = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
-                         name == "keys" || name.starts_with("pageserver_");
+                         name == "keys" || name.starts_with("pageserver_") || name.starts_with("control.db");
     if (!is_ours) {
       return fail(ErrorCode::kExists, fmt::format("'{}' is no cluster and not empty (it holds '{}'): choose another folder with "
                                                   "HELIUM_REPO_DIR",
@@ -46,7 +47,7 @@ Status check_place(const Cluster& cluster) {
 
 // Daemons run in other folders than the user, and only warn of a store that refuses: mistakes are told here.
 Status prepare_object_store(ClusterConfig& config) {
-  for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file}) {
+  for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file, &config.proxy.tls_cert, &config.proxy.tls_key}) {
     if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
   }
   if (const StoreLocation location{config.object_store, config.s3}; !location.is_folder() || config.s3 != S3Access()) {
@@ -177,8 +178,10 @@ Status start_cluster(bool with_endpoints) {
   }
   clear_dead_imports(cluster);
   if (!with_endpoints) return first;
+  keep_first(first, start_front(cluster));
   std::vector<std::string> wanted;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    if (endpoint.service.sleeps_after_seconds() > 0 || !check_may_start(cluster, endpoint)) continue;  // its next client wakes it
     if (endpoint.wanted && !find_compute(cluster, endpoint)) wanted.push_back(endpoint.name);
   }
   keep_first(first, start_endpoints(cluster, wanted));
@@ -187,6 +190,9 @@ Status start_cluster(bool with_endpoints) {
 
 Status stop_cluster(StopMode mode) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  std::vector<Daemon> front = front_daemons(cluster);  // first: they would wake endpoints, and may have the lock
+  std::erase_if(front, [](const Daemon& each) { return !find_daemon(each); });
+  HELIUM_TRY(stop_daemons(front, mode));
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
   Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);

@@ -86,9 +86,8 @@ json listed_lsn(const Cluster& cluster, const Endpoint& endpoint, ComputeState s
 
 }  // namespace
 
-Status create_endpoint(const EndpointCreateOptions& options) {
+Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(check_name("endpoint", options.name));
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const fs::path folder = cluster.endpoints_folder() / options.name;
@@ -106,9 +105,8 @@ Status create_endpoint(const EndpointCreateOptions& options) {
   Endpoint endpoint;
   endpoint.name = options.name;
   endpoint.tenant = tenant->id;
-  endpoint.timeline = timeline->id;
-  endpoint.branch_name = timeline->branch_name;
-  endpoint.pg_version = timeline->pg_version;
+  endpoint.put_on(*timeline);
+  HELIUM_TRY(check_may_start(cluster, endpoint));
   HELIUM_TRY(choose_mode(cluster, options, *timeline, endpoint));
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
@@ -209,9 +207,10 @@ Status start_all_endpoints() {
 }
 
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
-  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_TRY(end_compute(cluster, name, mode));
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
   return destroy ? destroy_endpoint(cluster, name) : no_longer_want(cluster, name);
 }
 

@@ -8,7 +8,9 @@
 #include "cluster/names.h"
 #include "cluster/notice.h"
 #include "cluster/output.h"
+#include "control/branch_rules.h"
 #include "control/endpoints.h"
+#include "control/operation_store.h"
 #include "io/durable_file.h"
 #include "storage_client/pageserver_call.h"
 #include "storage_client/timelines.h"
@@ -30,6 +32,11 @@ Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const Te
                                                  endpoint.name, endpoint.branch_name));
   }
   return endpoints;
+}
+
+Status check_may_go(const Cluster& cluster, const TenantConfig& tenant, const TimelineConfig& branch) {
+  HELIUM_TRY(check_unprotected(branch));
+  return check_not_busy(cluster, tenant.id, &branch);
 }
 
 Status check_not_moving(const TenantConfig& tenant) {
@@ -85,6 +92,7 @@ Status delete_timeline_command(const BranchName& which) {
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
   const TenantTimelineId id{tenant->id, branch->id};
+  HELIUM_TRY(check_may_go(cluster, *tenant, *branch));
   std::vector<std::string> children;
   for (const TimelineConfig& each : tenant->timelines) {
     if (each.ancestor_id == id.timeline) children.push_back(each.branch_name);
@@ -151,6 +159,8 @@ Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
+  HELIUM_TRY(check_not_busy(cluster, id));
+  for (const TimelineConfig& timeline : tenant->timelines) HELIUM_TRY(check_unprotected(timeline));
   // What is half deleted can never arrive. The one that it was going to refuses what is still somebody else's.
   if (tenant->moving_to && !call_pageserver(cluster.config, "GET", tenant_path(id) + "/timeline")) tenant->arrive();
   if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
@@ -193,6 +203,7 @@ Status restore_timeline(const RestoreOptions& options) {
   const std::string& name = options.branch.name;
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.branch.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, name));
+  HELIUM_TRY(check_may_go(cluster, *tenant, *branch));
   const std::string parent = parent_name_of(*tenant, *branch), backup = free_name(*tenant, name, "old");
   if (options.to_parent && parent == name) {
     return fail(ErrorCode::kInvalid,
@@ -204,13 +215,15 @@ Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch, /*static_ones=*/false));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant->id, *from, options.moment));
-  HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, free_name(*tenant, name, "new"), point));
+  HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, free_name(*tenant, name, "new"), point, old_id));
 
   for (TimelineConfig& each : tenant->timelines) {
     if (each.ancestor_id == old_id) each.parent_name = parent_name_of(*tenant, each);
   }
   tenant->find_timeline(old_id)->branch_name = backup;
   TimelineConfig& now = *tenant->find_timeline(new_id);
+  std::swap(now.branch, tenant->find_timeline(old_id)->branch);
+  now.branch.reset_at = now.branch.updated_at = unix_millis();
   now.branch_name = name;
   now.parent_name = parent;
   HELIUM_TRY(cluster.store());

@@ -11,6 +11,9 @@
 #include "cli/text.h"
 #include "cluster/names.h"
 #include "cluster/output.h"
+#include "control/branch_rules.h"
+#include "control/catalog.h"
+#include "control/operation_store.h"
 #include "io/pg_distribution.h"
 #include "storage_client/broken.h"
 #include "storage_client/storage_api.h"
@@ -39,6 +42,7 @@ bool is_as_wanted(const TimelineConfig& timeline, const NewCluster& wanted) {
 // What an interrupted 'tenant create' left: the command goes on with it when it is repeated.
 TenantConfig* find_unfinished_tenant(ClusterConfig& config, const TenantCreateOptions& options) {
   for (TenantConfig& tenant : config.tenants) {
+    if (!tenant.project.name.empty()) continue;  // the API's
     if (tenant.timelines.size() != 1 || !is_as_wanted(tenant.timelines.front(), options.cluster)) continue;
     const bool is_wanted = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
     const bool has_id = options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
@@ -111,8 +115,9 @@ Status list_tenants(bool as_json) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
-  const auto troubled = troubled_tenants(cluster.config);
+  auto troubled = troubled_tenants(cluster.config);
   for (const TenantConfig& tenant : cluster.config.tenants) {
+    if (tenant.project.deleted) troubled[tenant.id] = {"deleted", "the API can recover it, until it is purged"};
     const bool is_default = cluster.config.default_tenant == tenant.id;
     std::set<int> versions;
     for (const TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
@@ -182,8 +187,22 @@ Status finish_interrupted_branch(Cluster& cluster, const TenantId& tenant_id, co
 
 }  // namespace
 
-Status branch_timeline(const BranchOptions& options) {
-  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point,
+                  std::optional<TimelineId> replaced) {
+  TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
+  if (tenant.project.deleted) return fail(kNotAllowed, "the tenant is deleted: recover it first, by the API");
+  const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
+  if (replaced != ancestor.id) HELIUM_TRY(check_may_have_children(ancestor));
+  HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, ancestor.id));
+  const bool may_differ = !point.exact || !check_not_busy(cluster, tenant.id, &ancestor);  // a password may be changing
+  TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor.offshoot(id.timeline, {std::nullopt, point.lsn, point.exact}));
+  timeline.branch_name = name;
+  HELIUM_TRY(inherit_catalog(cluster, tenant, timeline, catalog, may_differ, replaced));
+  HELIUM_TRY(cluster.store());
+  return finish_creation(cluster, id.tenant, id.timeline);
+}
+
+Status branch_timeline(Cluster& cluster, const BranchOptions& options) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
@@ -231,6 +250,12 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
               {"start_lsn", to_string(timeline.start_lsn)},
               {"ancestor_timeline_id", nullptr},
               {"state", timeline.creation ? "unfinished" : entries.back().is_archived ? "archived" : "active"}};
+    item["branch_id"] = timeline.branch.id;
+    if (!timeline.branch.is_listed()) {
+      const char* state = timeline.branch.deleted ? "deleted" : "snapshot";
+      item["state"] = state;
+      entries.back().name += fmt::format(" ({}: {})", state, timeline.branch.label);
+    }
     if (timeline.ancestor_id) item["ancestor_timeline_id"] = to_string(*timeline.ancestor_id);
     if (const auto found = broken.find(to_string(timeline.id)); found != broken.end()) item["broken"] = found->second;
     list.push_back(std::move(item));

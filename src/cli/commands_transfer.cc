@@ -1,4 +1,4 @@
-// An import may take hours, so it does not hold the cluster's lock, and config.json hears of it last. Until then its record is its
+// An import may take hours, so it does not hold the cluster's lock, and control.db hears of it last. Until then its record is its
 // folder at the pageserver, imports/TENANT-TIMELINE, which the command keeps locked.
 
 #include "cli/commands_transfer.h"

@@ -20,6 +20,30 @@ namespace fs = std::filesystem;
 
 constexpr auto kLockTimeout = std::chrono::seconds(30);
 
+void give_ids_and_times(ClusterConfig& config) {
+  const UnixMillis now = unix_millis();
+  for (TenantConfig& tenant : config.tenants) {
+    if (tenant.project.created_at == 0) tenant.project.created_at = tenant.project.updated_at = now;
+    for (TimelineConfig& timeline : tenant.timelines) {
+      if (timeline.branch.id.empty()) timeline.branch.id = readable_id("br", to_string(timeline.id));
+      if (timeline.branch.created_at == 0) timeline.branch.created_at = timeline.branch.updated_at = now;
+    }
+  }
+}
+
+// What a config.json of an earlier format has counts until the next store() has moved it; where that was cut short, control.db is
+// newer.
+void import_tenants(const ClusterConfig& in_file, ClusterConfig& config) {
+  if (config.tenants.empty() && config.deletions.empty()) {
+    config.default_tenant = in_file.default_tenant;
+    config.deletions = in_file.deletions;
+  }
+  for (const TenantConfig& tenant : in_file.tenants) {
+    if (config.find_tenant(tenant.id) == nullptr) config.tenants.push_back(tenant);
+  }
+  give_ids_and_times(config);
+}
+
 }  // namespace
 
 Result<Cluster> Cluster::at_default_place() {
@@ -60,18 +84,30 @@ Result<Fd> Cluster::take_lock() const {
       tell("Waiting for another helium command that works on '{}' ...", shown_);
       said = true;
     }
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));
+    std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 500));
   }
   return lock;
 }
 
 Status Cluster::load() {
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
-  Result<ClusterConfig> decoded = decode_config(text);
-  if (!decoded) {
-    return fail(std::move(decoded).error().context(fmt::format("read '{}/config.json'", shown_)));
+  if (text != file_text_ || text.empty()) {
+    Result<ClusterConfig> decoded = decode_config(text);
+    if (!decoded) return fail(std::move(decoded).error().context(fmt::format("read '{}/config.json'", shown_)));
+    in_file_ = std::move(*decoded);
+    file_text_ = text;
   }
-  config = std::move(*decoded);
+  HELIUM_TRY(open_state(has_earlier_format()));
+  staged_.clear();
+  std::vector<TenantConfig> room = std::move(config.tenants);  // copying into it allocates next to nothing
+  config = in_file_;
+  config.tenants = std::move(room);
+  HELIUM_TRY(state_->load(config));
+  if (has_earlier_format()) import_tenants(in_file_, config);
+  for (const TenantConfig& tenant : config.tenants) {
+    for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})
+      HELIUM_TRY(config.find_pageserver(id));
+  }
   set_own_cluster(identity());  // our requests name it from now on
   become_control(*this);
   return {};
@@ -84,9 +120,32 @@ Status Cluster::ensure_id() {
   return store();
 }
 
-Status Cluster::store() const {
+Status Cluster::open_state(bool may_create) {
+  if (state_ && state_->can_write()) return {};
+  auto opened = std::make_unique<StateStore>();
+  HELIUM_TRY(opened->open(folder_ / "control.db", may_create));
+  state_ = std::move(opened);
+  return {};
+}
+
+// control.db first: no tenant names a pageserver that has left, and none that is being imported is lost.
+Status Cluster::store() {
   may_die_here();
-  HELIUM_TRY(write_durable(config_file(), as_bytes(encode_config(config))));
+  if (!state_) {  // a new cluster, perhaps over what an interrupted init left
+    ClusterConfig left;
+    HELIUM_TRY(open_state(true));
+    HELIUM_TRY(state_->load(left));
+    if (!left.tenants.empty())
+      return fail(ErrorCode::kExists, fmt::format("'{}/control.db' has tenants: bring config.json back", shown_));
+  }
+  give_ids_and_times(config);
+  HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {})));
+  if (on_change != nullptr) on_change(*this, changes);
+  if (const std::string text = encode_config(config); text != file_text_) {
+    HELIUM_TRY(write_durable(config_file(), as_bytes(text)));
+    HELIUM_ASSIGN(in_file_, decode_config(text));
+    file_text_ = text;
+  }
   may_die_here();
   return {};
 }

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <filesystem>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -13,6 +14,7 @@
 #include "base/result.h"
 #include "cluster/config.h"
 #include "cluster/process.h"
+#include "cluster/state_store.h"
 #include "io/fd.h"
 
 namespace helium::cluster {
@@ -39,9 +41,16 @@ class Cluster {
   }
   // Held until the result is destroyed. kTimeout when another command keeps it.
   Result<Fd> take_lock() const;
-  // Writes `config` out, without taking the lock.
-  Status store() const;
+  // Writes what has changed of `config` since load(), and what was staged, without taking the lock. Tenants and branches that are
+  // new get their ids and times.
+  Status store();
   Status load();
+  bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }  // until the next store()
+  // Of a cluster that was loaded or stored.
+  StateStore& state() const { return *state_; }
+  void stage(Document document) { staged_.push_back(std::move(document)); }
+  // Called behind each commit of this process. Set it first thing in main.
+  static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
 
   DaemonFiles pageserver_files(uint64_t id) const;
   DaemonFiles safekeeper_files(uint64_t id) const;
@@ -65,9 +74,14 @@ class Cluster {
   Cluster(std::filesystem::path folder, std::string shown) : folder_(std::move(folder)), shown_(std::move(shown)) {}
 
   std::filesystem::path config_file() const { return folder_ / "config.json"; }
+  Status open_state(bool may_create);
 
   std::filesystem::path folder_;
   std::string shown_;
+  std::string file_text_;  // config.json as it was read, and what it says
+  ClusterConfig in_file_;
+  std::unique_ptr<StateStore> state_;
+  std::vector<Document> staged_;
 };
 
 // A program that was built beside this one. kNotFound says how to build it.

@@ -10,6 +10,11 @@
 #include "cluster/names.h"
 
 namespace helium::cluster {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key)
+
 namespace {
 
 using nlohmann::json;
@@ -23,20 +28,6 @@ template <typename T>
 T value_or_throw(Result<T> result) {
   if (!result) throw Malformed(result.error().message);
   return *std::move(result);
-}
-
-json encode_timeline(const TimelineConfig& timeline) {
-  json out{{"timeline_id", to_string(timeline.id)},   {"branch_name", timeline.branch_name},
-           {"start_lsn", to_string(timeline.start_lsn)}, {"pg_version", timeline.pg_version},
-           {"system_id", timeline.system_id},         {"generation", timeline.generation},
-           {"members", timeline.members},             {"confirmed_by", timeline.confirmed_by}};
-  if (timeline.ancestor_id) out["ancestor_timeline_id"] = to_string(*timeline.ancestor_id);
-  if (!timeline.parent_name.empty()) out["parent_name"] = timeline.parent_name;
-  if (const auto& creation = timeline.creation) {
-    json& order = out["creation"] = {{"ancestor_lsn", to_string(creation->ancestor_lsn)}, {"exact", creation->exact}};
-    if (creation->data_checksums) order["data_checksums"] = *creation->data_checksums;
-  }
-  return out;
 }
 
 TimelineConfig decode_timeline_config(const json& in) {
@@ -96,14 +87,6 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
   if (config.pageservers.empty()) throw Malformed("there is no pageserver");
-}
-
-json encode_tenant(const TenantConfig& tenant) {
-  json out{{"tenant_id", to_string(tenant.id)}, {"pageserver", tenant.pageserver}, {"timelines", json::array()}};
-  for (const TimelineConfig& timeline : tenant.timelines) out["timelines"].push_back(encode_timeline(timeline));
-  if (tenant.moving_to) out["moving_to"] = *tenant.moving_to;
-  if (!tenant.left_at.empty()) out["left_at"] = tenant.left_at;
-  return out;
 }
 
 TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
@@ -172,10 +155,12 @@ ClusterConfig decode_or_throw(const json& in) {
   }
   if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
+  config.control = in.value("control", config.control);
+  config.proxy = in.value("proxy", config.proxy);
   if (in.contains("default_tenant_id")) {
     config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
   }
-  for (const json& tenant : in.at("tenants")) config.tenants.push_back(decode_tenant(tenant, config));
+  for (const json& tenant : in.value("tenants", json::array())) config.tenants.push_back(decode_tenant(tenant, config));
   for (const json& deleted : in.value("deletions", json::array())) {
     config.deletions.push_back({value_or_throw(parse_tenant_id(deleted.at("tenant_id").get<std::string>())),
                                 value_or_throw(parse_timeline_id(deleted.at("timeline_id").get<std::string>()))});
@@ -285,6 +270,15 @@ TenantConfig* ClusterConfig::find_tenant(const TenantId& id) {
   return const_cast<TenantConfig*>(std::as_const(*this).find_tenant(id));
 }
 
+const TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) const {
+  const TenantConfig* tenant = find_tenant(id.tenant);
+  return tenant == nullptr ? nullptr : tenant->find_timeline(id.timeline);
+}
+
+TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) {
+  return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
+}
+
 std::string new_cluster_id() { return to_string(random_id<TenantId>()); }
 
 std::vector<SafekeeperConfig> make_safekeepers(uint64_t count, uint16_t first_pg_port, uint16_t first_http_port) {
@@ -308,6 +302,9 @@ std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig&
   for (const SafekeeperConfig& safekeeper : config.safekeepers) {
     ports.emplace_back(safekeeper.pg_port, fmt::format("safekeeper {}", safekeeper.id));
     ports.emplace_back(safekeeper.http_port, fmt::format("safekeeper {}'s HTTP", safekeeper.id));
+  }
+  for (const auto& [front, name] : {std::pair(config.control.listen, "the API"), {config.proxy.listen, "the proxy"}}) {
+    if (front.are_chosen) ports.insert(ports.end(), {{front.port, name}, {front.http_port, fmt::format("{}'s metrics", name)}});
   }
   return ports;
 }
@@ -347,7 +344,8 @@ std::string encode_config(const ClusterConfig& config) {
            {"pgpass", config.pgpass},
            {"check_redo", config.check_redo},
            {"object_store", config.object_store},
-           {"tenants", json::array()}};
+           {"control", config.control},
+           {"proxy", config.proxy}};
   advertise(out["storage_broker"], config.advertised_broker);
   for (const PageserverConfig& pageserver : config.pageservers) out["pageservers"].push_back(encode_pageserver(pageserver));
   for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
@@ -356,10 +354,6 @@ std::string encode_config(const ClusterConfig& config) {
   }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
-  if (config.default_tenant) out["default_tenant_id"] = to_string(*config.default_tenant);
-  for (const TenantConfig& tenant : config.tenants) out["tenants"].push_back(encode_tenant(tenant));
-  for (const TenantTimelineId& id : config.deletions)
-    out["deletions"].push_back({{"tenant_id", to_string(id.tenant)}, {"timeline_id", to_string(id.timeline)}});
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

@@ -1,8 +1,8 @@
-// What `helium` remembers about one cluster: addresses, tenants, branches. Stored in .helium/config.json.
+// What `helium` remembers about one cluster: addresses in .helium/config.json; tenants and branches in control.db.
 //
 // A daemon listens on `host` and its ports, and `helium` itself talks to it there. Other daemons may have to take another
 // way (address translation, a container's published ports, a proxy): then the daemon has an *advertised* address beside
-// it, and memberships, the broker and endpoint.json name that one. Set by editing config.json (README.md of this folder).
+// it, and memberships, the broker and endpoint.json name that one. Set by editing config.json (src/cli/README.md).
 //
 // Plain values. Encoding is JSON with a format_version; decode errors are kCorrupt and kTooNew.
 
@@ -18,12 +18,13 @@
 #include "base/ids.h"
 #include "base/lsn.h"
 #include "base/result.h"
+#include "cluster/project.h"
 #include "io/net.h"
 #include "store/location.h"
 
 namespace helium::cluster {
 
-inline constexpr int kConfigFormatVersion = 3;  // 1 had one pageserver; programs of 2 would pass `auth` over
+inline constexpr int kConfigFormatVersion = 3;  // 1 had one pageserver; 2 had the tenants, and no `auth`
 inline constexpr int kDefaultPgVersion = 15;
 
 // What a branch without an ancestor begins as: an empty PostgreSQL cluster.
@@ -85,10 +86,16 @@ struct TimelineConfig {
   std::vector<uint64_t> confirmed_by;  // members that have created it, and so are never told to again
   std::optional<Creation> creation;    // not done yet: start_lsn and system_id are not known
   std::string parent_name;             // where a reset or restore has made it differ from its ancestor's; its own: none
+  Branch branch{};
+  bool awaits_catalog = false;  // its roles are not yet as the API tells (control/catalog.h)
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // A branch comes into being at the safekeepers when its first endpoint starts. Nobody writes before a majority has it.
   bool has_wal() const { return confirmed_by.size() > members.size() / 2; }
+  // A branch of it, without a name: the same PostgreSQL cluster in another life.
+  TimelineConfig offshoot(const TimelineId& new_id, const Creation& order) const {
+    return {.id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = order};
+  }
 };
 
 struct TenantConfig {
@@ -97,6 +104,7 @@ struct TenantConfig {
   uint64_t pageserver = 1;            // that has it
   std::optional<uint64_t> moving_to;  // a migration has begun, and its computes have not all changed over
   std::set<uint64_t> left_at;         // other pageservers that may still have it on their disks
+  Project project{};
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   void begin_move(uint64_t to);  // in place of one that is unfinished
@@ -107,6 +115,29 @@ struct TenantConfig {
   const TimelineConfig* find_branch(std::string_view branch_name) const;
   TimelineConfig* find_timeline(const TimelineId& id);
   const TimelineConfig* find_timeline(const TimelineId& id) const;
+};
+
+// Where a daemon faces users; its status and metrics are at the cluster's `host`. Ports that nobody chose give way to other
+// programs.
+struct FrontPorts {
+  uint16_t port = 0, http_port = 0;
+  std::string host = "127.0.0.1";
+  bool are_chosen = false;
+  friend bool operator==(const FrontPorts&, const FrontPorts&) = default;
+};
+
+struct ControlConfig {
+  FrontPorts listen{7480, 7481};
+  uint32_t recovery_seconds = 7 * 86400;                                      // from a deletion by the API to the purge
+  uint32_t projects_max = 1000, branches_max = 10'000, endpoints_max = 2000;  // by the API; the last two of each project
+  friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
+};
+
+struct ProxyConfig {
+  FrontPorts listen{4432, 4433};
+  std::string domain = "helium.localhost";  // an endpoint's host is ID.DOMAIN
+  std::string tls_cert, tls_key;            // empty: it makes its own
+  friend bool operator==(const ProxyConfig&, const ProxyConfig&) = default;
 };
 
 struct ClusterConfig {
@@ -126,6 +157,8 @@ struct ClusterConfig {
   std::string object_store;        // a folder or s3://BUCKET/PREFIX; empty: object_store in the cluster's folder; "none": none
   S3Access s3;
   std::optional<uint64_t> keep_wal_mb, evict_idle_after;  // for the safekeepers; unset: what they do by themselves
+  ControlConfig control;
+  ProxyConfig proxy;
   std::optional<TenantId> default_tenant;
   std::vector<TenantConfig> tenants;
   std::vector<TenantTimelineId> deletions;  // that not all safekeepers have heard of
@@ -156,6 +189,8 @@ struct ClusterConfig {
   std::vector<uint64_t> active_safekeepers() const;
   TenantConfig* find_tenant(const TenantId& id);
   const TenantConfig* find_tenant(const TenantId& id) const;
+  TimelineConfig* find_timeline(const TenantTimelineId& id);
+  const TimelineConfig* find_timeline(const TenantTimelineId& id) const;
   void forget_tenant(TenantId id);
 };
 
@@ -170,6 +205,7 @@ std::optional<std::string> port_owner(const ClusterConfig& config, uint16_t port
 // kInvalid when two parts of the cluster would share a port; names both.
 Status check_ports_differ(const ClusterConfig& config);
 
+// Tenants, the default one and deletions are not encoded; those of an earlier format are decoded.
 std::string encode_config(const ClusterConfig& config);
 Result<ClusterConfig> decode_config(std::string_view text);
 

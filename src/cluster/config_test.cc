@@ -40,12 +40,13 @@ ClusterConfig sample() {
 }
 
 TEST(Config, RoundTrip) {
-  const ClusterConfig config = sample();
+  ClusterConfig config = sample();
+  config.forget_tenant(config.tenants[0].id);  // those are control.db's
+  config.control = {{1, 2, "0.0.0.0", true}, 3, 4, 5, 6};
+  config.proxy = {{7, 8}, "db.example", "/cert", "/key"};
   const Result<ClusterConfig> decoded = decode_config(encode_config(config));
   ASSERT_TRUE(decoded) << decoded.error().message;
   EXPECT_EQ(*decoded, config);
-  EXPECT_TRUE(decoded->tenants[0].timelines[0].has_wal());
-  EXPECT_FALSE(decoded->tenants[0].timelines[1].has_wal());
 }
 
 TEST(Config, AClusterOfAnEarlierReleaseHasNoIdYet) {
@@ -65,14 +66,6 @@ TEST(Config, TheOnePageserverOfFormat1HasAllTenants) {
   ASSERT_TRUE(decoded) << decoded.error().message;
   EXPECT_EQ(decoded->pageserver_of(decoded->tenants.at(0).id), (PageserverConfig{7, 3, 4, HostPort{"there", 5}, "1GB", ""}));
   EXPECT_EQ(decoded->last_pageserver_id, 7u);
-}
-
-TEST(Config, ATenantAtAPageserverThatIsNotThereIsAnError) {
-  ClusterConfig config = sample();
-  config.pageservers.pop_back();
-  const Result<ClusterConfig> decoded = decode_config(encode_config(config));
-  ASSERT_FALSE(decoded);
-  EXPECT_THAT(decoded.error().message, HasSubstr("no pageserver 3"));
 }
 
 TEST(Config, ANewPageserverHasANewIdAndIsAmongTheEmptiest) {

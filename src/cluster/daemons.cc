@@ -1,6 +1,7 @@
 #include "cluster/daemons.h"
 
 #include <fmt/format.h>
+#include <poll.h>
 #include <signal.h>
 
 #include <algorithm>
@@ -35,6 +36,7 @@ struct Started {
 };
 
 constexpr auto kDaemonSilence = std::chrono::seconds(1);  // longer waits are announced
+constexpr int kNewsIntervalMs = 500;  // so often one that says when it is ready is asked what it waits for
 constexpr int kPortAttempts = 3;
 
 Status wait_for_ports(const Daemon& daemon) {
@@ -68,7 +70,7 @@ Result<Started> launch(const Daemon& daemon) {
 // The line that a program which cannot go on says at its end ("compute_ctl: …"): the log before it adds nothing. Empty when
 // it says more than a line.
 std::string last_words(const std::string& tail) {
-  for (const char* program : {"compute_ctl", "pageserver", "safekeeper", "storage_broker"}) {
+  for (const char* program : {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
     const std::string begin = fmt::format("  {}: ", program);
     const size_t at = tail.starts_with(begin) ? 0 : tail.rfind("\n" + begin);
     if (at == std::string::npos) continue;
@@ -222,13 +224,14 @@ std::optional<pid_t> find_daemon(const Daemon& daemon) {
 
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
                         uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
-                        std::string (*waits_for)(const std::string& body)) {
+                        std::string (*waits_for)(const std::string& body), const Fd& ready_pipe) {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
   auto pause = std::chrono::milliseconds(1);
   bool said = false;
   WaitNews wait_news;
   while (true) {
+    if (pollfd word{ready_pipe.get(), POLLIN, 0}; ready_pipe) ::poll(&word, 1, kNewsIntervalMs);
     const Result<std::string> answer = http::expect_ok(http::request(status, "GET", "/v1/status", "", std::chrono::seconds(2)));
     const Readiness readiness = answer ? is_ready(*answer) : Readiness::kNotYet;
     if (readiness == Readiness::kReady && !has_exited(pid)) return {};

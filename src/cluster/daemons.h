@@ -57,6 +57,6 @@ Status print_daemon_status(const Daemon& daemon);
 enum class Readiness { kNotYet, kReady, kFailed };
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
                         uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
-                        std::string (*waits_for)(const std::string& body) = nullptr);
+                        std::string (*waits_for)(const std::string& body) = nullptr, const Fd& ready_pipe = {});
 
 }  // namespace helium::cluster

@@ -38,6 +38,12 @@ Status check_name(std::string_view what, std::string_view name) {
   return {};
 }
 
+Status check_label(std::string_view what, std::string_view name, size_t bytes_max) {
+  const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };
+  if (!trim(name).empty() && name.size() <= bytes_max && std::ranges::none_of(name, is_control)) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("bad {} name: use 1 to {} bytes, and no control characters", what, bytes_max));
+}
+
 Result<std::pair<std::string, std::string>> parse_setting(std::string_view text) {
   const size_t equals = text.find('=');
   if (equals == std::string_view::npos) {

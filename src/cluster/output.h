@@ -7,12 +7,17 @@
 #include <cstdio>
 #include <utility>
 
+#include "base/log.h"
 #include "base/result.h"
 
 namespace helium::cluster {
 
+// A daemon sets it first thing in main: then all of this goes to its log.
+inline bool speaks_to_log = false;
+
 template <typename... Args>
 void say(fmt::format_string<Args...> format, Args&&... args) {
+  if (speaks_to_log) return log::info(fmt::format(format, std::forward<Args>(args)...));
   fmt::print(stdout, "{}\n", fmt::format(format, std::forward<Args>(args)...));
   std::fflush(stdout);
 }
@@ -20,6 +25,7 @@ void say(fmt::format_string<Args...> format, Args&&... args) {
 // Progress, for people: on stderr, so that what a command answers stays by itself.
 template <typename... Args>
 void tell(fmt::format_string<Args...> format, Args&&... args) {
+  if (speaks_to_log) return log::info(fmt::format(format, std::forward<Args>(args)...));
   fmt::print(stderr, "{}\n", fmt::format(format, std::forward<Args>(args)...));
 }
 

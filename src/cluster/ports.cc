@@ -1,6 +1,7 @@
 #include "cluster/ports.h"
 
 #include <fmt/format.h>
+#include <netinet/in.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,7 +21,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::array<std::string_view, 5> kOurPrograms{"storage_broker", "pageserver", "safekeeper", "compute_ctl", "postgres"};
+constexpr std::array<std::string_view, 7> kOurPrograms{"helium_control", "helium_proxy", "storage_broker", "pageserver",
+                                                       "safekeeper",     "compute_ctl",  "postgres"};
 constexpr auto kOurPatience = std::chrono::seconds(3);  // one that is just ending
 constexpr auto kConnectionPatience = std::chrono::seconds(10);
 constexpr auto kPortSilence = std::chrono::seconds(1);
@@ -84,6 +86,15 @@ std::chrono::seconds patience_with(const std::optional<PortUser>& user) {
   return is_foreign ? std::chrono::seconds(0) : kOurPatience;
 }
 
+// Far quicker than the kernel's table of sockets. A socket that does not listen is in the way of no server that starts meanwhile.
+bool may_have_listener(uint16_t port) {
+  const Fd probe(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int one = 1;
+  ::setsockopt(probe.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+  const sockaddr_in any{.sin_family = AF_INET, .sin_port = htons(port)};
+  return ::bind(probe.get(), reinterpret_cast<const sockaddr*>(&any), sizeof(any)) != 0;
+}
+
 std::string link_target(pid_t pid, const char* link) {
   std::error_code error;
   return fs::read_symlink(fmt::format("/proc/{}/{}", pid, link), error).string();
@@ -137,6 +148,7 @@ Status wait_for_port(const HostPort& address, std::string_view purpose, std::str
 
 std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& files, uint16_t port) {
   if (const std::optional<pid_t> pid = running_pid(files.pid_file)) return pid;
+  if (!may_have_listener(port)) return std::nullopt;
   const std::optional<PortUser> user = find_port_user(port);
   if (!user || !user->listens || user->pid == 0) return std::nullopt;
   std::error_code error;

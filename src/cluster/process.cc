@@ -17,9 +17,11 @@
 #include <cstring>
 #include <ctime>
 #include <fstream>
+#include <mutex>
 #include <thread>
 
 #include "base/log_file.h"
+#include "base/readiness.h"
 #include "cluster/failpoint.h"
 #include "cluster/output.h"
 #include "io/durable_file.h"
@@ -117,7 +119,30 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
 struct DaemonPaths {
   const char* folder;
   const char* pid_file;
+  char* const* environment;
+  int ready_fd;  // or -1
 };
+
+std::mutex spawned_mutex;
+std::vector<pid_t> spawned;
+
+std::vector<char*> c_strings(const std::vector<std::string>& texts) {
+  std::vector<char*> pointers;
+  for (const std::string& text : texts) pointers.push_back(const_cast<char*>(text.c_str()));
+  pointers.push_back(nullptr);
+  return pointers;
+}
+
+std::vector<std::string> daemon_environment(const DaemonFiles& files, const Fd& ready) {
+  std::vector<std::string> variables{
+      fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // it keeps it small
+  if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
+  for (char** each = environ; *each != nullptr; ++each) {
+    const std::string_view text = *each;
+    if (!text.starts_with(kLogFileVariable) && !text.starts_with("HELIUM_CLI_DIES_AT_STEP")) variables.emplace_back(text);
+  }
+  return variables;
+}
 
 // Pid files need not survive a power loss: no process does.
 Status write_small_file(const fs::path& path, std::string_view content) {
@@ -184,7 +209,8 @@ bool take_pid_file(const char* path) {
   // Nothing of ours may live on in a daemon: a pipe of the caller's shell would never see its end. But the cluster's lock
   // stays with us until then: should our parent die, the next command sees us with our pid file, not on the way to it.
   syscall(SYS_close_range, 3U, ~0U, CLOSE_RANGE_CLOEXEC);
-  if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execv(argv[0], argv);
+  if (paths.ready_fd >= 0) fcntl(paths.ready_fd, F_SETFD, 0);
+  if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execve(argv[0], argv, paths.environment);
   const int error = errno;
   [[maybe_unused]] const ssize_t written = write(report, &error, sizeof(error));
   _exit(127);
@@ -221,21 +247,22 @@ void remove_pid_file(const fs::path& pid_file) {
 
 }  // namespace
 
-Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input) {
+Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
   HELIUM_ASSIGN(const Fd log, open_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
-  ::setenv(kLogFileVariable, fs::absolute(files.log_file).c_str(), 1);  // it keeps its log small
   HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
   const Fd report_in(ends[0]);
   Fd report_out(ends[1]);
+  Fd ready_out;
+  if (ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) std::tie(*ready, ready_out) = std::pair(Fd(ends[0]), Fd(ends[1]));
+  const std::vector<std::string> variables = daemon_environment(files, ready_out);
+  const std::vector<char*> environment = c_strings(variables);
 
-  std::vector<char*> arguments;
-  for (const std::string& argument : argv) arguments.push_back(const_cast<char*>(argument.c_str()));
-  arguments.push_back(nullptr);
+  const std::vector<char*> arguments = c_strings(argv);
   const std::string folder = files.folder.string();
   const std::string pid_file = files.pid_file.string();
-  const DaemonPaths paths{folder.c_str(), pid_file.c_str()};
+  const DaemonPaths paths{folder.c_str(), pid_file.c_str(), environment.data(), ready_out.get()};
 
   may_die_here();
   const pid_t pid = fork();
@@ -252,7 +279,13 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
     }
     return fail(ErrorCode::kIo, fmt::format("run '{}': {}", argv[0], std::strerror(error)));
   }
-  return pid;
+  const std::lock_guard lock(spawned_mutex);
+  return spawned.emplace_back(pid);
+}
+
+void reap_daemons() {
+  const std::lock_guard lock(spawned_mutex);
+  std::erase_if(spawned, [](pid_t pid) { return waitpid(pid, nullptr, WNOHANG) != 0; });
 }
 
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
@@ -261,17 +294,17 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   const Fd error_in(ends[0]);
   Fd error_out(ends[1]);
   // Small enough for memory, and no pipe that both sides could wait on.
-  const Fd stdin_file(memfd_create("input", MFD_CLOEXEC));
-  if (!stdin_file) return fail_errno("make a file in memory", errno);
+  const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
+  if (!stdin_file || !stdout_file) return fail_errno("make a file in memory", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
-  std::vector<char*> arguments;
-  for (const std::string& argument : argv) arguments.push_back(const_cast<char*>(argument.c_str()));
-  arguments.push_back(nullptr);
+  const std::vector<char*> arguments = c_strings(argv);
   const pid_t pid = fork();
   if (pid < 0) return fail_errno("fork", errno);
   if (pid == 0) {
     dup2(stdin_file.get(), STDIN_FILENO);
     dup2(error_out.get(), STDERR_FILENO);
+    dup2(stdout_file.get(), STDOUT_FILENO);
+    syscall(SYS_close_range, 3U, ~0U, 0);
     execv(arguments[0], arguments.data());
     _exit(127);
   }
@@ -284,6 +317,8 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   }
   result.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
   if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("run '{}': it cannot be started", argv[0]));
+  result.output.resize(static_cast<size_t>(lseek(stdout_file.get(), 0, SEEK_END)));
+  HELIUM_TRY(pread_exact(stdout_file, std::as_writable_bytes(std::span(result.output)), 0));
   return result;
 }
 
@@ -331,7 +366,8 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
   const auto deadline = begin + timeout;
   bool said = name.empty();
   auto pause = std::chrono::milliseconds(1);
-  while (const std::optional<pid_t> pid = running_pid(pid_file)) {
+  // Not for its successor, which a client may wake at once.
+  for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
     if (has_exited(*pid)) break;  // reaps it, should it be our own child
     const auto now = std::chrono::steady_clock::now();
     if (now >= deadline) return false;

@@ -33,13 +33,18 @@ struct DaemonFiles {
 
 // Starts argv[0] with `argv`, detached from the terminal; the child locks and writes the pid file, then becomes the
 // program. It is our child: see has_exited(). `input`: its stdin, else there is nothing to read. Errors: kExists when
-// another process holds the pid file; kIo.
-Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input = {});
+// another process holds the pid file; kIo. `ready` becomes the end of a pipe that is readable once the daemon is ready, or has
+// ended (base/readiness.h).
+Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input = {},
+                           Fd* ready = nullptr);
+// For a process that lives long: those of its daemons that have ended are no zombies any more.
+void reap_daemons();
 
 // Runs a short program to its end, with `input` on its stdin. Errors: kIo when it cannot be run.
 struct ProgramResult {
   int status = 0;     // its exit status; 128 and a signal's number if one ended it
   std::string error;  // what it wrote on stderr
+  std::string output;  // and on stdout
 };
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input);
 

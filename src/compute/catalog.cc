@@ -21,7 +21,7 @@ constexpr const char* kListCatalog = R"(
   SELECT json_build_object(
     'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
                                             'has_password', rolpassword IS NOT NULL)
-                   FROM pg_authid WHERE rolname !~ '^(pg_|helium_|cloud_admin$)' ORDER BY oid),
+                   FROM pg_authid WHERE NOT rolsuper AND rolname !~ '^(pg_|helium_|cloud_admin$)' ORDER BY oid),
     'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
                        FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1') ORDER BY oid)))";
 

@@ -12,6 +12,7 @@
 #include <cerrno>
 
 #include "base/log.h"
+#include "base/readiness.h"
 #include "compute/data_directory.h"
 #include "compute/log_tail.h"
 #include "io/durable_file.h"
@@ -354,6 +355,7 @@ void Compute::look_for_readiness() {
     state_.error.clear();
     if (!started_without) state_.notices = left_out;
   }
+  announce_ready();
   for (const std::string& notice : state().notices) log::warn("started with less than ALTER SYSTEM had set", {{"why", notice}});
   log::info("PostgreSQL accepts connections", {{"port", options_.spec.pg_address.port},
                                                {"pid", state().postgres_pid},

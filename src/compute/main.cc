@@ -23,6 +23,7 @@
 #include "base/daemon.h"
 #include "base/log.h"
 #include "base/log_file.h"
+#include "base/readiness.h"
 #include "compute/compute.h"
 #include "compute/data_directory.h"
 #include "compute/http_api.h"
@@ -229,6 +230,7 @@ constexpr int kExitUsage = 2;
 
 int main(int argc, char** argv) {
   helium::block_stop_signals();
+  helium::take_ready_pipe();
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
   std::string endpoint_dir, credentials;
   bool only_check = false, takes_over = false;

@@ -1,2 +1,3 @@
-add_component(control DEPS storage_client)
+find_package(OpenSSL REQUIRED)
+add_component(control DEPS auth net storage_client LIBS OpenSSL::Crypto FUZZED operation_store.cc)
 target_compile_options(control PRIVATE ${HELIUM_BARELY_OPTIMIZED})

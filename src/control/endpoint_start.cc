@@ -4,7 +4,10 @@
 
 #include "cluster/output.h"
 #include "cluster/ports.h"
+#include "control/branch_rules.h"
+#include "control/catalog.h"
 #include "control/endpoint_keys.h"
+#include "control/routes.h"
 #include "storage_client/timelines.h"
 
 namespace helium::control {
@@ -32,7 +35,7 @@ Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
 
 // It is the one that 'helium start' starts: a branch has one writer.
 Status want(const Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage) {
-  for (Endpoint& other : load_endpoints(cluster)) {
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.is_rival_of(endpoint) || !other.wanted) continue;
     other.wanted = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
@@ -94,9 +97,9 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
   if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
   const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
   if (!storage) return;
-  for (Endpoint& other : load_endpoints(cluster)) {
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.is_rival_of(endpoint) || !other.wanted || find_compute(cluster, other)) continue;
-    if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves)) continue;
+    if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves) || !check_may_start(cluster, other)) continue;
     const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
     say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().message);
@@ -133,6 +136,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
       HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
       HELIUM_TRY(cluster.load());
       HELIUM_ASSIGN(endpoint, load_endpoint(cluster, name));
+      HELIUM_TRY(check_may_start(cluster, endpoint));
       if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
         say("endpoint {} is already running, pid: {}", name, *pid);
         compute.pid = *pid;
@@ -169,6 +173,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
     if (ready || has_taken_over(cluster, endpoint)) tell_of_the_ended(cluster, endpoint, holders);
     if (ready) {
       if (!endpoint.wanted) HELIUM_TRY(want_if_it_runs(cluster, name, storage));
+      if (endpoint.writes() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
       say("Starting postgres at '{}'", connection_string(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) say("warning: {}", notice);
       if (endpoint.writes()) tell_standbys_of(cluster, endpoint);
@@ -181,6 +186,18 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
 }
 
 }  // namespace
+
+Status check_may_start(const Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.service.is_disabled)
+    return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled: set its 'disabled' to false, by the API", endpoint.name));
+  const TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
+  return timeline == nullptr ? Status() : check_may_start(*cluster.config.find_tenant(endpoint.tenant), *timeline);
+}
+
+bool awaits_catalog(const Cluster& cluster, const Endpoint& endpoint) {
+  const TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
+  return timeline != nullptr && timeline->awaits_catalog && endpoint.mode != EndpointMode::kStatic;
+}
 
 Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth) {
   std::optional<Endpoint> begun;
@@ -209,10 +226,13 @@ Status end_compute(const Cluster& cluster, const std::string& name, StopMode mod
 }
 
 Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
+  const Result<Endpoint> endpoint = load_endpoint(cluster, name);
+  if (endpoint) close_route(cluster, endpoint->id());
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
   if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
   forget_credentials(cluster, name);
+  if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   say("endpoint {} destroyed", name);
   return {};
 }

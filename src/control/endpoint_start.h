@@ -11,6 +11,11 @@ struct StartWarmth {
 };
 enum class WhenServed { kRefuse, kTakeOver, kLeaveAlone };
 
+// Not one that is disabled, or whose branch is deleted or being restored.
+Status check_may_start(const Cluster& cluster, const Endpoint& endpoint);
+// Its branch's roles are still to be set, and it would show them.
+bool awaits_catalog(const Cluster& cluster, const Endpoint& endpoint);
+
 // Starts it, if it does not run, and waits until it takes connections. `when_served`: by another endpoint of its branch.
 Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth = {});
 // Each in turn, where no other endpoint serves the branch; goes on behind one that cannot, and returns the first error.

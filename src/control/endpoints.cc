@@ -3,9 +3,11 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <mutex>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <thread>
@@ -17,11 +19,16 @@
 #include "cluster/ports.h"
 #include "cluster/suggest.h"
 #include "control/endpoint_keys.h"
+#include "control/routes.h"
 #include "http/client.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
 
 namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Service, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
+                                   is_disabled)
+
 namespace {
 
 namespace fs = std::filesystem;
@@ -45,6 +52,46 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
   }
   std::ranges::sort(names);
   return names;
+}
+
+// Those that `wanted` takes, by name, as they stand in their files. A file is read again only when it may have changed.
+std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
+  using Stamp = std::tuple<ino_t, time_t, long>;
+  static std::mutex mutex;
+  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known;
+  const std::lock_guard lock(mutex);
+  auto before = std::exchange(known, {});
+  std::vector<Endpoint> found;
+  std::error_code error;
+  for (fs::directory_iterator entry(cluster.endpoints_folder(), error), end; !error && entry != end; entry.increment(error)) {
+    const std::string file = entry->path().native() + "/endpoint.json";
+    struct stat status {};
+    if (::stat(file.c_str(), &status) != 0) continue;
+    known.insert(before.extract(file));
+    auto& [stamp, endpoint] = known[file];
+    if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
+      const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;  // it may change again within one tick of the clock
+      endpoint = decode_endpoint(read_text_file(file).value_or(""));
+      if (endpoint) endpoint->name = entry->path().filename();
+      stamp = is_young || !endpoint ? Stamp() : now;
+    }
+    if (endpoint && wanted(*endpoint)) found.push_back(*endpoint);
+  }
+  std::ranges::sort(found, {}, &Endpoint::name);
+  return found;
+}
+
+// It belongs to the branch, which a reset or restore gives to another timeline; but an LSN means something on one timeline only.
+bool belongs_to(const Endpoint& endpoint, const TimelineConfig& timeline) {
+  if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
+  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name : endpoint.branch_id == timeline.branch.id;
+}
+
+void follow_branch(const ClusterConfig& config, Endpoint& endpoint) {
+  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+  if (tenant == nullptr) return;
+  const auto branch = std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
+  if (branch != tenant->timelines.end()) endpoint.put_on(*branch);
 }
 
 std::string state_word(const std::string& body) {
@@ -119,6 +166,9 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
   out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
+  if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
+  if (endpoint.service != Service()) out["service"] = endpoint.service;
+  if (const int64_t seconds = endpoint.service.sleeps_after_seconds()) out["suspend_timeout_seconds"] = seconds;
   if (storage.is_known()) {
     out["cluster_id"] = storage.id;
     out["cluster_folder"] = storage.folder;
@@ -145,6 +195,8 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
     endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
     endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
+    endpoint.branch_id = in.value("branch_id", "");
+    endpoint.service = in.value("service", Service());
     endpoint.wanted = in.value("wanted", "stopped") == "running";
     endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";
     return endpoint;
@@ -171,24 +223,44 @@ Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) 
         "read '{}/endpoints/{}/endpoint.json' (remove that folder and create the endpoint anew, nothing else is lost)",
         cluster.shown(), name)));
   }
-  // It belongs to the name, which a reset or restore gives to another timeline; but an LSN means something on one timeline only.
-  const TenantConfig* tenant = cluster.config.find_tenant(endpoint->tenant);
-  if (tenant == nullptr) return endpoint;
-  const bool is_static = endpoint->mode == EndpointMode::kStatic;
-  if (const TimelineConfig* branch = is_static ? tenant->find_timeline(endpoint->timeline) : tenant->find_branch(endpoint->branch_name)) {
-    endpoint->branch_name = branch->branch_name;
-    endpoint->timeline = branch->id;
-    endpoint->pg_version = branch->pg_version;
-  }
+  endpoint->name = name;
+  follow_branch(cluster.config, *endpoint);
   return endpoint;
 }
 
+Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name) {
+  if (::access(registration_file(cluster, name).c_str(), F_OK) != 0) return fail(ErrorCode::kNotFound, "endpoint not found");
+  return load_endpoint(cluster, name);
+}
+
 std::vector<Endpoint> load_endpoints(const Cluster& cluster) {
-  std::vector<Endpoint> endpoints;
-  for (const std::string& name : endpoint_names(cluster)) {
-    if (Result<Endpoint> endpoint = load_endpoint(cluster, name)) endpoints.push_back(std::move(*endpoint));
-  }
+  std::vector<Endpoint> endpoints = read_registrations(cluster, [](const Endpoint&) { return true; });
+  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
   return endpoints;
+}
+
+std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id) {
+  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+  std::vector<Endpoint> endpoints = read_registrations(cluster, [&](const Endpoint& each) {
+    return each.tenant == id.tenant && (timeline != nullptr ? belongs_to(each, *timeline) : !id.timeline.is_valid());
+  });
+  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
+  return endpoints;
+}
+
+Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id) {
+  if (Result<Endpoint> named = find_endpoint(cluster, id); named && named->id() == id) return named;
+  const std::vector<Endpoint> found = read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
+  if (found.empty()) return fail(ErrorCode::kNotFound, "endpoint not found");
+  return load_endpoint(cluster, found.front().name);
+}
+
+const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline) {
+  const Endpoint* primary = nullptr;
+  for (const Endpoint& each : endpoints) {
+    if (each.timeline == timeline && each.writes() && (primary == nullptr || each.wanted)) primary = &each;
+  }
+  return primary;
 }
 
 namespace {
@@ -214,9 +286,12 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
 Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
   HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, storage));
   const fs::path file = registration_file(cluster, endpoint.name);
-  if (const Result<std::string> present = read_text_file(file); present && *present == content) return {};
-  HELIUM_TRY(make_folders(file.parent_path()));
-  return write_durable(file, as_bytes(content));
+  if (read_text_file(file) != content) {
+    HELIUM_TRY(make_folders(file.parent_path()));
+    HELIUM_TRY(write_durable(file, as_bytes(content)));
+  }
+  publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
+  return {};
 }
 
 Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
@@ -233,7 +308,10 @@ Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
 
 Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& cluster) {
   std::set<uint16_t> used;
-  for (const Endpoint& endpoint : load_endpoints(cluster)) used.insert({endpoint.pg_port, endpoint.http_port});
+  read_registrations(cluster, [&](const Endpoint& each) {
+    used.insert({each.pg_port, each.http_port});
+    return false;
+  });
   const std::string& host = cluster.config.host;
   const auto is_usable = [&](uint16_t port) {
     return !used.contains(port) && !port_owner(cluster.config, port) && is_port_free({host, port});
@@ -332,8 +410,12 @@ Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
   return tell_agent(cluster, endpoint, "pageserver", pageserver_fields(cluster.config, endpoint).dump());
 }
 
+Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint) {
+  return tell_agent(cluster, endpoint, "suspend_timeout", json{{"seconds", endpoint.service.sleeps_after_seconds()}}.dump());
+}
+
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
-  for (const Endpoint& standby : load_endpoints(cluster)) {
+  for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
     if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
     const Status told = tell_agent(cluster, standby, "primary", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
     if (!told) say("warning: {}", told.error().message);
@@ -368,7 +450,7 @@ bool Holder::serves() const {
 
 std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint) {
   std::vector<Holder> holders;
-  for (Endpoint& other : load_endpoints(cluster)) {
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.is_rival_of(endpoint)) continue;
     const ComputeState state = compute_state(cluster, other);
     if (state != ComputeState::kStopped && state != ComputeState::kFenced) holders.push_back({std::move(other), state});
@@ -415,14 +497,14 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
     leash_end = Fd(ends[0]);
     launched.leash = Fd(ends[1]);
   }
-  HELIUM_ASSIGN(launched.pid, spawn_daemon(argv, files, leash_end));
+  HELIUM_ASSIGN(launched.pid, spawn_daemon(argv, files, leash_end, &launched.ready_pipe));
   return launched;
 }
 
 Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
   return wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
                           cluster.endpoint_files(endpoint.name), compute.log_from, kEndpointStartTimeout, compute_readiness,
-                          compute_waits_for);
+                          compute_waits_for, compute.ready_pipe);
 }
 
 std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint) {

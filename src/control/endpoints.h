@@ -22,6 +22,19 @@ namespace helium::control {
 
 using namespace storage_client;
 
+// What the API adds to an endpoint.
+struct Service {
+  std::string label;
+  UnixMillis created_at = 0, updated_at = 0;  // 0: made by a command
+  int64_t suspend_timeout_seconds = -1;       // -1: never; 0: the usual time
+  double min_units = 1, max_units = 1;        // they weigh its usage, and limit nothing
+  bool is_disabled = false;
+  int64_t sleeps_after_seconds() const {
+    return suspend_timeout_seconds == 0 ? 300 : std::max<int64_t>(suspend_timeout_seconds, 0);
+  }
+  friend bool operator==(const Service&, const Service&) = default;
+};
+
 struct Endpoint {
   std::string name;
   TenantId tenant;
@@ -38,6 +51,17 @@ struct Endpoint {
   EndpointMode mode = EndpointMode::kPrimary;
   Lsn lsn{};  // of a static one, which stays with its timeline when that loses the branch's name
 
+  std::string
+      branch_id{};  // which it follows from timeline to timeline; registrations of an earlier release go by the branch's name
+  Service service{};
+  // For the API and the proxy. One that the API made has it as its name.
+  std::string id() const { return service.created_at != 0 ? name : readable_id("ep", to_string(tenant) + name); }
+  void put_on(const TimelineConfig& branch) {
+    timeline = branch.id;
+    branch_id = branch.branch.id;
+    branch_name = branch.branch_name;
+    pg_version = branch.pg_version;
+  }
   bool writes() const { return mode == EndpointMode::kPrimary; }
   // Of two such, one runs at a time.
   bool is_rival_of(const Endpoint& other) const {
@@ -54,8 +78,15 @@ Result<Endpoint> decode_endpoint(std::string_view text);
 
 // kNotFound names the endpoints that exist.
 Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name);
+// The same, but that its kNotFound is quick, and tells of no others.
+Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name);
 // In the order of their names. A folder whose registration is damaged or missing is left out.
 std::vector<Endpoint> load_endpoints(const Cluster& cluster);
+// Those of a timeline or, where the id has none, of the tenant.
+std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id);
+Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id);
+// Of those that write to the timeline, the one that was started last; null if there is none.
+const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline);
 // Fills in the addresses of storage and stores the registration durably.
 Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage = {});
 // Asks PostgreSQL whether it starts with the settings; kInvalid with its words. Nothing is changed.
@@ -84,6 +115,7 @@ Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoi
 Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
 // Tells one that runs where its tenant is, and where it is moving to. Call under the cluster's lock.
 Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
+Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
 // Tells the standbys of its branch that run where their feedback goes. What fails is said.
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
 
@@ -107,6 +139,7 @@ struct LaunchedCompute {
   pid_t pid = 0;
   uintmax_t log_from = 0;
   Fd leash;
+  Fd ready_pipe;
 };
 Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
                                        const std::vector<std::string>& flags = {});

@@ -22,6 +22,7 @@ namespace {
 using nlohmann::json;
 
 constexpr Timeout kQuickTimeout = std::chrono::seconds(2);
+constexpr std::string_view kStartRemedy = ": start it with 'helium start'";
 constexpr auto kStragglerGrace = std::chrono::milliseconds(50);
 
 Error foreign_answer(const HostPort& server, std::string_view what) {
@@ -30,7 +31,7 @@ Error foreign_answer(const HostPort& server, std::string_view what) {
 }
 
 Result<json> call(const HostPort& server, std::string_view what, std::string_view method, const std::string& path,
-                  const std::string& body, Timeout timeout, std::string_view remedy = "") {
+                  const std::string& body, Timeout timeout, std::string_view remedy = "", ClusterIdentity* answerer = nullptr) {
   if (method != "GET") may_die_here();
   const Result<http::Response> response = http::request(server, method, path, body, timeout);
   Result<std::string> answer = http::expect_ok(response);
@@ -45,6 +46,7 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
     if (error.message.starts_with("HTTP status ")) return fail(foreign_answer(server, what));
     return fail(std::move(error));
   }
+  if (answerer != nullptr) *answerer = response->cluster;
   if (answer->empty()) return json();
   json parsed = json::parse(*answer, nullptr, false);
   if (parsed.is_discarded()) return fail(foreign_answer(server, what));
@@ -118,6 +120,9 @@ Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const Te
   }
 }
 
+// For threads that need a copy: without all the tenants.
+ClusterConfig safekeepers_of(const ClusterConfig& config) { return {.host = config.host, .safekeepers = config.safekeepers}; }
+
 // Asks several safekeepers at once, each on a thread of its own. A thread that waits for a silent member may
 // outlive the call: it owns a share of all that it touches.
 template <typename Answer, typename Ask>
@@ -152,7 +157,7 @@ Result<json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id
                              const json& body, Timeout timeout) {
   HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
   return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
-              body.is_null() ? std::string() : body.dump(), timeout, ": start it with 'helium start'");
+              body.is_null() ? std::string() : body.dump(), timeout, kStartRemedy);
 }
 
 Result<json> call_pageserver(const ClusterConfig& config, std::string_view method, const std::string& path, const json& body,
@@ -217,10 +222,11 @@ UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& 
 }
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {
-  HELIUM_TRY(call_pageserver(config, pageserver_id, "GET", "/v1/status", nullptr, kQuickTimeout));
-  const Result<http::Response> response =
-      http::request({config.host, config.find_pageserver(pageserver_id)->http_port}, "GET", "/v1/status", "", kQuickTimeout);
-  return response ? response->cluster : ClusterIdentity();
+  HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  ClusterIdentity its;
+  HELIUM_TRY(call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
+                  kQuickTimeout, kStartRemedy, &its));
+  return its;
 }
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant) {
@@ -289,7 +295,7 @@ Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, co
 }
 
 std::vector<uint64_t> reachable_safekeepers(const ClusterConfig& config) {
-  return ask_all<uint64_t>(config.active_safekeepers(), [config](uint64_t id) -> Result<uint64_t> {
+  return ask_all<uint64_t>(config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
     HELIUM_ASSIGN([[maybe_unused]] const json answer,
                   call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
     return id;
@@ -332,7 +338,7 @@ Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
 
 std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id) {
-  return ask_all<SafekeeperTimeline>(members, [config, id](uint64_t member) -> Result<SafekeeperTimeline> {
+  return ask_all<SafekeeperTimeline>(members, [config = safekeepers_of(config), id](uint64_t member) -> Result<SafekeeperTimeline> {
     HELIUM_ASSIGN(const json answer, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, kQuickTimeout));
     return decode_safekeeper_timeline(member, answer);
   });

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <future>
 
 #include "cluster/names.h"
 #include "cluster/notice.h"
@@ -83,15 +84,22 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
     timeline.members = cluster.config.active_safekeepers();
     HELIUM_TRY(cluster.store());
   }
-  std::string first_error;
+  const ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
+  std::map<uint64_t, std::shared_future<Status>> asked;
   for (const uint64_t id : timeline.members) {
-    if (has_confirmed(timeline, id)) continue;
-    if (const Status created = create_on_safekeeper(cluster.config, id, tenant, timeline)) {
-      timeline.confirmed_by.push_back(id);
-      HELIUM_TRY(cluster.store());  // at once: see create_missed_timelines()
-    } else if (first_error.empty()) {
-      first_error = created.error().message;
-    }
+    if (!has_confirmed(timeline, id)) asked[id] = std::async(create_on_safekeeper, addresses, id, tenant, timeline);
+  }
+  std::string first_error;
+  while (!asked.empty()) {
+    const size_t known = timeline.confirmed_by.size();
+    std::erase_if(asked, [&](auto& each) {
+      if (each.second.wait_for(std::chrono::milliseconds(20)) == std::future_status::timeout) return false;
+      if (const Status created = each.second.get()) timeline.confirmed_by.push_back(each.first);
+      else if (first_error.empty()) first_error = created.error().message;
+      return true;
+    });
+    if (timeline.confirmed_by.size() > known)
+      HELIUM_TRY(cluster.store());  // before a slow one answers: see create_missed_timelines()
   }
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
@@ -116,6 +124,8 @@ bool is_refusal(const Error& error) {
   return error.code != ErrorCode::kTimeout && error.code != ErrorCode::kUnavailable && error.code != ErrorCode::kClosed;
 }
 
+}  // namespace
+
 Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant, const TimelineConfig& timeline) {
   const TenantTimelineId id{tenant.id, timeline.id};
   if (timeline.ancestor_id) {
@@ -129,8 +139,6 @@ Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, con
   HELIUM_TRY(create_tenant(config, tenant.id));
   return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
 }
-
-}  // namespace
 
 Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const TimelineId& timeline_id) {
   TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
@@ -155,21 +163,6 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
   }
   timeline->creation.reset();
   return cluster.store();
-}
-
-Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point) {
-  TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
-  const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
-  TimelineConfig timeline;
-  timeline.id = id.timeline;
-  timeline.branch_name = name;
-  timeline.ancestor_id = ancestor.id;
-  timeline.pg_version = ancestor.pg_version;
-  timeline.system_id = ancestor.system_id;  // a branch is the same PostgreSQL cluster in another life
-  timeline.creation = Creation{.data_checksums = std::nullopt, .ancestor_lsn = point.lsn, .exact = point.exact};
-  tenant.timelines.push_back(std::move(timeline));
-  HELIUM_TRY(cluster.store());
-  return finish_creation(cluster, id.tenant, id.timeline);
 }
 
 Status finish_deletions(Cluster& cluster) {

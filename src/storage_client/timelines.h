@@ -36,8 +36,9 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
 // configuration again; after any other error it stays, and the next command that needs it tries again.
 // Call under the cluster's lock; the cluster is stored.
 Status finish_creation(Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
-// Writes a branch down, and makes it so.
-Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point);
+// Its first part, which changes nothing here and needs no lock.
+Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant,
+                                                const TimelineConfig& timeline);
 // All that commands left unfinished; says what it does. Takes the lock.
 Status finish_all_creations(Cluster& cluster);
 

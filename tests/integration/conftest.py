@@ -8,6 +8,7 @@ import tempfile
 
 import pytest
 
+from control_plane import ControlledCluster
 from harness import PG_DISTRIB_DIR, Cluster
 from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
@@ -69,6 +70,28 @@ def cluster_of_version(make_cluster, version):
     return make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
 
 
+@pytest.fixture(scope="module")
+def api():
+    """Of a cluster with all its daemons, which the tests of a file share."""
+    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
+        os.chmod(path, 0o755)
+        cluster = ControlledCluster.__new__(ControlledCluster)
+        try:
+            cluster.__init__(path)
+            yield cluster.api
+        finally:
+            if hasattr(cluster, "repo"):
+                cluster.destroy()
+
+
+@pytest.fixture(scope="module")
+def main(api):
+    """The first branch of a project there, with a table t of one row: 1. Tests leave it so."""
+    branch = api.project(name="shared")
+    branch.sql("CREATE TABLE t AS SELECT 1 AS x")
+    return branch
+
+
 @pytest.fixture(params=["daily", pytest.param("full", marks=pytest.mark.long)])
 def size(request):
     """size(10, 60): seconds, rounds or rows. Who asks is two tests: with the first numbers in ./check, with the second in --long."""
@@ -80,6 +103,8 @@ def pytest_runtest_makereport(item):
     outcome = yield
     if outcome.get_result().when == "call" and outcome.get_result().failed:
         item.failed = True
+        if "api" in item.funcargs:
+            _print_logs(item.funcargs["api"].cluster)
 
 
 def _print_logs(cluster):

@@ -38,7 +38,7 @@ PG_DISTRIB_DIR = pathlib.Path(subprocess.run([ROOT / "scripts" / "pg_versions", 
 # Images that pageservers' initdb made, for the clusters that follow: a second of processor time each.
 INITDB_IMAGES = BIN.parent / "initdb_images"
 
-PORTS_PER_CLUSTER = 40
+PORTS_PER_CLUSTER = 44
 _port_blocks = itertools.count()
 
 
@@ -75,7 +75,7 @@ def free_port_block():
     # Two test runs on one machine rarely start in the same block.
     shift = os.getppid() % 20
     for block in _port_blocks:
-        first = 10000 + (worker % 8) * 2600 + (block + shift) % 64 * PORTS_PER_CLUSTER
+        first = 10000 + (worker % 8) * 2600 + (block + shift) % 59 * PORTS_PER_CLUSTER
         if _reserve(first) and all(_is_free(port) for port in range(first, first + PORTS_PER_CLUSTER)):
             return first
         if block > 200:
@@ -177,6 +177,8 @@ class Cluster:
         self.safekeeper_port = self.first_port + 4
         self.safekeeper_http = self.first_port + 10
         self.endpoint_port = self.first_port + 20
+        self.api_port = self.first_port + 40
+        self.proxy_port = self.first_port + 42
         self.endpoints = {}
         self.init_options = list(init_options)
         self.auth_options = ["--no-pgpass"] if auth else ["--auth", "off"]
@@ -216,6 +218,7 @@ class Cluster:
         return ["--pageserver-port", str(self.pageserver_port), "--pageserver-http-port", str(self.pageserver_http),
                 "--storage-broker-port", str(self.broker_port), "--storage-broker-http-port", str(self.broker_http),
                 "--safekeeper-port", str(self.safekeeper_port), "--safekeeper-http-port", str(self.safekeeper_http),
+                "--api-port", str(self.api_port), "--proxy-port", str(self.proxy_port),
                 "--endpoint-port", str(self.endpoint_port)]
 
     def init(self):
@@ -263,8 +266,8 @@ class Cluster:
     def pid_file(self, daemon):
         if daemon == "pageserver":
             return self.repo / "pageserver_1" / "pageserver.pid"
-        if daemon == "storage_broker":
-            return self.repo / "storage_broker.pid"
+        if daemon in ("storage_broker", "control", "proxy"):
+            return self.repo / f"{daemon}.pid"
         return self.repo / "safekeepers" / daemon / "safekeeper.pid"
 
     def pid(self, daemon):

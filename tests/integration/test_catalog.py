@@ -39,7 +39,7 @@ def test_changes_are_ensures_take_any_name_and_leave_no_verifier_behind(cluster)
 
     assert not any(role["has_password"] for role in change("clear_passwords")["roles"])
     assert change("drop_database", ODD)["databases"] == []
-    assert [role["name"] for role in change("drop_role", ODD)["roles"]] == ["boss"]
+    assert change("drop_role", ODD)["roles"] == []  # a superuser is not shown
     assert SALT not in endpoint.value("SELECT string_agg(query, '') FROM pg_stat_statements")
     assert not [path for path in cluster.log_files() if SALT.encode() in path.read_bytes()]
 

@@ -1,5 +1,6 @@
 """The command line: lists as JSON, help everywhere, errors in one line that say what to do."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -7,6 +8,7 @@ import re
 import shutil
 import signal
 import socket
+import sqlite3
 import struct
 import subprocess
 
@@ -19,7 +21,7 @@ COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list
             "endpoint stop", "endpoint set", "endpoint restart", "endpoint list", "pageserver", "pageserver start", "pageserver stop", "pageserver status",
             "safekeeper", "safekeeper start", "safekeeper stop", "safekeeper status", "safekeeper list", "safekeeper dump",
             "safekeeper verify", "storage_broker", "verify",
-            "storage_broker start", "storage_broker stop", "storage_broker status"]
+            "storage_broker start", "storage_broker stop", "storage_broker status", "status", "branch", "api-key create", "control start"]
 
 
 @pytest.mark.quick
@@ -210,7 +212,7 @@ def test_unknown_words_get_a_suggestion(make_cluster):
     for arguments, words in (
             (["psql"], ["unknown command 'psql'", "endpoint list"]),
             (["strat"], ["unknown command 'strat'", "did you mean 'helium start'?"]),
-            (["branch"], ["'helium timeline branch'"]),
+            (["promote"], ["'helium timeline promote'"]),
             (["endpoint", "strat", "main"], ["unknown command 'endpoint strat'", "'helium endpoint start'"]),
             (["endpoint", "branch"], ["'helium timeline branch'"]),
             (["endpiont", "list"], ["'helium endpoint'"]),
@@ -371,12 +373,9 @@ def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
     assert f":{endpoint.pg_port}/" in cluster.helium("start")
     # So is a creation that was interrupted, and can never be finished.
     cluster.stop()
-    config = json.loads((cluster.repo / "config.json").read_text())
-    timelines = config["tenants"][0]["timelines"]
-    lost = timelines[0] | {"timeline_id": "ab" * 16, "branch_name": "lost", "pg_version": 13, "members": [], "confirmed_by": [],
-                           "creation": {"ancestor_lsn": "0/0", "exact": False}}
-    timelines.insert(0, lost)
-    (cluster.repo / "config.json").write_text(json.dumps(config))
+    with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as state, state:
+        state.execute("INSERT INTO timelines (number, revision, tenant, id, branch_name, start_lsn, pg_version, creation) "
+                      "VALUES (0, 1, ?, ?, 'lost', '0/0', 13, '0/0 0')", (cluster.tenant_id, "ab" * 16))
     result = cluster.run("start", check=False)
     assert result.returncode == 1 and "PostgreSQL 13" in result.stderr, result
     assert endpoint.value("SELECT x FROM t") == 42

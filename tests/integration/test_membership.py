@@ -247,12 +247,13 @@ def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
     for step in range(1, 10):
         timeline_id = cluster.branch(f"b{step}")[0]
         endpoint = cluster.endpoint(f"b{step}", start=False)
+        cluster.helium("safekeeper", "stop", "2", "-m", "immediate")  # all are told at once: this one shall miss it
         cluster.run("endpoint", "start", endpoint.name, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
         with contextlib.suppress(urllib.error.HTTPError):
             membership(cluster, 1, timeline_id)
             break
-    with pytest.raises(urllib.error.HTTPError):
-        membership(cluster, 2, timeline_id)
+    assert not (endpoint.folder / "compute_ctl.pid").exists()
+    cluster.start_daemon("sk2")
     cluster.helium("safekeeper", "replace", "3", "4")
     endpoint.start()
     check_members(cluster, [1, 2, 4], timeline_id)

@@ -1,0 +1,159 @@
+// status, branch, api-key, and the control plane and the proxy as daemons.
+#include <nlohmann/json.hpp>
+
+#include "base/timestamp.h"
+#include "cli/arguments.h"
+#include "cli/text.h"
+#include "cluster/front.h"
+#include "cluster/output.h"
+#include "control/api_keys.h"
+#include "control/branch_rules.h"
+#include "control/routes.h"
+#include "storage_client/timelines.h"
+
+namespace helium::cli {
+namespace {
+
+Status create_key_command(ApiKey key) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  if (!key.project.empty()) {
+    HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, key.project));
+    key.project = to_string(tenant->id);
+  }
+  HELIUM_ASSIGN(const std::string text, create_api_key(cluster, key));
+  tell("Created API key {} for {}. It is shown this once:", key.id, api_url(cluster.config));
+  say("{}", text);
+  return {};
+}
+
+Status list_keys_command(bool as_json) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const std::vector<ApiKey> keys, list_api_keys(cluster));
+  const auto when = [](UnixMillis time) {
+    return time == 0 ? "never" : format_timestamp(Timestamp(Timeout(time))).substr(0, 19) + "+00";
+  };
+  nlohmann::json list = nlohmann::json::array();
+  std::vector<std::vector<std::string>> rows;
+  for (const ApiKey& key : keys) {
+    rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all", key.project.empty() ? "all" : key.project,
+                    when(key.created_at), when(key.used_at)});
+    list.push_back({{"id", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
+                    {"created_at", when(key.created_at)}, {"last_used_at", when(key.used_at)}});
+  }
+  if (as_json) say("{}", list.dump(2));
+  else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED"}, rows));
+  return {};
+}
+
+Status revoke_key_command(const std::string& id) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const ApiKey key, revoke_api_key(cluster, id));
+  say("API key {} ('{}') opens nothing any more", key.id, key.name);
+  return {};
+}
+
+void add_key_commands(CommandLine& line) {
+  static ApiKey key;
+  static bool as_json = false;
+  static std::string id;
+  CLI::App& group = *add_group(line.app, "api-key", "keys for the API (docs/api.md)");
+  CLI::App* command = add_action(line, group, "create", "make a key, and print it once", [] { return create_key_command(key); });
+  command->add_option("name", key.name, "whose it is, or what for")->required();
+  command->add_flag("--read-only", key.is_read_only, "it changes nothing, and sees no password");
+  not_empty(command->add_option("--project,--tenant-id", key.project, "it knows of this project alone"));
+  add_action(line, group, "list", "list keys", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "as JSON");
+  add_action(line, group, "revoke", "end a key", [] { return revoke_key_command(id); })->add_option("id", id, "its id")->required();
+}
+
+Status branch_and_start(BranchOptions options, bool starts) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  const std::string& name = options.branch_name;
+  if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = default_branch(*tenant).branch_name;
+  if (starts && find_endpoint(cluster, name))
+    return fail(ErrorCode::kExists,
+                fmt::format("endpoint '{0}' exists already: choose another name, or 'helium endpoint start {0}'", name));
+  HELIUM_TRY(branch_timeline(cluster, options));
+  if (!starts) return {};
+  HELIUM_TRY(create_endpoint(cluster, {.name = name, .tenant_id = options.tenant_id, .branch_name = name}));
+  return start_one_endpoint(cluster, name, WhenServed::kRefuse);
+}
+
+void add_branch_command(CommandLine& line) {
+  static BranchOptions options{.ancestor_branch_name = ""};
+  static bool starts = false;
+  CLI::App* command = add_action(line, line.app, "branch", "make a branch and, with --start, PostgreSQL on it",
+                                 [] { return branch_and_start(options, starts); });
+  command->add_option("name", options.branch_name, "of the branch, and of its endpoint")->required();
+  not_empty(command->add_option("--from", options.ancestor_branch_name, "where it leaves from; the default branch if not given"));
+  command->add_flag("--start", starts, "create an endpoint, and return when it takes connections");
+  add_moment(command, "--lsn", options.moment);
+  add_tenant_id(command, options.tenant_id);
+}
+
+void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
+  static StopMode mode = StopMode::kFast;
+  CLI::App& group = *add_group(line.app, name, description);
+  const auto add = [&](const char* word, const char* help, Status (*act)(Cluster&, const Daemon&)) {
+    return add_action(line, group, word, help, [name, act]() -> Status {
+      HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+      HELIUM_TRY(sibling_program("helium_" + name));
+      const std::vector<Daemon> daemons = front_daemons(cluster);
+      return act(cluster, *std::ranges::find(daemons, name, &Daemon::name));
+    });
+  };
+  add("start", "start it", [](Cluster& cluster, const Daemon& daemon) { return start_front(cluster, daemon.name); });
+  add_mode(add("stop", "stop it; endpoints go on", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
+           mode);
+  add("status", "tell whether it runs and answers", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
+}
+
+}  // namespace
+
+Status start_front(Cluster& cluster, std::string_view only) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.ensure_id());
+  HELIUM_TRY(publish_all_routes(cluster));  // before the proxy looks: a loss of power may have left old ones
+  Status started;
+  do {  // again if another cluster has taken the same ports at the same moment
+    const auto before = std::pair(cluster.config.control, cluster.config.proxy);
+    HELIUM_TRY(move_taken_front_ports(cluster));
+    if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;
+    std::vector<Daemon> daemons = front_daemons(cluster);
+    std::erase_if(daemons, [&](const Daemon& each) { return !only.empty() && each.name != only; });
+    started = start_daemons(daemons);
+  } while (!started);
+  return started;
+}
+
+void add_front_options(CLI::App* init, ClusterConfig& config) {
+  const auto add = [&](const std::string& prefix, FrontPorts& front, const std::string& what) {
+    init->add_option(prefix + "-host", front.host, "address of " + what + "; 0.0.0.0 lets other machines in")
+        ->capture_default_str();
+    init->add_option_function<uint16_t>(
+            prefix + "-port", [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
+            what + "; its status and metrics have the next port")
+        ->check(CLI::Range(1, 65534).description("PORT"))
+        ->default_str(std::to_string(front.port));
+  };
+  add("--api", config.control.listen, "the API");
+  add("--proxy", config.proxy.listen, "the proxy");
+  not_empty(init->add_option("--domain", config.proxy.domain, "endpoints have the host names ID.DOMAIN"))->capture_default_str();
+  CLI::Option* cert =
+      init->add_option("--tls-cert", config.proxy.tls_cert, "the proxy's certificate for *.DOMAIN; without it, its own");
+  cert->check(CLI::ExistingFile)
+      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "its key")->check(CLI::ExistingFile)->needs(cert));
+}
+
+void add_front_commands(CommandLine& line) {
+  static bool as_json = false;
+  add_action(line, line.app, "status", "one page about everything: addresses, daemons, endpoints, lag and disk",
+             [] { return cluster_status(as_json); })->add_flag("--json", as_json, "as JSON");
+  add_branch_command(line);
+  add_key_commands(line);
+  add_front_daemon_commands(line, "control", "the control plane by itself: it serves the API, and wakes endpoints");
+  add_front_daemon_commands(line, "proxy", "the proxy by itself");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,103 @@
+// helium status: one page about everything.
+#include "base/quantity.h"
+#include "cli/commands.h"
+#include "cli/text.h"
+#include "cluster/front.h"
+#include "cluster/output.h"
+#include "control/operation_store.h"
+#include "http/client.h"
+#include "storage_client/broken.h"
+#include "storage_client/pageserver_call.h"
+
+namespace helium::cli {
+namespace {
+
+using nlohmann::json;
+
+json daemon_overview(const Daemon& daemon) {
+  const std::optional<pid_t> pid = find_daemon(daemon);
+  const bool answers = pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
+  return {{"name", daemon.name},
+          {"address", to_string(daemon.ports.front().first)},
+          {"http_address", to_string(daemon.status)},
+          {"pid", pid ? json(*pid) : json()},
+          {"status", answers ? "running" : pid ? "not answering" : "stopped"}};
+}
+
+// Its lag: of a primary, WAL that the pageserver has not received; of a standby, WAL that it has not replayed.
+json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
+  const ComputeState state = compute_state(cluster, endpoint);
+  const json told = json::parse(state == ComputeState::kRunning ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);
+  const json::json_pointer lag(endpoint.writes() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
+  return {{"name", endpoint.name},
+          {"id", endpoint.id()},
+          {"tenant_id", to_string(endpoint.tenant)},
+          {"branch_name", endpoint.branch_name},
+          {"mode", mode_name(endpoint.mode)},
+          {"address", to_string(HostPort{cluster.config.host, endpoint.pg_port})},
+          {"lag_bytes", told.contains(lag) ? told[lag] : json()},
+          {"status", describe_state(cluster, endpoint, state)}};
+}
+
+Result<json> overview(const Cluster& cluster) {
+  const ClusterConfig& config = cluster.config;
+  std::error_code ignored;
+  const std::filesystem::space_info disk = std::filesystem::space(cluster.folder(), ignored);
+  json page{{"folder", cluster.folder().string()},
+            {"api", api_url(config)},
+            {"proxy", to_string(local_address(config.proxy.listen))},
+            {"domain", config.proxy.domain},
+            {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
+  for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
+  for (const std::vector<Daemon>& daemons : {storage_daemons(cluster), front_daemons(cluster)}) {
+    for (const Daemon& daemon : daemons) page["daemons"].push_back(daemon_overview(daemon));
+  }
+  for (const Endpoint& endpoint : load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
+  auto troubled = troubled_tenants(config);
+  for (const TenantConfig& tenant : config.tenants) {
+    page["projects"].push_back({{"id", to_string(tenant.id)},
+                                {"name", tenant.project.name},
+                                {"branches", std::ranges::count_if(tenant.timelines, &Branch::is_listed, &TimelineConfig::branch)},
+                                {"trouble", tenant.project.deleted ? "deleted" : troubled[tenant.id].state}});
+    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
+    for (const Operation& each : open)
+      page["operations"].push_back(
+          {{"id", each.id}, {"step", step_name(each.steps.at(each.next_step).kind)}, {"error", each.error.message}});
+  }
+  return page;
+}
+
+void print_overview_table(const json& list, const std::vector<std::string>& header, const std::vector<std::string>& fields) {
+  std::vector<std::vector<std::string>> rows;
+  for (const json& item : list) {
+    std::vector<std::string>& row = rows.emplace_back();
+    for (const std::string& field : fields) {
+      const json& value = item.at(field);
+      if (value.is_number()) row.push_back(field.ends_with("_bytes") ? format_size(value.get<uint64_t>()) : value.dump());
+      else row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
+    }
+  }
+  if (!rows.empty()) fmt::print("\n{}", format_table(header, rows));
+}
+
+}  // namespace
+
+Status cluster_status(bool as_json) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const json page, overview(cluster));
+  if (as_json) {
+    say("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
+    return {};
+  }
+  say("cluster  {}\napi      {}\nproxy    {}, for *.{}\ndisk     {} free of {}", cluster.folder().string(), page.value("api", ""),
+      page.value("proxy", ""), page.value("domain", ""), format_size(number_field(page["disk"], "free_bytes")),
+      format_size(number_field(page["disk"], "total_bytes")));
+  print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
+  print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"}, {"id", "name", "branches", "trouble"});
+  print_overview_table(page["endpoints"], {"ENDPOINT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
+                       {"name", "branch_name", "mode", "address", "lag_bytes", "status"});
+  print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
+  return {};
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,185 @@
+#include "control/effects.h"
+
+#include <csignal>
+
+#include "control/catalog.h"
+#include "control/documents.h"
+#include "control/endpoint_start.h"
+#include "control/turn.h"
+#include "control/usage.h"
+#include "storage_client/pageserver_call.h"
+#include "storage_client/timelines.h"
+
+namespace helium::control {
+namespace {
+
+constexpr Timeout kSuspendPatience = std::chrono::seconds(30), kWakePatience = std::chrono::seconds(25);
+
+// For tests: HELIUM_CONTROL_DIES_AT="before swap", "after start".
+void may_die(std::string_view when, StepKind kind) {
+  static const char* const wanted = std::getenv("HELIUM_CONTROL_DIES_AT");
+  if (wanted != nullptr && wanted == fmt::format("{} {}", when, step_name(kind))) raise(SIGKILL);
+}
+
+// The long part is outside of the lock.
+Result<Lsn> ensure_timeline(Cluster& cluster, const TenantTimelineId& id) {
+  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline == nullptr || !timeline->creation) return Lsn();
+  HELIUM_ASSIGN(const PageserverTimeline made,
+                create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
+  if (!timeline->ancestor_id)
+    HELIUM_TRY(cluster.update([&](ClusterConfig&) { return finish_creation(cluster, id.tenant, id.timeline); }));
+  return made.start_lsn;
+}
+
+// Without a majority of safekeepers a compute cannot write its last record, and need not. Nor can a frozen one hold a branch.
+Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  const bool can_commit = endpoints.empty() || check_safekeeper_majority(cluster.config);
+  if (can_commit && stop_computes(cluster, endpoints, StopMode::kFast, kSuspendPatience)) return {};
+  Status ended = stop_computes(cluster, endpoints, StopMode::kImmediate, kSuspendPatience / 3);
+  for (const Endpoint& endpoint : endpoints) {
+    if (!ended) signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, SIGKILL);
+  }
+  return ended;
+}
+
+// None of them can start any more.
+Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  HELIUM_TRY(end_computes(cluster, endpoints));
+  for (const Endpoint& endpoint : endpoints) {
+    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
+      HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+  }
+  return {};
+}
+
+Status put_endpoint(Cluster& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(Endpoint wanted, decode_endpoint(registration));
+  {
+    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    if (Result<Endpoint> present = find_endpoint(cluster, wanted.name)) {
+      if (present->branch_id != wanted.branch_id)
+        return fail(ErrorCode::kExists, fmt::format("another endpoint is called '{}' now", wanted.name));
+      present->service = wanted.service;
+      present->settings = wanted.settings;
+      wanted = *present;
+    } else {
+      wanted.wanted = wanted.ports_are_chosen = false;
+      HELIUM_ASSIGN(std::tie(wanted.pg_port, wanted.http_port), choose_endpoint_ports(cluster));
+    }
+    HELIUM_TRY(store_endpoint(cluster, wanted, cluster.identity()));
+  }
+  return wanted.service.is_disabled ? Status() : tell_suspend_timeout(cluster, wanted);
+}
+
+Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
+  HELIUM_TRY(end_computes(cluster, {endpoint}));
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  return find_compute(cluster, endpoint) ? Status() : no_longer_want(cluster, endpoint.name);
+}
+
+Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step& step) {
+  const Result<Endpoint> endpoint = find_endpoint(cluster, step.endpoint);
+  const bool is_there = endpoint && endpoint->tenant == tenant;
+  if (step.kind == StepKind::kSuspend) return is_there ? suspend_endpoint(cluster, *endpoint) : Status();
+  if (step.kind == StepKind::kRemoveEndpoint) return is_there ? remove_endpoints(cluster, {*endpoint}) : Status();
+  if (!is_there) return fail(ErrorCode::kNotFound, "the endpoint is gone");
+  HELIUM_TRY(wake_endpoint(cluster, step.endpoint));
+  if (step.kind == StepKind::kStart) return {};
+  HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
+  HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));  // it may have got other ports
+  return sync_catalog(cluster, running, change);
+}
+
+Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const Step& step) {
+  switch (step.kind) {
+    case StepKind::kClose:
+    case StepKind::kSwap: return {};
+    case StepKind::kStopEndpoints: {
+      std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+      std::erase_if(endpoints, [](const Endpoint& each) { return each.mode == EndpointMode::kStatic; });
+      return end_computes(cluster, endpoints);
+    }
+    case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));
+    case StepKind::kPurge: {
+      const auto gone =
+          call_pageserver(cluster.config, "DELETE", id.timeline.is_valid() ? timeline_path(id) : tenant_path(id.tenant));
+      return gone || gone.error().code == ErrorCode::kNotFound ? Status() : fail(gone.error());
+    }
+    case StepKind::kConfigure:
+      HELIUM_TRY(call_pageserver(cluster.config, "PUT", tenant_path(id.tenant) + "/config",
+                                 nlohmann::json::parse(step.input, nullptr, false)));
+      return {};
+    case StepKind::kPutEndpoint: return put_endpoint(cluster, step.input);
+    default: return perform_at_endpoint(cluster, id.tenant, step);
+  }
+}
+
+std::string recovery_id(const TenantTimelineId& id) {
+  return id.timeline.is_valid() ? to_string(id.timeline) : "project " + to_string(id.tenant);
+}
+
+}  // namespace
+
+Result<Lsn> perform_step(Cluster& cluster, const Operation& operation) {
+  const Step& step = operation.steps.at(operation.next_step);
+  const TenantTimelineId id{operation.tenant, step.timeline};
+  may_die("before", step.kind);
+  Result<Lsn> outcome;
+  if (step.kind == StepKind::kCreateTimeline) outcome = ensure_timeline(cluster, id);
+  else HELIUM_TRY(perform_plain_step(cluster, id, step));
+  may_die("after", step.kind);
+  return outcome;
+}
+
+Status wake_endpoint(Cluster& cluster, const std::string& name) {
+  const Turn turn("start " + name, kWakePatience);
+  if (!turn) return fail(ErrorCode::kTimeout, "the endpoint is still starting");
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
+  HELIUM_TRY(check_may_start(cluster, endpoint));
+  const bool awaits = awaits_catalog(cluster, endpoint);
+  if (awaits && !endpoint.writes()) {
+    const std::vector<Endpoint> all = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
+    const Endpoint* primary = primary_among(all, endpoint.timeline);
+    if (primary == nullptr)
+      return fail(kNotAllowed, "the passwords of this branch are not set yet: give it a read_write endpoint once");
+    HELIUM_TRY(wake_endpoint(cluster, primary->name));
+  }
+  const ComputeState state = compute_state(cluster, endpoint);
+  if (state == ComputeState::kRunning && !awaits) return {};
+  HELIUM_TRY(check_quota(cluster, endpoint));
+  const bool ends = state == ComputeState::kStopping || state == ComputeState::kFailed;
+  if (ends && !wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakePatience))
+    return fail(ErrorCode::kTimeout, "the endpoint is still stopping");
+  const Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  // An agent that does not answer any more looks like one that does not answer yet; and one may be killed while it starts.
+  return started || started.error().code != ErrorCode::kInternal ? started : start_one_endpoint(cluster, name, WhenServed::kRefuse);
+}
+
+Step put_endpoint_step(const Endpoint& endpoint) {
+  return {.kind = StepKind::kPutEndpoint, .endpoint = endpoint.name, .input = encode_endpoint(endpoint, {}, {}, {})};
+}
+
+void remember_endpoints(Cluster& cluster, const TenantTimelineId& id) {
+  std::vector<std::string> registrations;
+  for (const Endpoint& endpoint : endpoints_on(cluster, id)) registrations.push_back(put_endpoint_step(endpoint).input);
+  cluster.stage({kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
+}
+
+Status recover_endpoints(Cluster& cluster, const TenantTimelineId& id, Operation& operation) {
+  HELIUM_ASSIGN(const auto registrations, load_document<std::vector<std::string>>(cluster, kRemovedEndpointsKind, recovery_id(id)));
+  for (const std::string& registration : registrations) {
+    HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
+    if (!find_endpoint(cluster, endpoint.name)) operation.steps.push_back(put_endpoint_step(endpoint));
+  }
+  cluster.stage({kRemovedEndpointsKind, recovery_id(id)});
+  return {};
+}
+
+}  // namespace helium::control

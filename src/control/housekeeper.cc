@@ -1,0 +1,98 @@
+#include "control/housekeeper.h"
+
+#include <algorithm>
+
+#include "base/log.h"
+#include "control/branch_rules.h"
+#include "control/catalog.h"
+#include "control/effects.h"
+#include "control/routes.h"
+#include "storage_client/timelines.h"
+
+namespace helium::control {
+namespace {
+
+constexpr uint64_t kTicksPerAccount = 5, kTicksPerTidy = 60;
+constexpr UnixMillis kOperationsKeptMs = 7 * 86'400'000;
+constexpr size_t kChoresPerTick = 20;  // of one project: they leave room for its orders
+
+bool has_deleted(const TenantConfig& tenant) {
+  return tenant.project.deleted ||
+         std::ranges::any_of(tenant.timelines, [](const auto& each) { return bool(each.branch.deleted); });
+}
+
+}  // namespace
+
+Status Housekeeper::tick() {
+  const auto time = std::chrono::steady_clock::now();
+  const auto passed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
+  reap_daemons();
+  HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, engine_.borrow_cluster());
+  std::vector<Endpoint> running = load_endpoints(*cluster);
+  std::erase_if(running, [&](const Endpoint& each) { return !running_pid(cluster->endpoint_files(each.name).pid_file); });
+  for (const Endpoint& endpoint : running) {
+    const double seconds = std::chrono::duration<double>(passed).count();
+    unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.service.min_units};
+    on_usage_(endpoint, seconds);
+  }
+  if (std::ranges::any_of(cluster->config.tenants, has_deleted)) unstored_time_ += passed;  // else nobody looks at that clock
+  HELIUM_ASSIGN(const Instant now, read_clocks(*cluster));
+  order_due(*cluster, now);
+  if (++ticks_ % kTicksPerAccount == 0) HELIUM_TRY(account(*cluster, running));
+  return ticks_ % kTicksPerTidy == 0 ? tidy(*cluster, running) : Status();
+}
+
+void Housekeeper::order_due(Cluster& cluster, Instant now) {
+  const int64_t recovery_ms = int64_t{1000} * cluster.config.control.recovery_seconds;
+  std::map<TenantId, std::vector<Chore>> due;
+  for (const TenantConfig& tenant : cluster.config.tenants) due[tenant.id] = due_chores(tenant, now, recovery_ms);
+  for (const auto& [id, chores] : due) {
+    if (chores.empty()) continue;
+    size_t open = open_operations(cluster, id).value_or(std::vector<Operation>()).size();
+    for (const Chore& chore : chores) {
+      if (open >= kChoresPerTick) break;
+      // What is refused comes up again at the next tick.
+      open += engine_.submit(cluster, {.tenant = id}, [&](Operation& operation, Instant) -> Status {
+        TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
+        if (!tenant || std::ranges::count(due_chores(*tenant, now, recovery_ms), chore) == 0)
+          return fail(kLocked, "not due any more");
+        if (!chore.purges) remember_endpoints(cluster, {tenant->id, chore.timeline});
+        return order_chore(*tenant, operation, chore, now);
+      }).has_value();
+    }
+  }
+}
+
+Status Housekeeper::account(Cluster& cluster, const std::vector<Endpoint>& running) {
+  HELIUM_TRY(add_usage(cluster, unstored_usage_, unix_millis()));
+  unstored_usage_.clear();
+  if (unstored_time_.count() > 0) HELIUM_TRY(advance_running_time(cluster, std::exchange(unstored_time_, {})));
+  for (const Endpoint& endpoint : running) {
+    const Status within = check_quota(cluster, endpoint);
+    if (within || within.error().code != kNotAllowed) continue;
+    log::info("endpoint is suspended", {{"endpoint", endpoint.name}, {"why", within.error()}});
+    Operation suspend{.action = "suspend_compute",
+                      .tenant = endpoint.tenant,
+                      .endpoint_id = endpoint.id(),
+                      .holds = {endpoint.id()},
+                      .steps = {{.kind = StepKind::kSuspend, .endpoint = endpoint.name}}};
+    (void)engine_.submit(cluster, std::move(suspend), [](Operation&, Instant) { return Status(); });
+  }
+  // A safekeeper that is silent would hold the lock up; it is told when it is started.
+  const ClusterConfig& config = cluster.config;
+  if (config.deletions.empty() || reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
+  return cluster.update([&](ClusterConfig&) { return finish_deletions(cluster); });
+}
+
+Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running) {
+  for (const Endpoint& endpoint : running) {  // one that may fall asleep: what SQL has done is known then
+    if (endpoint.writes() && endpoint.service.sleeps_after_seconds() > 0) (void)sync_catalog(cluster, endpoint);
+  }
+  HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", unix_millis() - kOperationsKeptMs));
+  HELIUM_TRY(forget_old_usage(cluster, unix_millis()));
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  return publish_all_routes(cluster);  // a command may have been killed behind its commit, or the disk was full
+}
+
+}  // namespace helium::control

@@ -1,0 +1,146 @@
+#include "control_api/api.h"
+
+#include <strings.h>
+
+#include "base/log.h"
+#include "control/effects.h"
+#include "control_api/call.h"
+
+namespace helium::control_api {
+namespace {
+
+int status_of(const Error& error) {
+  for (const ErrorCode own : {kNoKey, kForbidden, kNotKept, kNotAllowed, kLocked}) {
+    if (error.code == own) return static_cast<int>(own);
+  }
+  switch (error.code) {
+    case ErrorCode::kInvalid:
+    case ErrorCode::kLsnTooOld:
+    case ErrorCode::kLsnInFuture: return 400;
+    case ErrorCode::kNotFound: return 404;
+    case ErrorCode::kExists: return 409;
+    default: return is_passing(error) ? 503 : 500;
+  }
+}
+
+net::HttpResponse or_refusal(const std::function<net::HttpResponse()>& serve) {
+  Error error;
+  try {
+    return serve();
+  } catch (const Error& refusal) {
+    error = refusal;
+  } catch (const std::exception& surprise) {
+    error.message = surprise.what();
+  }
+  const std::string id = uuid_of(hex(random_id_bytes()));
+  if (status_of(error) == 500) log::error("a request failed", {{"request", id}, {"error", error}});
+  return {status_of(error), json_text({{"code", ""}, {"message", error.message}, {"request_id", id}})};
+}
+
+std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
+  std::vector<std::pair<std::vector<std::string>, Route>> all;
+  for (const auto part :
+       {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes, snapshot_routes, consumption_routes}) {
+    for (const Route& route : part()) {
+      std::string pattern(route.pattern);
+      if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
+      if (pattern[0] == 'P') pattern.replace(0, 1, "projects/:project");
+      all.emplace_back(net::parse_target("/api/v2/" + pattern)->path, route);
+    }
+  }
+  return all;
+}
+
+const Route& find_route(const net::HttpRequest& request, Call& call) {
+  static const auto routes = all_routes();
+  const auto fits = [](const std::string& wanted, const std::string& given) { return wanted[0] == ':' || wanted == given; };
+  for (const auto& [segments, route] : routes) {
+    if (route.method != request.method || !std::ranges::equal(segments, request.target.path, fits)) continue;
+    for (size_t i = 0; i < segments.size(); ++i) {
+      if (segments[i][0] == ':') call.path[segments[i].substr(1)] = request.target.path[i];
+    }
+    return route;
+  }
+  // By these words clients know that they can do without it.
+  refuse(ErrorCode::kNotFound, "this route does not exist on this server: docs/api.md lists those that do");
+}
+
+std::string header_of(const net::HttpRequest& request, const char* name) {
+  const auto found = request.headers.find(name);
+  return found == request.headers.end() ? "" : found->second;
+}
+
+// Only from this header, which no page of another origin can make a browser send.
+ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
+  const std::string header = header_of(request, "authorization");
+  Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
+  if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
+  refuse(kNoKey, "send 'Authorization: Bearer KEY' with a key of 'helium api-key create NAME'");
+}
+
+void check_scope(const ApiKey& key, const Route& route) {
+  if (key.is_read_only && (route.method != "GET" || route.needs != Needs::kNothing))
+    refuse(kForbidden, "this API key is read-only");
+  if (!key.project.empty() && route.needs == Needs::kAllProjects) refuse(kForbidden, "this API key is for one project only");
+}
+
+// False: there was nothing to delete.
+bool place_order(Call& call, const Route& route) {
+  try {
+    route.order(call);
+    return true;
+  } catch (const Error& error) {
+    if (route.method != "DELETE" || route.status != 200 || error.code != ErrorCode::kNotFound) throw;
+    call.project();
+    return false;
+  }
+}
+
+// The id of an operation follows from its Idempotency-Key: so it is found again, and there is never a second one.
+bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) {
+  const std::string once = header_of(request, "idempotency-key");
+  std::string digest;
+  if (!once.empty()) {
+    digest = uuid_of(json_text({request.method, request.target.path, request.target.query, parse_body(request.body)}));
+    call.operation = {.id = uuid_of(fmt::format("{} {}", call.key.id, once)), .request_digest = digest};
+  }
+  if (Result<Operation> earlier = load_operation(call.cluster, call.operation.id)) call.operation = std::move(*earlier);
+  else if (!place_order(call, route)) return false;
+  if (call.operation.request_digest != digest) refuse(kNotAllowed, "this Idempotency-Key was used for another request");
+  log::info("order", {{"operation", call.operation.id}, {"method", route.method}, {"route", route.pattern}, {"key", call.key.id},
+                      {"from", request.peer}});
+  call.operation = must(call.engine.await(call.cluster, call.operation, call.patience));
+  if (call.operation.has_failed) throw call.operation.error;
+  must(call.cluster.load());
+  return true;
+}
+
+}  // namespace
+
+net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
+  return or_refusal([&]() -> net::HttpResponse {
+    const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
+    const ApiKey key = key_of(*cluster, request);
+    const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);  // both are UTF-8 now
+    Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
+    const Route& route = find_route(request, call);
+    check_scope(key, route);
+    if (route.order != nullptr && !carry_out(call, route, request)) return {204, ""};
+    const json answer = route.answer(call);
+    return answer.is_null() ? net::HttpResponse{204, ""} : net::HttpResponse{route.status, json_text(answer)};
+  });
+}
+
+net::HttpResponse serve_proxy(Engine& engine, const net::HttpRequest& request) {
+  return or_refusal([&]() -> net::HttpResponse {
+    if (request.method != "POST" || request.target.path != std::vector<std::string>{"wake"})
+      refuse(ErrorCode::kNotFound, "only POST /wake");
+    const json body = parse_body(request.body);
+    const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
+    const Endpoint endpoint = must(find_endpoint_by_id(*cluster, Input(&body, "")["id"].text()));
+    must(wake_endpoint(*cluster, endpoint.name));
+    return {200, json_text({{"id", endpoint.id()}})};
+  });
+}
+
+}  // namespace helium::control_api

@@ -1,0 +1,217 @@
+// Roles, databases, connection strings and schemas. Reading wakes no endpoint; a change does.
+#include "cluster/names.h"
+#include "control/effects.h"
+#include "control_api/views.h"
+#include "io/pg_distribution.h"
+#include "wire/proxy_link.h"
+
+namespace helium::control_api {
+namespace {
+
+// From PostgreSQL if it runs and answers.
+Catalog current_catalog(Call& call) {
+  const TimelineId id = call.branch().id;
+  const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
+  const Endpoint* primary = call.branch().awaits_catalog ? nullptr : primary_among(endpoints, id);
+  if (primary && compute_state(call.cluster, *primary) == ComputeState::kRunning) (void)sync_catalog(call.cluster, *primary);
+  return must(load_catalog(call.cluster, id));
+}
+
+template <typename T>
+T entry_of(const std::map<std::string, T>& all, const std::string& name) {
+  if (!all.contains(name))
+    refuse(ErrorCode::kNotFound, fmt::format("{} '{}' not found", std::is_same_v<T, Role> ? "role" : "database", name));
+  return all.at(name);
+}
+
+void check_unused(const auto& all, const std::string& name) {
+  if (all.contains(name)) refuse(ErrorCode::kExists, fmt::format("'{}' already exists: choose another name", name));
+}
+
+// `plan` sees what PostgreSQL has now.
+void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
+  must(wake_endpoint(call.cluster, call.primary_of(call.branch()).name));
+  must(sync_catalog(call.cluster, call.primary_of(call.branch())));
+  call.patience = std::chrono::seconds(30);  // PostgreSQL's refusal is the answer
+  call.submit([&](Operation& operation, Instant) {
+    const Endpoint primary = call.primary_of(call.branch());
+    operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
+    operation.holds = {"catalog of " + primary.branch_id};
+    for (const CatalogChange& change : plan(must(load_catalog(call.cluster, primary.timeline))))
+      operation.steps.push_back({.kind = StepKind::kChangeCatalog, .endpoint = primary.name, .input = encode_change(change)});
+  });
+}
+
+std::vector<CatalogChange> put_role(Call& call, const std::string& name, Role role) {
+  if (role.can_login) call.new_password = must(give_new_password(call.cluster, call.project(), name, role));
+  return {{.op = "put_role", .name = name, .role = role}};
+}
+
+void create_role(Call& call) {
+  const std::string name = read_role_name(call.body["role"]["name"].required());
+  order_changes(call, [&](const Catalog& catalog) {
+    check_unused(catalog.roles, name);
+    return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = unix_millis()});
+  });
+}
+
+void reset_password(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) {
+    const Role role = entry_of(catalog.roles, call.path["role"]);
+    if (!role.can_login) refuse(kNotAllowed, "this role cannot log in, and gets no password");
+    return put_role(call, call.path["role"], role);
+  });
+}
+
+void delete_role(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    const Role role = entry_of(catalog.roles, call.path["role"]);
+    return {{.op = "drop_role", .name = call.path["role"], .role = {.can_login = role.can_login, .created_at = role.created_at}}};
+  });
+}
+
+json changed_role_answer(Call& call) {
+  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+  json view = role_view(call.branch(), change.name, change.role);
+  if (const auto password = password_of(call, change.name, change.role)) view["password"] = *password;
+  return with_operation(call, "role", view);
+}
+
+json get_role(Call& call) {
+  const Role role = entry_of(current_catalog(call).roles, call.path["role"]);
+  return {{"role", role_view(call.branch(), call.path["role"], role)}};
+}
+
+json reveal_password(Call& call) {
+  return {{"password", must(password_of(call, call.path["role"], entry_of(current_catalog(call).roles, call.path["role"])))}};
+}
+
+void create_database(Call& call) {
+  const Input wanted = call.body["database"];
+  const std::string name = read_database_name(wanted["name"].required()), owner = wanted["owner_name"].required().text();
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    check_unused(catalog.databases, name);
+    entry_of(catalog.roles, owner);
+    return {{.op = "put_database", .name = name, .owner = owner}};
+  });
+}
+
+void update_database(Call& call) {
+  const Input wanted = call.body["database"].required();
+  const std::string name = call.path["database"], new_name = read_database_name(wanted["name"], name);
+  order_changes(call, [&](const Catalog& catalog) {
+    const std::string owner = entry_of(catalog.databases, name).owner, new_owner = wanted["owner_name"].text(owner);
+    if (new_name != name) check_unused(catalog.databases, new_name);
+    std::vector<CatalogChange> changes{{"rename_database", name, new_name, owner}};
+    if (new_owner == owner) return changes;
+    entry_of(catalog.roles, new_owner);
+    changes.push_back({.op = "put_database", .name = new_name, .owner = new_owner});
+    return changes;
+  });
+}
+
+void delete_database(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    return {{.op = "drop_database",
+             .name = call.path["database"],
+             .owner = entry_of(catalog.databases, call.path["database"]).owner}};
+  });
+}
+
+json changed_database_answer(Call& call) {
+  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+  const std::string& name = change.new_name.empty() ? change.name : change.new_name;
+  Catalog catalog = must(load_catalog(call.cluster, call.branch().id));
+  catalog.databases.emplace(name, Database{change.owner, call.operation.created_at});
+  return with_operation(call, "database", database_view(call.branch(), name, catalog.databases[name]));
+}
+
+json get_database(Call& call) {
+  const Database database = entry_of(current_catalog(call).databases, call.path["database"]);
+  return {{"database", database_view(call.branch(), call.path["database"], database)}};
+}
+
+json list_of_catalog(Call& call, const char* part) {
+  const Catalog catalog = current_catalog(call);
+  return {{part, catalog_view(call.branch(), catalog)[part]}};
+}
+
+json connection_uri(Call& call) {
+  const std::string role = call.query["role_name"].required().text(), database = call.query["database_name"].required().text();
+  const Input named = call.query["endpoint_id"], branch = call.query["branch_id"];
+  const Endpoint endpoint = named ? call.endpoint(named.text())
+                                  : call.primary_of(branch ? call.branch(branch.text()) : default_branch(call.project()));
+  if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("is of another branch");
+  call.path["branch"] = endpoint.branch_id;
+  const Catalog catalog = current_catalog(call);
+  if (database != "postgres") entry_of(catalog.databases, database);
+  const Role found = entry_of(catalog.roles, role);
+  const std::string password = found.sealed_password.empty() ? "" : must(password_of(call, role, found));
+  return {{"uri", connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
+}
+
+// pg_dump frames its output by two commands of psql with a random key, by which any two dumps would differ.
+std::string without_restrict_key(std::string dump) {
+  for (const size_t at : {dump.rfind("\n\\unrestrict "), dump.find("\n\\restrict ")}) {
+    if (at < dump.size()) dump.erase(at, dump.find('\n', at + 1) - at);
+  }
+  return dump;
+}
+
+// By that version's pg_dump, over the endpoint's own socket. A dump may hold the passwords of foreign servers.
+json dump_schema(Call& call) {
+  const std::string database = call.query["db_name"].required().text();
+  call.query["format"].one_of({"sql"});
+  for (const char* name : {"lsn", "timestamp"}) call.query[name].unsupported();
+  const std::string name = call.primary_of(call.branch()).name;
+  must(wake_endpoint(call.cluster, name));
+  const Endpoint endpoint = must(find_endpoint(call.cluster, name));
+  const auto program = must(find_pg_bin_dir(call.cluster.config.pg_distrib_dir, endpoint.pg_version)) / "pg_dump";
+  if (!std::filesystem::exists(program))
+    refuse(ErrorCode::kNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
+  const ProgramResult dumped =
+      must(run_program({"/usr/bin/env", "-i", "-C", call.cluster.endpoint_files(name).folder / "sock", "PGDATABASE=" + database,
+                        "/usr/bin/timeout", "-sKILL", "50", program, "--schema-only", "--no-subscriptions", "-EUTF8",
+                        "-h/proc/self/cwd", "-Ucloud_admin", fmt::format("-p{}", endpoint.pg_port)},
+                       ""));
+  if (dumped.status != 0)
+    refuse(dumped.error.contains("does not exist") ? ErrorCode::kNotFound : ErrorCode::kUnavailable, dumped.error);
+  return {{"sql", without_restrict_key(dumped.output)}};
+}
+
+}  // namespace
+
+std::string read_role_name(const Input& input, const std::string& otherwise) {
+  const std::string name = input.text(otherwise);
+  must(check_label("role", name, kNameLengthMax));
+  if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
+    input.reject("is reserved: choose another");
+  return name;
+}
+
+std::string read_database_name(const Input& input, const std::string& otherwise) {
+  const std::string name = input.text(otherwise);
+  must(check_label("database", name, kNameLengthMax));
+  if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved: choose another");
+  return name;
+}
+
+Routes catalog_routes() {
+  return {
+      {"GET", "B/roles", [](Call& call) { return list_of_catalog(call, "roles"); }},
+      {"POST", "B/roles", changed_role_answer, create_role, 201},
+      {"GET", "B/roles/:role", get_role},
+      {"DELETE", "B/roles/:role", changed_role_answer, delete_role},
+      {"POST", "B/roles/:role/reset_password", changed_role_answer, reset_password},
+      {"GET", "B/roles/:role/reveal_password", reveal_password, nullptr, 200, Needs::kPasswords},
+      {"GET", "B/databases", [](Call& call) { return list_of_catalog(call, "databases"); }},
+      {"POST", "B/databases", changed_database_answer, create_database, 201},
+      {"GET", "B/databases/:database", get_database},
+      {"PATCH", "B/databases/:database", changed_database_answer, update_database},
+      {"DELETE", "B/databases/:database", changed_database_answer, delete_database},
+      {"GET", "P/connection_uri", connection_uri, nullptr, 200, Needs::kPasswords},
+      {"GET", "B/schema", dump_schema, nullptr, 200, Needs::kPasswords},
+  };
+}
+
+}  // namespace helium::control_api

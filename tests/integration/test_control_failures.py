@@ -1,0 +1,236 @@
+"""The failure matrix of docs/control.md, cell by cell: who is killed, during what."""
+
+import concurrent.futures
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import uuid
+
+import psycopg
+import pytest
+
+from control_plane import Branch, ControlledCluster
+from harness import pid_alive, wait_until
+
+WHEN = pytest.mark.parametrize("when", ["before", "after"])
+
+
+@pytest.fixture
+def dev(api, main):
+    """A branch whose endpoint runs, and has written 2."""
+    branch = main.child()
+    branch.sql("UPDATE t SET x = 2")
+    yield branch
+    api.cluster.start()
+    api.finish(api.send("DELETE", branch.path)[1] or {})
+
+
+@contextlib.contextmanager
+def without(cluster, *daemons):
+    for daemon in daemons:
+        cluster.kill(daemon)
+    try:
+        yield
+    finally:
+        cluster.start()
+
+
+def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
+    """helium_control dies at that moment of the request, and is started again. The answer to the same request then."""
+    cluster, once = api.cluster, {"Idempotency-Key": str(uuid.uuid4())}
+    cluster.kill("control")
+    cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": moment})
+    pid = cluster.pid("control")
+    with contextlib.suppress(OSError):
+        api.send(method, path, body, once)
+    wait_until(lambda: not pid_alive(pid), 120, f"the death {moment}")
+    try:
+        assert [each["step"] for each in cluster.status()["operations"]] == moment.split()[1:]
+        meanwhile()
+    finally:
+        cluster.helium("control", "start")
+    return api(method, path, body, once)
+
+
+def is_retried(api, answer):
+    wait_until(lambda: api.operation(answer["operations"][0])["failures_count"], 60, "a failed attempt")
+
+
+def is_purged(branch):
+    cluster = branch.api.cluster
+    return branch.id not in cluster.helium("timeline", "list", "--tenant-id", branch.project_id) and branch.timelines()
+
+
+def agent_of(branch, other_than=None):
+    def found():
+        with contextlib.suppress(OSError, ValueError):
+            return pid_alive(pid := branch.agent_pid()) and pid != other_than and pid
+    return wait_until(found, 60, "an agent", 0.002)
+
+
+@WHEN
+@pytest.mark.parametrize("step", ["create_timeline", "put_endpoint"])
+def test_control_dies_creating_a_branch(api, main, when, step):
+    before = main.timelines()
+    made = Branch(api, interrupt(api, f"{when} {step}", "POST", f"{main.project}/branches", main.order()))
+    assert len(main.timelines() - before) == 1 and made.sql("TABLE t") == 1
+    api("DELETE", made.path)
+
+
+@WHEN
+def test_control_dies_suspending_and_waking(api, main, dev, when):
+    def clients_come():
+        assert session.execute("TABLE t").fetchone() == (1,) and main.sql("TABLE t") == 1
+    with main.connect() as session:
+        interrupt(api, f"{when} suspend", "POST", f"{dev.endpoint}/suspend", meanwhile=clients_come)
+    assert dev.state() == "idle"
+    interrupt(api, f"{when} start", "POST", f"{dev.endpoint}/start")
+    assert dev.state() == "active" and dev.sql("TABLE t") == 2
+    assert (dev.folder / "compute.log").read_text().count("compute_ctl started") == 2  # one that ran is adopted
+
+
+@WHEN
+@pytest.mark.parametrize("step", ["remove_endpoints", "purge"])
+def test_control_dies_deleting(api, dev, when, step):
+    def is_closed():
+        with pytest.raises(psycopg.OperationalError):
+            dev.connect()
+    pid = dev.agent_pid()
+    interrupt(api, f"{when} {step}", "DELETE", f"{dev.path}?hard_delete=true", meanwhile=is_closed)
+    wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
+    assert not pid_alive(pid) and not dev.folder.exists()
+
+
+def test_control_dies_resetting(api, main, dev, size):
+    def commands_keep_off():
+        assert "not finished" in api.cluster.refused("timeline", "delete", dev.id, "--tenant-id", dev.project_id)
+        assert "swap" not in moment or "being restored" in api.cluster.refused("endpoint", "start", dev.endpoint_id)
+    for moment in size(["before swap"], [f"{when} {step}" for when in ("before", "after")
+                                         for step in ("create_timeline", "close", "stop_endpoints", "swap")]):
+        before = main.timelines()
+        interrupt(api, moment, "POST", f"{dev.path}/restore", {"source_branch_id": main.id}, commands_keep_off)
+        assert dev.sql("UPDATE t SET x = x + 1 RETURNING x") == 2 and len(main.timelines() - before) == 1
+
+
+def test_control_dies_changing_a_password(api, dev):
+    for when in ("before", "after"):
+        password = interrupt(api, f"{when} change_catalog", "POST", f"{dev.path}/roles/neondb_owner/reset_password")["role"]["password"]
+        assert dev.sql("TABLE t", password=password) == 2
+        assert api("GET", f"{dev.path}/roles/neondb_owner/reveal_password")["password"] == password != dev.password
+
+
+@pytest.mark.long
+@WHEN
+def test_control_dies_creating_a_project(api, when):
+    made = Branch(api, interrupt(api, f"{when} create_timeline", "POST", "/projects", {"project": {"name": when}}))
+    assert made.sql("SELECT 1") == 1 and len(api("GET", f"/projects?search={when}")["projects"]) == 1
+    api("DELETE", made.project)
+
+
+def test_the_proxy_dies(api, dev):
+    with dev.connect(), without(api.cluster, "proxy"):
+        api("PATCH", dev.endpoint, {"endpoint": {"suspend_timeout_seconds": 1}})
+        wait_until(lambda: dev.state() == "idle", 90, "its sleep")
+    api("PATCH", dev.endpoint, {"endpoint": {"suspend_timeout_seconds": -1}})
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pool.submit(dev.sql, "TABLE t")
+        agent_of(dev)
+        with without(api.cluster, "proxy"):
+            wait_until(lambda: dev.state() == "active", 90, "the start going on")
+    assert dev.sql("TABLE t") == 2
+
+
+def test_the_agent_dies(api, dev):
+    def killed_during(*request):
+        os.kill(pid := dev.agent_pid(), signal.SIGSTOP)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            answer = pool.submit(api, *request)
+            wait_until(lambda: api("GET", f"{dev.project}/operations?limit=1")["operations"][0]["status"] == "running", 60)
+            os.kill(pid, signal.SIGKILL)
+            answer.result()
+    killed_during("POST", f"{dev.endpoint}/suspend")
+    assert dev.state() == "idle"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answer = pool.submit(api, "POST", f"{dev.endpoint}/start")
+        os.kill(first := agent_of(dev), signal.SIGKILL)
+        answer.result()
+    wait_until(lambda: not pid_alive(first))
+    assert dev.sql("TABLE t") == 2
+    killed_during("DELETE", dev.path)
+    assert not dev.folder.exists()
+
+
+def test_the_pageserver_dies(api, main, dev):
+    cluster = api.cluster
+    api("POST", f"{dev.endpoint}/suspend")
+    with without(cluster, "pageserver"):
+        assert "pageserver" in api.refused(503, "POST", f"{main.project}/branches")
+        starting = api("POST", f"{dev.endpoint}/start", wait=False)
+        is_retried(api, starting)
+        assert starting["operations"][0]["id"] in api.refused(423, "DELETE", dev.path)
+    api.finish(starting)
+    assert dev.sql("TABLE t") == 2
+    api("DELETE", dev.path)
+
+    def both_wait():
+        with without(cluster, "pageserver"):
+            cluster.helium("control", "start")
+            api("DELETE", f"{dev.path}?hard_delete=true")
+            wait_until(lambda: {each["step"] for each in cluster.status()["operations"] if each["error"]} == {"create_timeline", "purge"},
+                       60, "failed attempts", 0.2)
+    made = Branch(api, interrupt(api, "before create_timeline", "POST", f"{main.project}/branches", main.order(False), both_wait))
+    wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
+    assert made.get()["current_state"] == "ready"
+
+
+def test_most_safekeepers_die(api, main, dev):
+    cluster = api.cluster
+    wal = cluster.repo / "safekeepers/sk1" / dev.project_id / json.loads((dev.folder / "endpoint.json").read_text())["timeline_id"]
+    with without(cluster, "sk1", "sk2"):
+        assert "safekeepers" in api.refused(503, "POST", f"{main.project}/branches")
+        api("POST", f"{dev.endpoint}/suspend")
+        assert dev.state() == "idle"
+    assert dev.sql("TABLE t") == 2
+    wait_until(lambda: list(wal.glob("0*")))
+    with without(cluster, "sk1", "sk2"):
+        api("DELETE", f"{dev.path}?hard_delete=true")
+        wait_until(lambda: is_purged(dev), 60, "the purge", 0.2)
+    wait_until(lambda: not list(wal.glob("0*")), 60, "the end of its WAL")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("daemons, word", [(["pageserver"], "pageserver"), (["sk1", "sk2"], "safekeepers")])
+def test_a_wake_without_storage_ends_with_the_reason(api, dev, daemons, word):
+    api("POST", f"{dev.endpoint}/suspend")
+    with without(api.cluster, *daemons):
+        starting = api("POST", f"{dev.endpoint}/start", wait=False)
+        with pytest.raises(psycopg.OperationalError, match=word):
+            dev.connect()
+        api.finish(starting, "failed")
+    assert dev.sql("TABLE t") == 2
+
+
+def test_on_a_full_disk_the_state_is_read_and_not_changed(folder):
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m,mode=755", "tmpfs", folder], capture_output=True).returncode != 0:
+        pytest.skip("cannot mount a small file system here")
+    with contextlib.ExitStack() as stack:
+        stack.callback(subprocess.run, ["umount", "-l", folder])
+        cluster = ControlledCluster(folder, init_options=["--num-safekeepers", "1"])
+        stack.callback(cluster.destroy)
+
+        def fill(name):
+            with pytest.raises(OSError):
+                (folder / name).write_bytes(bytes(5 << 20))
+        cluster.api("GET", "/projects")
+        fill("ballast")
+        assert "full" in cluster.api.refused(503, "POST", "/api_keys", {"key_name": "lost"})
+        assert len(cluster.api("GET", "/api_keys")) == 1
+        (folder / "ballast").unlink()
+        cluster.api("POST", "/api_keys", {"key_name": "kept"})
+        cluster.kill("control")
+        os.truncate(cluster.repo / "control.db-shm", 0)
+        fill("ballast")
+        assert "kept" in cluster.helium("api-key", "list") and "full" in cluster.refused("api-key", "create", "lost")
+        cluster.stop("immediate")

@@ -1,0 +1,121 @@
+"""Neon's own command lines and SDK, as npm has them, with nothing changed but the base URL."""
+
+import json
+import os
+import subprocess
+
+import psycopg
+import pytest
+
+from control_plane import node_modules
+
+
+@pytest.fixture
+def node(api, folder):
+    if int(subprocess.run(["node", "-v"], capture_output=True, text=True).stdout[1:].split(".")[0]) < 20:
+        pytest.skip("Neon's clients need Node.js 20")
+
+    def run(*arguments, cwd=folder):
+        env = {"PATH": os.environ["PATH"], "HOME": str(folder), "CI": "true", "NEON_API_KEY": api.key,
+               "NEON_API_HOST": f"http://127.0.0.1:{api.cluster.api_port}/api/v2"}
+        result = subprocess.run(["node", *arguments], cwd=cwd, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=180)
+        assert result.returncode == 0, (arguments, result.stdout, result.stderr)
+        return json.loads(result.stdout) if result.stdout.startswith(("{", "[")) else result.stdout.strip()
+    return run
+
+
+def client(node, name):
+    program = node_modules() / {"neon": "neon/dist/cli.js", "neonctl": "neonctl/cli.js"}[name]
+    return lambda words: node(program, *words.split(), "--no-analytics", "--output", "json")
+
+
+def value(uri, query):
+    with psycopg.connect(uri, hostaddr="127.0.0.1", autocommit=True) as connection:
+        cursor = connection.execute(query)
+        return cursor.description and cursor.fetchone()[0]
+
+
+def names(listed):
+    return sorted(each["name"] for each in listed)
+
+
+def test_the_sdk_makes_a_branch_and_the_command_line_wakes_it(node, main):
+    seen = node("--input-type=module", "-e", """
+        import { createNeonClient } from "@neon/sdk";
+        const neon = createNeonClient({ apiKey: process.env.NEON_API_KEY, baseUrl: process.env.NEON_API_HOST, throwOnError: true,
+                                        waitForReadiness: true });
+        const projectId = process.argv[1];
+        const { branch, endpoint, connectionString } = await neon.branches.createAndConnect({ projectId, name: "sdk" });
+        await neon.postgres.endpoints.suspend({ projectId, endpointId: endpoint.id });
+        const reset = await neon.branches.resetFromParent({ projectId, branchId: branch.id });
+        console.log(JSON.stringify({ connectionString, reset, parent: await neon.branches.getDefault({ projectId }) }));
+        """, main.project_id, cwd=node_modules().parent)
+    assert seen["reset"]["parent_id"] == seen["parent"]["id"] == main.id
+    uri = client(node, "neon")(f"connection-string sdk --project-id {main.project_id}")
+    assert "channel_binding=require" in uri and value(uri, "TABLE t") == value(seen["connectionString"], "TABLE t") == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["neon", "neonctl"])
+def test_each_command_of_both(node, name):
+    neon = client(node, name)
+    assert neon("me")["login"] == "tests"
+    (organization,) = neon("orgs list")
+    project = neon(f"projects create --name {name} --database shop --role clerk --cu 0.5-2")["project"]["id"]
+    assert project in json.dumps(neon("projects list"))
+    neon(f"projects update {project} --name renamed")
+    assert neon(f"projects get {project}")["name"] == "renamed"
+    neon(f"set-context --project-id {project} --org-id {organization['id']}")
+    main = neon("connection-string --pooled")
+    value(main, "CREATE TABLE t AS SELECT 1 AS x")
+    lsn = value(main, "SELECT pg_current_wal_flush_lsn()::text")
+    dev = neon("branches create --name new --suspend-timeout 60")["connection_uris"][0]["connection_uri"]
+    neon("branches rename new dev")
+    value(main, "UPDATE t SET x = 2; CREATE TABLE later ()")
+    neon(f"branches create --name then --parent {lsn} --no-compute")
+    assert "CREATE TABLE public.later" in str(neon("branches schema-diff dev main"))
+    assert "CREATE TABLE public.later" in str(neon(f"branches schema-diff main ^self@{lsn}"))
+    assert neon("branches reset dev --parent")["last_reset_at"] and value(dev, "TABLE t") == 2
+    neon(f"branches restore dev main@{lsn} --preserve-under-name kept")
+    assert value(dev, "TABLE t") == 1
+    neon("branches set-expiration then --expires-at 2099-01-01T00:00:00Z")
+    assert neon("branches get then")["expires_at"].startswith("2099")
+    assert neon("branches add-compute main --type read_only")["type"] == "read_only"
+    assert neon("branches set-default dev")["default"]
+    neon("branches delete then")
+    assert names(neon("branches list")) == ["dev", "kept", "main"]
+    for kind, first in (("roles", "clerk"), ("databases", "shop")):
+        neon(f"{kind} create --name added")
+        assert names(neon(f"{kind} list")) == ["added", first]
+        neon(f"{kind} delete added")
+    assert {each["status"] for each in neon("operations list")} == {"finished"}
+    neon("ip-allow add 10.0.0.0/8")
+    with pytest.raises(psycopg.OperationalError):
+        value(dev, "TABLE t")
+    neon("ip-allow reset")
+    neon(f"projects delete {project}")
+    neon(f"projects recover {project}")
+    assert value(dev, "TABLE t") == 1
+    neon(f"projects delete {project}")
+
+
+@pytest.mark.long
+def test_the_commands_of_neon_6(node, main, folder):
+    neon, dev = client(node, "neon"), main.child(name="six")
+    neon(f"link --project-id {main.project_id} --branch main")
+    neon("checkout six")
+    neon("env pull")
+    assert dev.endpoint_id + "-pooler" in "".join(path.read_text() for path in folder.glob(".env*"))
+    assert "six" in str(neon("status"))
+    neon("snapshots create --name good")
+    dev.sql("UPDATE t SET x = 2; CREATE TABLE later ()")
+    assert "later" in str(neon("diff main"))
+    neon("snapshots update good --name better")
+    assert names(neon("snapshots list")) == ["better"]
+    neon("snapshots restore better --name look --target-branch six")
+    neon("snapshots finalize look")
+    assert dev.sql("TABLE t") == 1
+    neon("snapshots delete better")
+    neon(f"api-keys revoke {neon('api-keys create --name brief')['id']}")
+    assert names(neon("api-keys list")) == ["tests"]
+    assert neon("api /regions")["regions"]
