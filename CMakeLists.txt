@@ -47,7 +47,7 @@ enable_testing()
 include(cmake/component.cmake)
 
 # In the order of their dependencies: a component may use only those above it.
-set(HELIUM_COMPONENTS base io auth pg store wire http net layer redo vfs broker walclient safekeeper sim pageserver compute transfer
+set(HELIUM_COMPONENTS base io auth pg store wire http net layer redo vfs broker walclient safekeeper sim pageserver compute proxy transfer
                       cluster storage_client control control_api cli)
 foreach(component ${HELIUM_COMPONENTS})
   if(EXISTS ${CMAKE_SOURCE_DIR}/src/${component}/CMakeLists.txt)

@@ -97,7 +97,6 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   const auto add = [&](const char* word, const char* help, Status (*act)(Cluster&, const Daemon&)) {
     return add_action(line, group, word, help, [name, act]() -> Status {
       HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-      HELIUM_TRY(sibling_program("helium_" + name));
       const std::vector<Daemon> daemons = front_daemons(cluster);
       return act(cluster, *std::ranges::find(daemons, name, &Daemon::name));
     });
@@ -106,6 +105,12 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   add_mode(add("stop", "stop it; endpoints go on", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
            mode);
   add("status", "tell whether it runs and answers", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
+  if (name != "proxy") return;
+  add("restart", "put a new one in its place; no session is dropped", [](Cluster& cluster, const Daemon& daemon) -> Status {
+    if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
+    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    return replace_daemon(daemon);
+  });
 }
 
 }  // namespace

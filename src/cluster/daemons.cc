@@ -55,7 +55,7 @@ void add_cluster(const Cluster& cluster, Daemon& daemon) {
   daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.folder});
 }
 
-Result<Started> launch(const Daemon& daemon) {
+Result<Started> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
   HELIUM_ASSIGN(const fs::path program, sibling_program(daemon.program));
   HELIUM_TRY(make_folders(daemon.files.folder));
   std::vector<std::string> argv{program.string()};
@@ -63,7 +63,7 @@ Result<Started> launch(const Daemon& daemon) {
   if (daemon.admit) HELIUM_TRY(daemon.admit(argv));
   Started started;
   started.log_from = size_or_zero(daemon.files.log_file);
-  HELIUM_ASSIGN(started.pid, spawn_daemon(argv, daemon.files));
+  HELIUM_ASSIGN(started.pid, spawn_daemon(argv, daemon.files, {}, ready_pipe));
   return started;
 }
 
@@ -296,6 +296,26 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
     else HELIUM_TRY(judge(*daemon, await_start(*daemon, std::move(launched[i]))));
   }
   return {};
+}
+
+Status replace_daemon(Daemon daemon) {
+  const std::optional<pid_t> old = find_daemon(daemon);
+  if (!old) return start_daemons({daemon});
+  const std::string aside = daemon.files.pid_file.string() + ".old";  // the lock on it goes along
+  if (::rename(daemon.files.pid_file.c_str(), aside.c_str()) != 0) return fail_errno("put the pid file aside", errno);
+  daemon.arguments.push_back("--take-over");
+  Fd ready_pipe;  // its port cannot tell: the old one answers there
+  const Result<Started> started = launch(daemon, &ready_pipe);
+  pollfd word{ready_pipe.get(), POLLIN, 0};
+  if (started && ::poll(&word, 1, static_cast<int>(kStartTimeout.count())) == 1 && (word.revents & POLLIN) != 0) {
+    ::unlink(aside.c_str());
+    say("{} started, pid: {}; the one before it (pid: {}) ends with its last session", daemon.name, started->pid, *old);
+    return {};
+  }
+  if (started) ::kill(started->pid, SIGKILL);
+  ::rename(aside.c_str(), daemon.files.pid_file.c_str());
+  if (!started) return fail(started.error());
+  return fail(with_log(fmt::format("the new {} did not start, the old one goes on", daemon.name), daemon.files, started->log_from));
 }
 
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {

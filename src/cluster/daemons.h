@@ -44,6 +44,9 @@ std::optional<pid_t> find_daemon(const Daemon& daemon);
 // lines of its log; the others stay up. With `done_without` the error of a dispensable one goes there, and ends nothing.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without = nullptr);
 
+// Starts another process, which takes the ports of the running one over. Call under the cluster's lock.
+Status replace_daemon(Daemon daemon);
+
 // Fast: SIGTERM, and SIGKILL after a long wait would be wrong: kTimeout says what to do. Immediate: SIGKILL, from
 // which every daemon recovers. One that does not run is fine.
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode);

@@ -14,7 +14,7 @@ Daemon front_daemon(const Cluster& cluster, const std::string& name, const Front
   daemon.announced = fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
   daemon.arguments = {"--dir", cluster.folder().string()};
   daemon.files = {cluster.folder(), cluster.folder() / (name + ".pid"), cluster.folder() / (name + ".log")};
-  daemon.status = {cluster.config.host, front.http_port};
+  daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};  // it has no keys to check tokens with
   daemon.ports = {{address, name}, {daemon.status, name + "'s metrics"}};
   daemon.remedy = fmt::format("stop that program, or change the port under \"{}\" in '{}/config.json'", name, cluster.shown());
   return daemon;
@@ -30,7 +30,7 @@ std::vector<Daemon> front_daemons(const Cluster& cluster) {
                                                  to_string(proxy.status), "--domain", config.domain});
   if (!config.tls_cert.empty())
     proxy.arguments.insert(proxy.arguments.end(), {"--tls-cert", config.tls_cert, "--tls-key", config.tls_key});
-  if (sibling_program(proxy.program)) daemons.push_back(std::move(proxy));
+  daemons.push_back(std::move(proxy));
   return daemons;
 }
 

@@ -17,7 +17,7 @@ constexpr const char* kQuietSettings = R"(
   SET statement_timeout = 0; SET idle_session_timeout = 0; SET lock_timeout = '10s')";
 
 constexpr const char* kListCatalog = R"(
-  SET client_encoding = UTF8;
+  SET LOCAL client_encoding = UTF8;
   SELECT json_build_object(
     'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
                                             'has_password', rolpassword IS NOT NULL)

@@ -54,7 +54,7 @@ IdleClock Doorman::activity() const {
 }
 
 void Doorman::try_to_sleep() {
-  if (compute_.state().status != ComputeStatus::kRunning || (timeout_seconds_ == 0 && !knows_proxies_)) return;
+  if (compute_.state().status != ComputeStatus::kRunning) return;
   std::unique_lock lock(mutex_);
   sleep_asked_ = true;
   ring();
@@ -67,17 +67,21 @@ void Doorman::run(const std::stop_token& stop) {
   for (bool sleeps = false; !sleeps && !stop.stop_requested();) {
     const ComputeStatus status = compute_.state().status;
     if (status == ComputeStatus::kStarting) {
-      connection_.reset();
+      session_.close_if_older({});
       serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; }) ? kDoormanRest : kOpeningPoll);
       continue;
     }
     if (status != ComputeStatus::kRunning) break;
     open_links();
     if (std::exchange(removed_copy_, false)) (void)sync_folder(".");
-    if (Clock::now() - connected_at_ > kOwnSessionLife) connection_.reset();
+    session_.close_if_older(kOwnSessionLife);
     if (sleep_asked_) {
-      look();
-      sleeps = fall_asleep();
+      for (int tries = 0; tries < 3 && !sleeps; ++tries) {  // a client that has just left may still be seen to go
+        std::this_thread::sleep_for(std::chrono::milliseconds(20) * tries);
+        open_links();
+        look();
+        sleeps = fall_asleep();
+      }
       const std::lock_guard lock(mutex_);
       sleep_asked_ = false;
       tried_.notify_all();
@@ -108,7 +112,6 @@ void Doorman::serve(Clock::duration patience) {
   if (!socket) return std::this_thread::sleep_for(AcceptBackoff::kPause);
   const int number = socket.get();
   links_[number].socket = std::move(socket);
-  knows_proxies_ = true;
 }
 
 bool Doorman::hear(Link& link) {
@@ -137,31 +140,16 @@ void Doorman::open_links() {
   }
 }
 
-Result<PgConnection*> Doorman::sql() {
-  if (!connection_) {
-    HELIUM_ASSIGN(connection_, connect_quietly(compute_.spec().pg_address));
-    connected_at_ = Clock::now();
-    ++sessions_;
-  }
-  return &*connection_;
-}
-
 wire::LinkMessage Doorman::role(const std::string& name) {
-  const Result<PgConnection*> connection = sql();
-  const Result<std::vector<wire::LinkRole>> roles = connection ? read_roles(**connection, name) : fail(connection.error());
+  const auto roles = session_.run([&](PgConnection& connection) { return read_roles(connection, name); });
   if (roles) return roles->empty() ? wire::LinkRole{name} : roles->front();
   log::info("cannot read a role for the proxy", {{"error", roles.error()}});
-  connection_.reset();
   return wire::LinkFailed{};
 }
 
 bool Doorman::look() {
-  const Result<PgConnection*> connection = sql();
-  Result<Activity> seen = connection ? look_at_activity(**connection, sessions_) : fail(connection.error());
-  if (!seen) {
-    connection_.reset();
-    seen = Activity{{"activity cannot be read: " + seen.error().message}};
-  }
+  Result<Activity> seen = session_.look();
+  if (!seen) seen = Activity{{"activity cannot be read: " + seen.error().message}};
   looked_at_ = Clock::now();
   const std::lock_guard lock(mutex_);
   return idle_.observe(looked_at_, std::move(*seen));
@@ -192,14 +180,13 @@ bool Doorman::proxies_agree() {
 bool Doorman::fall_asleep() {
   bool sleeps = proxies_agree();
   if (sleeps) {
-    const Result<PgConnection*> connection = sql();
-    const Result<std::vector<wire::LinkRole>> roles = connection ? read_roles(**connection) : fail(connection.error());
+    const auto roles = session_.run([](PgConnection& connection) { return read_roles(connection); });
     sleeps = !look();
     serve(Clock::duration::zero());  // a client may have knocked meanwhile
     sleeps = sleeps && quiesce_.state() == wire::Quiesce::State::kAgreed;
     if (sleeps) {
       log::info("the endpoint goes to sleep", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
-      connection_.reset();
+      session_.close_if_older({});
       compute_.request_stop(StopMode::kFast);
       if (roles) keep_roles(*roles);
     }

@@ -11,11 +11,10 @@
 #include <condition_variable>
 #include <map>
 #include <mutex>
-#include <optional>
 #include <thread>
 
-#include "compute/activity.h"
 #include "compute/compute.h"
+#include "compute/own_session.h"
 #include "wire/quiesce.h"
 
 namespace helium::compute {
@@ -30,7 +29,8 @@ class Doorman {
 
   void set_suspend_timeout(double seconds);  // 0: never
   IdleClock activity() const;
-  // Before a stop that was ordered: if nobody is busy it becomes a sleep, which leaves a copy of the roles. Waits a moment at most.
+  OwnSession& session() { return session_; }
+  // Now, if nobody is busy. Returns when that is decided, or after some seconds.
   void try_to_sleep();
 
  private:
@@ -47,7 +47,6 @@ class Doorman {
   void tell(Link& link, const wire::LinkMessage& message);
   void open_links();
   wire::LinkMessage role(const std::string& name);
-  Result<PgConnection*> sql();
   bool look();  // true: there was activity
   Clock::duration until_next_look() const;
   bool fall_asleep();
@@ -57,16 +56,14 @@ class Doorman {
 
   Compute& compute_;
   std::atomic<double> timeout_seconds_;
-  std::atomic<bool> knows_proxies_{false};
+  OwnSession session_{compute_.spec().pg_address};
   Fd folder_, listener_, bell_;
 
   // Its own thread.
   bool removed_copy_ = false;  // and that is not durable yet
   std::map<int, Link> links_;  // by descriptor
   wire::Quiesce quiesce_;
-  std::optional<PgConnection> connection_;
-  uint64_t sessions_ = 0;
-  Clock::time_point connected_at_, looked_at_ = Clock::now();
+  Clock::time_point looked_at_ = Clock::now();
 
   mutable std::mutex mutex_;
   std::condition_variable tried_;

@@ -85,7 +85,6 @@ class ComputeMetrics : public prometheus::Registry {
     counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
     counter("helium_compute_cache_fills_void_total", "Fetched blocks dropped, since they changed meanwhile", cache.fills_void);
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
-    counter("helium_compute_cache_wait_microseconds_total", "From taking a question to answering it", cache.fetches.sum_micros);
     counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read, and that were here", cache.hits);
     counter("helium_compute_cache_misses_total", "Blocks that PostgreSQL read, and that were fetched for it", cache.misses);
     families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Waits of processes for blocks", cache.fetches));
@@ -265,7 +264,7 @@ std::string status_json(const Compute& compute) {
   return body.dump();
 }
 
-http::Response stop(Compute& compute, Doorman& doorman, const http::Request& request) {
+http::Response stop(Compute& compute, const http::Request& request) {
   const auto mode = request.query.find("mode");
   StopMode wanted = StopMode::kFast;
   if (mode != request.query.end() && mode->second == "immediate") {
@@ -273,7 +272,6 @@ http::Response stop(Compute& compute, Doorman& doorman, const http::Request& req
   } else if (mode != request.query.end() && mode->second != "fast") {
     return http::error_response({ErrorCode::kInvalid, fmt::format("mode '{}' is neither fast nor immediate", mode->second)});
   }
-  if (wanted == StopMode::kFast) doorman.try_to_sleep();
   compute.request_stop(wanted);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
   if (!ended) return http::error_response({ErrorCode::kTimeout, "PostgreSQL is still stopping; try mode=immediate"});
@@ -291,16 +289,17 @@ http::Response verify(Compute& compute, VerifyProgress& progress) {
   return {200, to_json(*report)};
 }
 
-Result<std::string> catalog_after(const Compute& compute, std::optional<std::string_view> changes) {
+Result<std::string> catalog_after(const Compute& compute, OwnSession& own, std::optional<std::string_view> changes) {
   if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
+  if (!changes) return own.run(catalog_json);
   HELIUM_ASSIGN(PgConnection connection, connect_quietly(compute.spec().pg_address));
-  if (changes) HELIUM_TRY(change_catalog(connection, *changes));
+  HELIUM_TRY(change_catalog(connection, *changes));
   return catalog_json(connection);
 }
 
-void add_catalog_routes(http::Server& server, const Compute& compute) {
-  const auto answer = [&compute](std::optional<std::string_view> changes) {
-    Result<std::string> catalog = catalog_after(compute, changes);
+void add_catalog_routes(http::Server& server, const Compute& compute, OwnSession& own) {
+  const auto answer = [&](std::optional<std::string_view> changes) {
+    Result<std::string> catalog = catalog_after(compute, own, changes);
     if (catalog) return http::Response{200, *catalog};
     if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;  // it may be falling asleep
     return http::error_response(catalog.error());
@@ -314,6 +313,10 @@ void add_sleep_routes(http::Server& server, Doorman& doorman) {
     const Result<double> seconds = parse_suspend_timeout(request.body);
     if (!seconds) return http::error_response(seconds.error());
     doorman.set_suspend_timeout(*seconds);
+    return http::Response{200, "{}"};
+  });
+  server.route("POST", "/v1/sleep", [&doorman](const http::Request&) {
+    doorman.try_to_sleep();
     return http::Response{200, "{}"};
   });
   server.route("GET", "/v1/activity", [&doorman](const http::Request&) {
@@ -331,8 +334,8 @@ std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute) {
 
 void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
   server.set_status([&compute] { return status_json(compute); });
-  server.route("POST", "/v1/stop", [&](const http::Request& request) { return stop(compute, doorman, request); });
-  add_catalog_routes(server, compute);
+  server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
+  add_catalog_routes(server, compute, doorman.session());
   add_sleep_routes(server, doorman);
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);

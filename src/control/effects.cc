@@ -77,6 +77,8 @@ Status put_endpoint(Cluster& cluster, const std::string& registration) {
 
 Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
+  // Unless it is busy, it leaves a copy of its roles then, and no stranger can wake it.
+  if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(end_computes(cluster, {endpoint}));
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());

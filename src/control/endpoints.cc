@@ -166,6 +166,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
   out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
+  if (endpoint.is_for_proxy) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
   if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
   if (endpoint.service != Service()) out["service"] = endpoint.service;
   if (const int64_t seconds = endpoint.service.sleeps_after_seconds()) out["suspend_timeout_seconds"] = seconds;
@@ -196,6 +197,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
     endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
     endpoint.branch_id = in.value("branch_id", "");
+    endpoint.is_for_proxy = in.value("trusts_proxy", false);
     endpoint.service = in.value("service", Service());
     endpoint.wanted = in.value("wanted", "stopped") == "running";
     endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";

@@ -6,6 +6,7 @@
 #include "control/branch_rules.h"
 #include "control/catalog.h"
 #include "control/effects.h"
+#include "control/points_in_time.h"
 #include "control/routes.h"
 #include "storage_client/timelines.h"
 
@@ -28,7 +29,8 @@ Status Housekeeper::tick() {
   const auto passed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
   reap_daemons();
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, engine_.borrow_cluster());
-  std::vector<Endpoint> running = load_endpoints(*cluster);
+  const std::vector<Endpoint> endpoints = load_endpoints(*cluster);
+  std::vector<Endpoint> running = endpoints;
   std::erase_if(running, [&](const Endpoint& each) { return !running_pid(cluster->endpoint_files(each.name).pid_file); });
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(passed).count();
@@ -39,6 +41,7 @@ Status Housekeeper::tick() {
   HELIUM_ASSIGN(const Instant now, read_clocks(*cluster));
   order_due(*cluster, now);
   if (++ticks_ % kTicksPerAccount == 0) HELIUM_TRY(account(*cluster, running));
+  HELIUM_TRY(remove_sleeping_points(*cluster, endpoints));
   return ticks_ % kTicksPerTidy == 0 ? tidy(*cluster, running) : Status();
 }
 

@@ -14,5 +14,7 @@ void publish_changes(const Cluster& cluster, const StateChanges& changes);
 void publish_routes(const Cluster& cluster, const TenantTimelineId& id);
 void close_route(const Cluster& cluster, const std::string& id);
 Status publish_all_routes(const Cluster& cluster);
+// The socket beside them, at which the proxy asks. Needs no lock.
+Result<Fd> listen_for_wakes(const Cluster& cluster);
 
 }  // namespace helium::control

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "control/effects.h"
+#include "control/points_in_time.h"
 #include "control_api/call.h"
 
 namespace helium::control_api {
@@ -137,9 +138,13 @@ net::HttpResponse serve_proxy(Engine& engine, const net::HttpRequest& request) {
       refuse(ErrorCode::kNotFound, "only POST /wake");
     const json body = parse_body(request.body);
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
-    const Endpoint endpoint = must(find_endpoint_by_id(*cluster, Input(&body, "")["id"].text()));
+    const Input wanted(&body, "");
+    const std::string id = wanted["id"].text();
+    const Moment moment{wanted["lsn"].text(), wanted["timestamp"].text()};
+    if (id.starts_with("br-")) return {200, json_text({{"folder", must(wake_point_in_time(*cluster, id, moment))}})};
+    const Endpoint endpoint = must(find_endpoint_by_id(*cluster, id));
     must(wake_endpoint(*cluster, endpoint.name));
-    return {200, json_text({{"id", endpoint.id()}})};
+    return {200, json_text({{"folder", endpoint.name}})};
   });
 }
 

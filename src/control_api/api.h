@@ -8,7 +8,7 @@ namespace helium::control_api {
 
 // Neon's API v2 (docs/api.md), for holders of a key.
 net::HttpResponse serve_api(control::Engine& engine, const net::HttpRequest& request);
-// run/proxy.sock: POST /wake {"id": "ep-…"} is answered when that endpoint takes connections.
+// POST /wake, answered when the endpoint takes connections: docs/protocols/proxy.md.
 net::HttpResponse serve_proxy(control::Engine& engine, const net::HttpRequest& request);
 
 }  // namespace helium::control_api

@@ -13,9 +13,9 @@
 #include "control/routes.h"
 #include "control_api/api.h"
 #include "control_api/input.h"
+#include "control_api/storage_meter.h"
 #include "http/server.h"
 #include "io/durable_file.h"
-#include "io/unix_socket.h"
 
 namespace helium::control_api {
 namespace {
@@ -87,6 +87,12 @@ void keep_house(Engine& engine, ControlMetrics& metrics) {
   }
 }
 
+void meter_storage(Engine& engine, prometheus::Registry& registry) {
+  for (StorageMeter meter(registry);; std::this_thread::sleep_for(5s)) {
+    if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
+  }
+}
+
 Status serve_cluster() {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   const FolderWatch folder(cluster.folder());
@@ -96,8 +102,7 @@ Status serve_cluster() {
   struct flock whole{.l_type = F_WRLCK};  // of the kind that no child inherits
   if (::fcntl(only_one.get(), F_SETLK, &whole) != 0) return fail(ErrorCode::kExists, "another helium_control serves this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
-  HELIUM_ASSIGN(const Fd run, open_file(cluster.folder() / "run", O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd proxy_listener, listen_in(run, "proxy.sock"));
+  HELIUM_ASSIGN(Fd proxy_listener, listen_for_wakes(cluster));
   ControlMetrics metrics;
   http::Server status(metrics.registry);
   status.set_status([] { return R"({"status":"running"})"; });
@@ -127,6 +132,7 @@ Status serve_cluster() {
   const net::HttpServer api(std::move(api_listener), handler("api", serve_api));
   const net::HttpServer wakes(std::move(proxy_listener), handler("wake", serve_proxy));
   std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
+  std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
   log::info("control started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(folder, 100ms) == 0) {

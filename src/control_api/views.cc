@@ -100,7 +100,7 @@ json endpoint_views(Call& call, const std::vector<Endpoint>& endpoints) {
   json views = json::array();
   for (const Endpoint& endpoint : endpoints) {
     const TimelineConfig* timeline = timeline_of(call.project(), endpoint.branch_id);
-    if (timeline == nullptr || !timeline->branch.is_listed()) continue;
+    if (timeline == nullptr || !timeline->branch.is_listed() || endpoint.is_for_proxy) continue;
     const Service& service = endpoint.service;
     const ComputeState state = compute_state(call.cluster, endpoint);
     const bool is_idle = state == ComputeState::kStopped || state == ComputeState::kFenced || state == ComputeState::kFailed;

@@ -1,6 +1,8 @@
 """The agent's side of roles, databases and sleep, without a control plane or a proxy."""
 
+import contextlib
 import urllib.error
+from http.client import HTTPException
 
 import pytest
 
@@ -53,6 +55,11 @@ def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(clust
     def wait_for_reason(reason):
         wait_until(lambda: http("GET", endpoint.http_port, "/v1/activity")["keeps_awake"] == [reason], what=reason)
 
+    def list_the_catalog_until_the_end():
+        with contextlib.suppress(OSError, HTTPException):
+            http("GET", endpoint.http_port, "/v1/catalog")
+        return not pid_alive(agent)
+
     with endpoint.connect() as session:
         session.execute("BEGIN")
         http("PUT", endpoint.http_port, "/v1/suspend_timeout", {"seconds": 0.05})
@@ -60,7 +67,7 @@ def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(clust
         session.execute("SELECT pg_advisory_lock(1); COMMIT")
         wait_for_reason("advisory lock")
         session.execute("SELECT pg_advisory_unlock(1); SELECT pg_sleep(0.5)")
-        wait_until(lambda: not pid_alive(agent), 60, "sleep")
+        wait_until(list_the_catalog_until_the_end, 60, "sleep", interval=0.005)
     assert VERIFIER in (endpoint.folder / "roles").read_text()
     endpoint.start()
     assert not (endpoint.folder / "roles").exists()

@@ -1,0 +1,80 @@
+#include "control/points_in_time.h"
+
+#include <algorithm>
+
+#include "control/effects.h"
+#include "control/endpoint_start.h"
+#include "control/refusals.h"
+#include "control/turn.h"
+
+namespace helium::control {
+namespace {
+
+constexpr int kPointsPerProject = 8;
+constexpr int64_t kPointIdleSeconds = 60;
+
+// Not before the branch began: who may read a branch need not be allowed to read its parent's past.
+Result<Endpoint> describe_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch,
+                                const Moment& moment) {
+  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(config, tenant, branch, moment));
+  if (point.renewal_lsn < branch.start_lsn) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("this branch begins at {}: ask its parent for what lies before", to_string(branch.start_lsn)));
+  }
+  Endpoint endpoint{.name = fmt::format("past-{}-{:x}", to_string(branch.id), point.renewal_lsn.bytes()), .tenant = tenant};
+  endpoint.put_on(branch);
+  endpoint.mode = EndpointMode::kStatic;
+  endpoint.lsn = point.renewal_lsn;
+  endpoint.ports_are_chosen = false;
+  endpoint.is_for_proxy = true;
+  endpoint.service.suspend_timeout_seconds = kPointIdleSeconds;
+  return endpoint;
+}
+
+Result<Endpoint> find_point(const ClusterConfig& config, const std::string& branch_id, const Moment& moment) {
+  for (const TenantConfig& tenant : config.tenants) {
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      if (timeline.branch.id == branch_id && timeline.branch.is_listed())
+        return describe_point(config, tenant.id, timeline, moment);
+    }
+  }
+  return fail(ErrorCode::kNotFound, "branch not found");
+}
+
+Status register_point(Cluster& cluster, Endpoint endpoint) {
+  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  if (load_endpoint(cluster, endpoint.name)) return {};
+  HELIUM_TRY(check_may_start(cluster, endpoint));
+  if (std::ranges::count_if(endpoints_on(cluster, {endpoint.tenant, {}}), &Endpoint::is_for_proxy) >= kPointsPerProject) {
+    return fail(kNotAllowed, fmt::format("{} points in time of this project are being read: each is free {} s after its last use",
+                                         kPointsPerProject, kPointIdleSeconds));
+  }
+  HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));
+  return store_endpoint(cluster, endpoint, cluster.identity());
+}
+
+}  // namespace
+
+Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
+  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster.config, branch_id, moment));
+  const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
+  if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
+  HELIUM_TRY(register_point(cluster, endpoint));
+  HELIUM_TRY(wake_endpoint(cluster, endpoint.name));
+  return endpoint.name;
+}
+
+Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints) {
+    if (!endpoint.is_for_proxy) continue;
+    const Turn turn("keep " + endpoint.name, Timeout(0));
+    if (!turn || find_compute(cluster, endpoint)) continue;
+    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+  }
+  return {};
+}
+
+}  // namespace helium::control

@@ -1,0 +1,9 @@
+find_package(Boost 1.81 REQUIRED)
+find_package(OpenSSL REQUIRED)
+find_package(prometheus-cpp REQUIRED)
+pkg_check_modules(LIBIDN REQUIRED IMPORTED_TARGET libidn)
+add_component(proxy DEPS base io auth wire http
+              LIBS Boost::headers OpenSSL::SSL PkgConfig::LIBIDN prometheus-cpp::core nlohmann_json::nlohmann_json
+              FUZZED greeting.cc traffic.cc WAITS)
+target_compile_options(proxy PRIVATE ${HELIUM_BARELY_OPTIMIZED})  # its time goes to the kernel and to OpenSSL
+add_daemon(helium_proxy main.cc DEPS proxy)

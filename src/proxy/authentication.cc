@@ -1,0 +1,189 @@
+#include "proxy/authentication.h"
+
+#include <fmt/format.h>
+#include <sys/socket.h>
+
+#include <boost/asio/post.hpp>
+#include <ctime>
+
+#include "auth/random.h"
+#include "wire/pgwire.h"
+
+namespace helium::proxy {
+namespace {
+
+constexpr size_t kPasswordMessageBytes = 2048;
+constexpr uint32_t kCleartextIterations = 100'000;  // tenants choose theirs, and we would do the work
+constexpr size_t kHashesWaiting = 256;
+
+class Authentication {
+ public:
+  Authentication(Worker& worker, Stream& stream, Client& client)
+      : worker_(worker), shared_(worker.shared), stream_(stream), client_(client), target_(client.greeting.target),
+        place_(shared_.lobby, client.address, [this, descriptor = stream.descriptor()] {
+          shared_.metrics.evictions.Increment();
+          ::shutdown(descriptor, SHUT_RDWR);
+        }) {}
+
+  Task<Verdict<void>> run() {
+    give_time();
+    HELIUM_CO_ASSIGN(client_.greeting, co_await greet());
+    if (!stream_.has_tls() && !is_loopback(client_.address))
+      co_return refuse(kNotAuthorized, "TLS is required", "Use sslmode=require.");
+    co_await stream_.write(as_text(client_.greeting.negotiation));
+    if (target_.id.empty()) co_return co_await by_cleartext();
+    co_return co_await by_scram();
+  }
+
+ private:
+  void give_time() { stream_.end_at(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds)); }
+
+  Task<Verdict<Greeting>> greet() {
+    using enum wire::StartupKind;
+    const bool is_direct = co_await stream_.begins_with_tls();
+    if (is_direct) {
+      HELIUM_CO_TRY(co_await stream_.accept_tls(shared_.tls));
+      if (!stream_.has_alpn())
+        co_return refuse(kProtocolViolation, "TLS without an SSLRequest needs the ALPN protocol \"postgresql\"");
+    }
+    for (bool asked_for_gss = false;;) {
+      HELIUM_CO_ASSIGN(const std::string body, co_await stream_.read_packet(wire::kMaxStartupPacket));
+      const Result<wire::StartupPacket> packet = wire::parse_startup_packet(as_bytes(body));
+      if (!packet) co_return refuse(kProtocolViolation, packet.error().message);
+      const auto minor_version = static_cast<uint16_t>(number_at(body, 0));
+      if (packet->kind == kStartup) co_return read_greeting(stream_.server_name(), minor_version, packet->parameters);
+      if (packet->kind == kCancelRequest) {
+        const std::string key = body.substr(4);
+        if (key.size() == kCancelKeyBytes) co_await cancel(key);
+        co_return hang_up();
+      }
+      if (stream_.has_tls() || (packet->kind == kGssEncRequest && std::exchange(asked_for_gss, true))) {
+        co_return refuse(kProtocolViolation, "encryption is negotiated once");
+      }
+      const std::string_view answer = packet->kind == kSslRequest ? "S" : "N";
+      co_await stream_.write(answer);
+      if (packet->kind != kSslRequest) continue;
+      HELIUM_CO_TRY(co_await stream_.accept_tls(shared_.tls));
+    }
+  }
+
+  // The client takes our hanging up for the sign that its next statement is safe.
+  Task<> cancel(const std::string& key) {
+    Result<Fd> socket = shared_.cancel_keys.cancel(shared_.directory, key);
+    if (!socket) {
+      shared_.on_unknown_cancel_key(key);
+      co_return;
+    }
+    Stream postgres(worker_.io, std::move(*socket));
+    postgres.end_at(Clock::now() + shared_.patience());
+    co_await postgres.read_some();
+  }
+
+  Task<Verdict<void>> find_verifier() {
+    HELIUM_CO_TRY(may_guess());
+    client_.verifier = auth::mock_verifier(shared_.secret, target_.id + " " + client_.greeting.role);
+    Result<wire::Route> route = shared_.directory.route(target_.id);
+    if (!route && route.error().code == ErrorCode::kNotFound) co_return Verdict<void>();
+    if (!route) co_return refuse(kCannotConnectNow, route.error().message);
+    if (!route->allows(client_.address)) {
+      co_return refuse(kNotAuthorized, "this address may not connect to this endpoint", "Add it to the project's allowed_ips.");
+    }
+    if (route->disabled) co_return refuse(kCannotConnectNow, fmt::format("endpoint {} is disabled", target_.id));
+    client_.route = std::move(*route);
+
+    stream_.end_at(kNever);
+    const Clock::time_point deadline = Clock::now() + shared_.patience();
+    HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));
+    give_time();
+    const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
+    if (verifier && role.valid_until > static_cast<uint64_t>(std::time(nullptr))) client_.verifier = *verifier;
+    client_.role_oid = role.oid;
+    co_return Verdict<void>();
+  }
+
+  Task<Verdict<void>> by_scram() {
+    HELIUM_CO_TRY(co_await find_verifier());
+    auth::ScramServer scram(client_.verifier, stream_.has_tls() ? shared_.tls.binding : Bytes(), auth::random_password());
+    wire::MessageWriter offer;
+    if (stream_.has_tls()) offer.text(auth::kScramPlus);
+    offer.text(auth::kScram).u8(0);
+    HELIUM_CO_ASSIGN(const std::string first, co_await ask(kAuthSasl, as_text(offer.view())));
+    const std::string_view mechanism = first.c_str();
+    const size_t start = mechanism.size() + 1 + 4;
+    if (start + number_at(first, start - 4) != first.size()) co_return refuse(kProtocolViolation, "malformed SASLInitialResponse");
+    const Result<std::string> challenge = scram.first(mechanism, first.substr(start));
+    if (!challenge) co_return refuse(kProtocolViolation, challenge.error().message);
+
+    HELIUM_CO_ASSIGN(const std::string last, co_await ask(kAuthSaslContinue, *challenge));
+    HELIUM_CO_TRY(may_guess());  // again: many may have come this far side by side
+    const Result<std::string> signature = scram.last(last);
+    if (!signature && signature.error().code == ErrorCode::kInvalid) co_return wrong_password();
+    if (!signature) co_return refuse(kProtocolViolation, signature.error().message);
+    client_.key = scram.client_key();
+    co_await tell(kAuthSaslFinal, *signature);
+    co_return Verdict<void>();
+  }
+
+  // For clients that can name their endpoint nowhere else.
+  Task<Verdict<void>> by_cleartext() {
+    if (!stream_.has_tls()) co_return no_endpoint_named();
+    HELIUM_CO_ASSIGN(const std::string answer, co_await ask(kAuthCleartext, ""));
+    HELIUM_CO_ASSIGN(const std::string password, take_endpoint_from_password(answer.c_str(), target_));
+    HELIUM_CO_TRY(co_await find_verifier());
+    if (client_.verifier.iterations > kCleartextIterations) co_return wrong_password();
+    if (worker_.hashes_waiting >= kHashesWaiting)
+      co_return refuse(kTooManyConnections, "too many cleartext passwords wait to be checked");
+
+    std::optional<auth::ScramKey> key;
+    Signal hashed;
+    ++worker_.hashes_waiting;
+    asio::post(worker_.hashing, [&] {
+      key = auth::check_password(client_.verifier, sasl_prepared(password));
+      asio::post(worker_.io, [&hashed] { hashed.notify_all(); });
+    });
+    co_await hashed.wait(kNever);
+    --worker_.hashes_waiting;
+    HELIUM_CO_TRY(may_guess());
+    if (!key) co_return wrong_password();
+    client_.key = *key;
+    co_return Verdict<void>();
+  }
+
+  Task<> tell(AuthenticationCode code, std::string_view text) {
+    wire::MessageWriter out;
+    out.begin('R').u32(code).raw(as_bytes(text)).end();
+    co_await stream_.write(as_text(out.view()));
+  }
+  Task<Verdict<std::string>> ask(AuthenticationCode code, std::string_view text) {
+    co_await tell(code, text);
+    HELIUM_CO_ASSIGN(const Message answer, co_await stream_.read_message(kPasswordMessageBytes));
+    if (answer.type != 'p') co_return refuse(kProtocolViolation, "a password message was expected");
+    co_return answer.payload;
+  }
+
+  Verdict<void> may_guess() {
+    if (!shared_.guesses.are_used_up(Clock::now(), client_.address, target_.id)) return {};
+    return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
+  }
+  std::unexpected<Refusal> wrong_password() {
+    shared_.guesses.count(client_.address, target_.id);
+    return refuse(kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
+                  "Check the endpoint's id, the role and its password. A password that is stored as MD5 must be set again.");
+  }
+
+  Worker& worker_;
+  Shared& shared_;
+  Stream& stream_;
+  Client& client_;
+  Target& target_;
+  const Lobby::Place place_;
+};
+
+}  // namespace
+
+Task<Verdict<void>> authenticate(Worker& worker, Stream& stream, Client& client) {
+  Authentication authentication(worker, stream, client);
+  co_return co_await authentication.run();
+}
+
+}  // namespace helium::proxy

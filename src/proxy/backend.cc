@@ -1,0 +1,134 @@
+#include "proxy/backend.h"
+
+#include <fmt/format.h>
+
+#include "auth/random.h"
+
+namespace helium::proxy {
+namespace {
+
+constexpr size_t kWelcomeBytes = 64 << 10;
+constexpr std::chrono::milliseconds kFirstLoginPause{5}, kLongestLoginPause{200};
+
+// With a role's or a database's own limit ("for role") a client does not wait: it would hold up those of others.
+bool may_pass(const Refusal& refusal) {
+  constexpr const char* kShuttingDown = "57P01";
+  return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
+         (refusal.sqlstate == kTooManyConnections && !refusal.message.starts_with("too many connections for"));
+}
+
+std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer"); }
+std::unexpected<Refusal> impostor() {
+  return refuse(kProtocolViolation, "the endpoint's PostgreSQL does not authenticate as it must");
+}
+
+class Login {
+ public:
+  Login(const Client& client, Backend& backend) : client_(client), backend_(backend), stream_(*backend.stream) {}
+
+  Task<Verdict<void>> run() {
+    const Bytes startup = wire::encode_startup_packet(client_.greeting.parameters);
+    co_await stream_.write(as_text(startup));
+    backend_.welcome.authentication_ok();
+    if (!client_.greeting.target.is_in_the_past()) {
+      HELIUM_CO_TRY(co_await prove_key());
+    }
+    HELIUM_CO_TRY(co_await expect(kAuthOk));
+    HELIUM_CO_ASSIGN(const Message key, co_await next());
+    HELIUM_CO_ASSIGN(const Message ready, co_await next());
+    if (key.type != 'K' || key.payload.size() != kCancelKeyBytes || ready.type != 'Z') co_return impostor();
+    backend_.key = key.payload;
+    co_return Verdict<void>();
+  }
+
+ private:
+  Task<Verdict<void>> prove_key() {
+    auth::ScramClient scram(client_.verifier, client_.key, auth::random_password());
+    wire::MessageWriter first, last;
+    HELIUM_CO_TRY(co_await expect(kAuthSasl));
+    first.begin('p').text(auth::kScram).u32(static_cast<uint32_t>(scram.first().size())).raw(as_bytes(scram.first())).end();
+    co_await stream_.write(as_text(first.view()));
+    HELIUM_CO_ASSIGN(const std::string challenge, co_await expect(kAuthSaslContinue));
+    const Result<std::string> proof = scram.last(challenge);
+    if (!proof) co_return impostor();
+    last.begin('p').raw(as_bytes(*proof)).end();
+    co_await stream_.write(as_text(last.view()));
+    HELIUM_CO_ASSIGN(const std::string signature, co_await expect(kAuthSaslFinal));
+    if (!scram.verify(signature)) co_return impostor();
+    co_return Verdict<void>();
+  }
+
+  Task<Verdict<std::string>> expect(AuthenticationCode code) {
+    HELIUM_CO_ASSIGN(const Message message, co_await next());
+    if (message.type != 'R' || number_at(message.payload, 0) != code) co_return impostor();
+    co_return message.payload.substr(4);
+  }
+
+  // Parameters and notices go into the welcome.
+  Task<Verdict<Message>> next() {
+    while (backend_.welcome.view().size() < kWelcomeBytes) {
+      const Verdict<Message> message = co_await stream_.read_message(kWelcomeBytes);
+      if (!message) co_return no_answer();
+      if (message->type == 'E') {
+        const Result<wire::ErrorFields> error = wire::parse_error_response(as_bytes(message->payload));
+        if (!error) break;
+        co_return refuse(error->sqlstate, error->message);
+      }
+      if (message->type != 'S' && message->type != 'N') co_return message;
+      backend_.welcome.begin(message->type).raw(as_bytes(message->payload)).end();
+    }
+    co_return impostor();
+  }
+
+  const Client& client_;
+  Backend& backend_;
+  Stream& stream_;
+};
+
+// Again and again, while the link lasts and there is hope.
+Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const Endpoints::Link& link, Clock::time_point came) {
+  const auto deadline = [&] { return std::max(came, link->last_login()) + worker.shared.patience(); };
+  Verdict<void> outcome = refuse(kTooManyConnections, "the endpoint has taken no client for a long time");
+  for (auto pause = kFirstLoginPause; !link->has_ended() && Clock::now() < deadline();
+       pause = std::min(2 * pause, kLongestLoginPause)) {
+    outcome = no_answer();
+    if (Result<Fd> socket = link->connect_to_postgres()) {
+      Backend backend{link, std::make_unique<Stream>(worker.io, std::move(*socket))};
+      backend.stream->end_at(Clock::now() + worker.shared.patience());
+      Login login(client, backend);
+      outcome = co_await login.run();
+      backend.stream->end_at(kNever);
+      if (outcome) co_return std::move(backend);
+      if (!may_pass(outcome.error())) break;
+    }
+    co_await rest_for(pause);
+  }
+  co_return std::unexpected(outcome.error());
+}
+
+Task<Verdict<void>> check_same_role(AgentLink& link, const Client& client, Clock::time_point deadline) {
+  const std::string name = wire::hex_name(client.greeting.role);
+  const std::optional<wire::LinkRole> then = co_await link.role(name, deadline);
+  if (!then) co_return no_answer();
+  if (then->oid == client.role_oid) co_return Verdict<void>();
+  co_return refuse(kNotAuthorized, fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
+}
+
+}  // namespace
+
+Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
+  const Clock::time_point came = Clock::now(), deadline = came + worker.shared.patience();
+  while (true) {
+    HELIUM_CO_ASSIGN(const Endpoints::Link link, co_await worker.endpoints.reach(client.greeting.target, deadline));
+    const AgentLink::Busy busy(*link);
+    if (client.greeting.target.is_in_the_past()) {
+      HELIUM_CO_TRY(co_await check_same_role(*link, client, deadline));
+    }
+    co_await link->take_turn();
+    Verdict<Backend> backend = co_await try_in_turn(worker, client, link, came);
+    link->end_turn(backend.has_value());
+    if (backend || !link->has_ended() || !may_pass(backend.error())) co_return std::move(backend);
+  }
+}
+
+}  // namespace helium::proxy

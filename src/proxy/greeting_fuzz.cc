@@ -1,0 +1,45 @@
+// All that a stranger may say before SCRAM (auth/scram_fuzz.cc): a server name up to the first newline, then a startup packet;
+// the same bytes as a password, and as a session's traffic.
+
+#include "base/check.h"
+#include "proxy/greeting.h"
+#include "proxy/traffic.h"
+#include "wire/pgwire.h"
+#include "wire/proxy_link.h"
+
+namespace {
+
+using namespace helium;
+using namespace helium::proxy;
+
+// These go into a path and into JSON.
+void check_harmless(const Target& target) {
+  CHECK(target.id.find_first_of(std::string_view("./\0", 3)) == std::string::npos);
+  CHECK((target.id + target.lsn + target.timestamp).find_first_of("\"\\\r\n") == std::string::npos);
+}
+
+void greet(std::string_view server_name, const std::map<std::string, std::string>& parameters) {
+  const Verdict<Greeting> greeting = read_greeting(server_name, 0, parameters);
+  if (!greeting) return;
+  check_harmless(greeting->target);
+  CHECK(greeting->parameters.at("user") == greeting->role && !wire::is_reserved_role(greeting->role));
+}
+
+}  // namespace
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  const std::string text(reinterpret_cast<const char*>(data), size);
+  const std::string first = text.substr(0, text.find('\n')), rest = text.substr(text.find('\n') + 1);
+  if (const auto packet = wire::parse_startup_packet(as_bytes(rest))) greet(first, packet->parameters);
+  greet("", {{"user", first}, {"options", rest}});
+  if (Target target; take_endpoint_from_password(text, target)) check_harmless(target);
+  sasl_prepared(first);
+
+  Traffic whole, cut;
+  whole.from_client(as_bytes(text));
+  for (const char& byte : text) cut.from_client(as_bytes(std::string_view(&byte, 1)));
+  whole.from_server(as_bytes(rest));
+  for (const char& byte : rest) cut.from_server(as_bytes(std::string_view(&byte, 1)));
+  CHECK(whole.is_busy() == cut.is_busy());
+  return 0;
+}

@@ -1,0 +1,54 @@
+#include "proxy/handover.h"
+
+#include <poll.h>
+#include <sys/socket.h>
+
+#include "base/bytes.h"
+
+namespace helium::proxy {
+namespace {
+
+// One byte, and one descriptor with it.
+struct Envelope {
+  char byte = 0;
+  iovec part{&byte, 1};
+  alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {};
+  msghdr message{.msg_iov = &part, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof(control)};
+};
+
+}  // namespace
+
+Status send_listener(const Fd& successor, const Fd& listener) {
+  Envelope envelope;
+  cmsghdr* const header = CMSG_FIRSTHDR(&envelope.message);
+  header->cmsg_len = CMSG_LEN(sizeof(int));
+  header->cmsg_level = SOL_SOCKET;
+  header->cmsg_type = SCM_RIGHTS;
+  store(CMSG_DATA(header), listener.get());
+  if (::sendmsg(successor.get(), &envelope.message, MSG_NOSIGNAL) != 1)
+    return fail(ErrorCode::kUnavailable, "the successor has gone");
+  return {};
+}
+
+Result<Fd> receive_listener(const Fd& predecessor) {
+  constexpr int kPatienceMs = 20'000;
+  pollfd readable{predecessor.get(), POLLIN, 0};
+  Envelope envelope;
+  if (::poll(&readable, 1, kPatienceMs) != 1 || ::recvmsg(predecessor.get(), &envelope.message, MSG_CMSG_CLOEXEC) != 1 ||
+      CMSG_FIRSTHDR(&envelope.message) == nullptr) {
+    return fail(ErrorCode::kUnavailable, "the running proxy does not hand its port over: stop it, and start anew");
+  }
+  return Fd(load<int>(CMSG_DATA(CMSG_FIRSTHDR(&envelope.message))));
+}
+
+void send_note(const Fd& predecessor, std::string_view note) {
+  if (predecessor) ::send(predecessor.get(), note.data(), note.size(), MSG_NOSIGNAL);
+}
+
+std::optional<std::string> receive_note(const Fd& successor) {
+  std::string note(kTakenNote.size(), '\0');
+  if (::recv(successor.get(), note.data(), note.size(), 0) != std::ssize(note)) return std::nullopt;
+  return note;
+}
+
+}  // namespace helium::proxy

@@ -1,0 +1,76 @@
+// What strangers may take: places in the lobby, and guesses. Pure but for their locks; any thread.
+// One who has an IPv6 address has its /64, so that counts as one address.
+
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <map>
+#include <mutex>
+#include <string>
+
+#include "wire/route.h"
+
+namespace helium::proxy {
+
+struct Limits {
+  uint32_t strangers = 2000;  // connections that are not authenticated yet
+  uint32_t sessions_per_endpoint = 10'000;
+  uint32_t guesses_per_minute = 10;
+  uint32_t login_seconds = 15;  // for a client to say who it is, and again to prove it
+  uint32_t wait_seconds = 30;   // for an endpoint to start, or to have room
+};
+
+bool is_loopback(const wire::IpAddress& address);
+
+// Connections that are not authenticated yet. When it is full, the oldest one of the address that has the most must go: who fills
+// it with silent connections keeps nobody else out.
+class Lobby {
+ public:
+  explicit Lobby(size_t places) : places_(places) {}
+
+  class Place {
+   public:
+    // `evict` is called on any thread, at most once, and not after the destructor.
+    Place(Lobby& lobby, const wire::IpAddress& address, std::function<void()> evict);
+    ~Place();
+    Place(const Place&) = delete;
+
+   private:
+    Lobby& lobby_;
+    const wire::IpAddress origin_;
+    uint64_t number_;
+  };
+
+ private:
+  void remove(wire::IpAddress origin, uint64_t number);
+
+  const size_t places_;
+  std::mutex mutex_;
+  std::map<wire::IpAddress, std::map<uint64_t, std::function<void()>>> guests_;
+  size_t taken_ = 0;
+  uint64_t entered_ = 0;
+};
+
+// Wrong passwords by address and endpoint. All are forgotten once a minute.
+class Guesses {
+ public:
+  using Time = std::chrono::steady_clock::time_point;
+  explicit Guesses(uint32_t per_minute) : per_minute_(per_minute) {}
+
+  bool are_used_up(Time now, const wire::IpAddress& address, const std::string& endpoint);
+  void count(const wire::IpAddress& address, const std::string& endpoint);
+
+ private:
+  // Beyond so many pairs, an address's guesses at all endpoints count together.
+  static constexpr size_t kPairs = 100'000;
+  using Key = std::pair<wire::IpAddress, std::string>;
+  Key key_of(const wire::IpAddress& address, const std::string& endpoint) const;
+
+  const uint32_t per_minute_;
+  std::mutex mutex_;
+  Time since_;
+  std::map<Key, uint32_t> wrong_;
+};
+
+}  // namespace helium::proxy

@@ -1,0 +1,59 @@
+#include "proxy/metrics.h"
+
+#include "proxy/refusal.h"
+
+namespace helium::proxy {
+namespace {
+
+template <typename Builder>
+auto& family(Builder builder, prometheus::Registry& registry, const std::string& name, const char* help) {
+  return builder.Name("helium_proxy_" + name).Help(help).Register(registry);
+}
+
+}  // namespace
+
+using prometheus::BuildCounter, prometheus::BuildGauge, prometheus::BuildHistogram;
+
+Metrics::Metrics()
+    : connections(family(BuildGauge(), *registry, "connections", "Open connections of clients").Add({})),
+      evictions(family(BuildCounter(), *registry, "evictions_total", "Strangers that were dropped to make room").Add({})),
+      wake_seconds(family(BuildHistogram(), *registry, "wake_seconds", "Waits for the control plane to start an endpoint")
+                       .Add({}, std::vector<double>{0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1, 2.5, 10, 30})),
+      sessions_(family(BuildGauge(), *registry, "sessions", "Authenticated clients")),
+      logins_(family(BuildCounter(), *registry, "logins_total", "Clients that PostgreSQL took")),
+      ingress_(family(BuildCounter(), *registry, "ingress_bytes_total", "From clients, behind their login")),
+      egress_(family(BuildCounter(), *registry, "egress_bytes_total", "To clients, behind their login")),
+      refusals_(family(BuildCounter(), *registry, "refusals_total", "Clients that were sent away")) {
+  for (const char* sqlstate : {kProtocolViolation, kNotAuthorized, kWrongPassword, kTooManyConnections, kCannotConnectNow, "other"})
+    refusals_.Add({{"sqlstate", sqlstate}});
+}
+
+std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& route) {
+  const std::lock_guard lock(mutex_);
+  std::shared_ptr<Usage>& usage = usage_[id];
+  if (!usage) {
+    const std::map<std::string, std::string> labels{
+        {"project", route.project}, {"branch", route.branch}, {"endpoint", id}};
+    usage = std::make_shared<Usage>(Usage{sessions_.Add(labels), logins_.Add(labels), ingress_.Add(labels), egress_.Add(labels)});
+  }
+  return usage;
+}
+
+void Metrics::forget_deleted(const Directory& directory) {
+  const std::lock_guard lock(mutex_);
+  std::erase_if(usage_, [&](const auto& each) {
+    const std::shared_ptr<Usage>& usage = each.second;
+    if (usage.use_count() > 1 || directory.route(each.first)) return false;
+    sessions_.Remove(&usage->sessions);
+    logins_.Remove(&usage->logins);
+    ingress_.Remove(&usage->ingress_bytes);
+    egress_.Remove(&usage->egress_bytes);
+    return true;
+  });
+}
+
+void Metrics::count_refusal(const std::string& sqlstate) {
+  refusals_.Add({{"sqlstate", refusals_.Has({{"sqlstate", sqlstate}}) ? sqlstate : "other"}}).Increment();
+}
+
+}  // namespace helium::proxy

@@ -1,0 +1,46 @@
+// The proxy's metrics, and among them what each endpoint is used for: docs/metrics.md.
+// No label comes from a stranger. Threads: any.
+
+#pragma once
+
+#include <prometheus/counter.h>
+#include <prometheus/gauge.h>
+#include <prometheus/histogram.h>
+#include <prometheus/registry.h>
+
+#include <map>
+#include <memory>
+#include <mutex>
+
+#include "proxy/directory.h"
+
+namespace helium::proxy {
+
+struct Usage {
+  prometheus::Gauge& sessions;
+  prometheus::Counter& logins;
+  prometheus::Counter& ingress_bytes;
+  prometheus::Counter& egress_bytes;
+};
+
+class Metrics {
+ public:
+  Metrics();
+
+  std::shared_ptr<Usage> usage(const std::string& id, const wire::Route& route);
+  void forget_deleted(const Directory& directory);
+  void count_refusal(const std::string& sqlstate);
+
+  const std::shared_ptr<prometheus::Registry> registry = std::make_shared<prometheus::Registry>();
+  prometheus::Gauge& connections;
+  prometheus::Counter& evictions;
+  prometheus::Histogram& wake_seconds;
+
+ private:
+  prometheus::Family<prometheus::Gauge>& sessions_;
+  prometheus::Family<prometheus::Counter>&logins_, &ingress_, &egress_, &refusals_;
+  std::mutex mutex_;
+  std::map<std::string, std::shared_ptr<Usage>> usage_;
+};
+
+}  // namespace helium::proxy

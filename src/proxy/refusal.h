@@ -1,0 +1,31 @@
+// Refusal: why a client is sent away, as it is told. A plain value.
+
+#pragma once
+
+#include <expected>
+#include <string>
+
+namespace helium::proxy {
+
+// SQLSTATEs.
+inline constexpr const char* kProtocolViolation = "08P01";
+inline constexpr const char* kNotAuthorized = "28000";
+inline constexpr const char* kWrongPassword = "28P01";
+inline constexpr const char* kTooManyConnections = "53300";
+inline constexpr const char* kCannotConnectNow = "57P03";
+
+struct Refusal {
+  std::string sqlstate;  // empty: there is nothing to say, or nobody to say it to
+  std::string message;
+  std::string hint;
+};
+
+template <typename T>
+using Verdict = std::expected<T, Refusal>;
+
+inline std::unexpected<Refusal> refuse(std::string sqlstate, std::string message, std::string hint = {}) {
+  return std::unexpected(Refusal{std::move(sqlstate), std::move(message), std::move(hint)});
+}
+inline std::unexpected<Refusal> hang_up() { return std::unexpected(Refusal()); }
+
+}  // namespace helium::proxy
