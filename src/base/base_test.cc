@@ -94,7 +94,7 @@ TEST(Crc32c, KnownVectors) {
 }
 
 TEST(Crc32c, PartsAddUpWhereverTheyAreCutAndAligned) {
-  Bytes bytes(300);
+  Bytes bytes(3000);
   for (size_t i = 0; i < bytes.size(); ++i) bytes[i] = static_cast<std::byte>(i * 31);
   const uint32_t whole = crc32c(bytes);
   for (size_t cut = 0; cut <= bytes.size(); ++cut) {

@@ -7,18 +7,56 @@
 #endif
 
 namespace helium {
+#ifdef __SSE4_2__
+namespace {
+
+// The instruction takes three cycles, and one can begin in each: three stripes are summed side by side.
+constexpr size_t kStripeBytes = 448;
+
+// What a state becomes by a stripe of zeros. That is linear, so there is a table for each of its bytes.
+uint32_t behind_stripe(uint64_t state) {
+  static const auto tables = [] {
+    std::array<std::array<uint32_t, 256>, 4> made;
+    for (uint64_t i = 0; i < 4 * 256; ++i) {
+      uint64_t sum = i % 256 << (i / 256 * 8);
+      for (size_t at = 0; at < kStripeBytes; at += 8) sum = _mm_crc32_u64(sum, 0);
+      made[i / 256][i % 256] = static_cast<uint32_t>(sum);
+    }
+    return made;
+  }();
+  return tables[0][state & 255] ^ tables[1][state >> 8 & 255] ^ tables[2][state >> 16 & 255] ^ tables[3][state >> 24];
+}
+
+[[gnu::noinline]] uint64_t add_three_stripes(uint64_t first, const uint8_t* p) {
+  uint64_t second = 0, third = 0;
+  for (const uint8_t* end = p + kStripeBytes; p < end; p += 8) {
+    first = _mm_crc32_u64(first, load<uint64_t>(p));
+    second = _mm_crc32_u64(second, load<uint64_t>(p + kStripeBytes));
+    third = _mm_crc32_u64(third, load<uint64_t>(p + 2 * kStripeBytes));
+  }
+  return behind_stripe(behind_stripe(first) ^ second) ^ third;
+}
+
+}  // namespace
+#endif
 
 Crc32c& Crc32c::add(ByteView bytes) {
   const auto* p = reinterpret_cast<const uint8_t*>(bytes.data());
   size_t size = bytes.size();
 #ifdef __SSE4_2__
   uint64_t wide = state_;
+  for (; size >= 3 * kStripeBytes; size -= 3 * kStripeBytes, p += 3 * kStripeBytes) wide = add_three_stripes(wide, p);
   while (size >= 8) {
     wide = _mm_crc32_u64(wide, load<uint64_t>(p));
     p += 8;
     size -= 8;
   }
   auto narrow = static_cast<uint32_t>(wide);
+  if (size >= 4) {
+    narrow = _mm_crc32_u32(narrow, load<uint32_t>(p));
+    p += 4;
+    size -= 4;
+  }
   while (size > 0) {
     narrow = _mm_crc32_u8(narrow, *p++);
     --size;

@@ -27,7 +27,9 @@ constexpr uint8_t kSameRel = 0x80;
 
 constexpr uint8_t kImageHasHole = 0x01;
 
-std::unexpected<Error> malformed(std::string text) { return fail(ErrorCode::kCorrupt, "WAL record: " + std::move(text)); }
+[[gnu::cold, gnu::noinline]] std::unexpected<Error> malformed(std::string text) {
+  return fail(ErrorCode::kCorrupt, "WAL record: " + std::move(text));
+}
 
 // bimg_info: bits 1 and 2 changed their meaning in 15, which added lz4 and zstd.
 Status decode_image_info(uint8_t info, int pg_version, BlockImage& image) {
@@ -125,7 +127,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   return record;
 }
 
-Status decode_record(ByteView bytes, int pg_version, DecodedRecord& record) {
+// Flattened: behind so many checks g++ takes the fields for rarely read, and calls a function for each.
+[[gnu::flatten]] Status decode_record(ByteView bytes, int pg_version, DecodedRecord& record) {
   if (pg_version < 14 || pg_version > 18) {
     return fail(ErrorCode::kInvalid, fmt::format("decode WAL record: PostgreSQL {} is not supported", pg_version));
   }

@@ -27,6 +27,10 @@ bool is_switch(ByteView record) {
          (load<uint8_t>(record.data() + kInfoAt) & 0xF0) == kXlogSwitch;
 }
 
+bool has_its_checksum(ByteView record) {
+  return Crc32c().add(record.subspan(kWalRecordHeader)).add(record.first(kCrcAt)).value() == load<uint32_t>(record.data() + kCrcAt);
+}
+
 }  // namespace
 
 // A cursor walks over the fed bytes. Between records it stands at an aligned record end; inside one, `record` holds what
@@ -96,11 +100,10 @@ struct WalStreamDecoder::Impl {
   Result<bool> read_page_header();
   Result<bool> gather();
   std::optional<ByteView> whole_record_here() const;
+  ByteView take_plain_record();
   Status check_record_header(ByteView bytes);
   Result<std::optional<WalRecordView>> finish(ByteView bytes);
 };
-
-
 
 // At a page's start: true when its header has been read (now, or there is none to read), false for "more bytes".
 Result<bool> WalStreamDecoder::Impl::read_page_header() {
@@ -181,7 +184,7 @@ Result<bool> WalStreamDecoder::Impl::gather() {
 }
 
 // The record that begins at the cursor, if all of it and its padding are unread and on this page.
-std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const {
+inline std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const {
   if (unread.size() < kWalRecordHeader) return std::nullopt;
   const auto length = load<uint32_t>(unread.data());
   const uint64_t left_on_page = kWalPageSize - wal_page_offset(cursor);
@@ -190,6 +193,20 @@ std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const {
   }
   const ByteView bytes = unread.first(length);
   if (is_switch(bytes)) return std::nullopt;
+  return bytes;
+}
+
+// Nearly all records: sound, and on one page with the one before. Empty: next() must look closer.
+inline ByteView WalStreamDecoder::Impl::take_plain_record() {
+  if (error || !record.empty() || cursor != record_end || !last_start.is_valid() || wal_page_offset(cursor) == 0) return {};
+  const ByteView bytes = whole_record_here().value_or(ByteView());
+  if (bytes.empty() || Lsn(load<uint64_t>(bytes.data() + 8)) != last_start ||
+      load<uint8_t>(bytes.data() + kRmgrAt) > kLastBuiltinRmgr || !has_its_checksum(bytes)) {
+    return {};
+  }
+  last_start = cursor;
+  record_end = align8(cursor + bytes.size());
+  consume(record_end - cursor);
   return bytes;
 }
 
@@ -208,9 +225,7 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
 
 // The record is whole and consumed: checks it, then runs to its aligned end, or its segment's for a switch.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
-  const uint32_t crc =
-      Crc32c().add(bytes.subspan(kWalRecordHeader)).add(bytes.first(kCrcAt)).value();
-  if (crc != load<uint32_t>(bytes.data() + kCrcAt)) {
+  if (!has_its_checksum(bytes)) {
     return corrupt(fmt::format("WAL record at {}: checksum mismatch", to_string(record_start)));
   }
   Lsn end = align8(cursor);
@@ -265,6 +280,8 @@ WalStreamDecoder& WalStreamDecoder::operator=(WalStreamDecoder&&) noexcept = def
 
 void WalStreamDecoder::feed(ByteView bytes) { impl_->feed(bytes); }
 Result<std::optional<WalRecordView>> WalStreamDecoder::next() {
+  if (const ByteView plain = impl_->take_plain_record(); !plain.empty())
+    return WalRecordView{impl_->last_start, impl_->record_end, plain};
   Result<std::optional<WalRecordView>> record = impl_->next();
   if (!record || !*record) impl_->keep_unread();
   return record;
