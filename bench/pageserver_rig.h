@@ -84,6 +84,9 @@ class MadeUpWal {
 };
 
 struct FillableDisk : Disk {
+  bool read_from_memory(const std::filesystem::path& path, uint64_t offset, MutableByteView to) override {
+    return real_disk()->read_from_memory(path, offset, to);
+  }
   std::atomic<bool> is_full{false};
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
     if (is_full) return fail(ErrorCode::kNoSpace, "no space left on device");

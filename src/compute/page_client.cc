@@ -20,7 +20,7 @@ constexpr milliseconds kConnectTimeout{2000};
 constexpr milliseconds kGreetingTimeout{2000};
 constexpr milliseconds kRetryDelayMin{20};
 constexpr milliseconds kRetryDelayMax{1000};
-constexpr size_t kReceiveBuffer = 1024 * 1024;
+constexpr size_t kReceiveBuffer = 64 * 1024;  // at first
 constexpr uint16_t kVersionWithoutProgress = 2;
 constexpr uint64_t kProgressRequestId = UINT64_MAX;  // one at a time, and none of the reads
 
@@ -300,7 +300,7 @@ Status PageClient::read_answers(const Fd& socket) {
       HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
       const size_t frame = wire::kFrameHeaderSize + header.payload_size;
       if (end - begin < frame) {
-        if (frame > buffer.size()) buffer.resize(frame);
+        if (frame > buffer.size()) buffer.resize(frame + kReceiveBuffer);
         break;
       }
       const ByteView payload(buffer.data() + begin + wire::kFrameHeaderSize, header.payload_size);

@@ -139,12 +139,12 @@ void kill_children() {
 bool end_descendants(int seconds) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
   while (true) {
-    kill_children();
     pid_t reaped;
     do {
       reaped = ::waitpid(-1, nullptr, WNOHANG);
     } while (reaped > 0 || (reaped < 0 && errno == EINTR));
     if (reaped < 0 && errno == ECHILD) return true;
+    kill_children();
     if (std::chrono::steady_clock::now() > deadline) return false;
     std::this_thread::sleep_for(std::chrono::milliseconds(2));
   }

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -17,7 +18,8 @@ namespace helium {
 namespace fs = std::filesystem;
 namespace {
 
-constexpr size_t kZeroChunk = 1024 * 1024;
+// The kernel keeps what one write brings in one folio, and every later write and sync of a few bytes walks through all of that.
+constexpr size_t kZeroChunk = 32 * 1024;
 
 class RealFile : public WritableFile {
  public:
@@ -79,6 +81,11 @@ class RealDisk : public Disk {
     return {};
   }
   Status sync_folder(const fs::path& path) override { return helium::sync_folder(path); }
+  bool read_from_memory(const fs::path& path, uint64_t offset, MutableByteView to) override {
+    const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    const iovec all{to.data(), to.size()};
+    return file && ::preadv2(file.get(), &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(to.size());
+  }
 };
 
 Result<fs::directory_iterator> entries_of(const fs::path& path) {

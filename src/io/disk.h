@@ -71,6 +71,10 @@ class Disk {
   virtual uint64_t free_bytes(const std::filesystem::path& folder);  // where that is not known: any number
   virtual bool exists(const std::filesystem::path& path);
   virtual Status read(const std::filesystem::path& path, uint64_t offset, MutableByteView to);
+  // The same if the kernel has all of those bytes in memory; else, and on any error, false.
+  virtual bool read_from_memory(const std::filesystem::path& /*path*/, uint64_t /*offset*/, MutableByteView /*to*/) {
+    return false;
+  }
   virtual Result<Bytes> read_all(const std::filesystem::path& path);
   struct Entry {
     std::string name;

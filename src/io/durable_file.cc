@@ -95,7 +95,7 @@ Result<Bytes> read_file(const std::filesystem::path& path) {
   Bytes content;
   size_t got = 0;
   while (true) {
-    if (content.size() - got < 65536) content.resize(content.size() + 65536 + content.size() / 2);
+    if (content.size() == got) content.resize(got + 4096 + got / 2);
     const ssize_t n = ::read(file.get(), content.data() + got, content.size() - got);
     if (n < 0) {
       if (errno == EINTR) continue;

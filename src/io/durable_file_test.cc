@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
+#include "io/disk.h"
+
 namespace helium {
 namespace {
 
@@ -41,6 +43,15 @@ TEST_F(DurableFile, AFailedWriteKeepsTheOldContentAndSaysWhere) {
   ASSERT_FALSE(status);
   EXPECT_EQ(status.error().code, ErrorCode::kNotFound);
   EXPECT_NE(status.error().message.find("missing"), std::string::npos) << status.error().message;
+}
+
+TEST_F(DurableFile, AReadFromMemoryGivesAllBytesOrSaysNo) {
+  Bytes bytes(3);
+  EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 0, bytes));
+  ASSERT_TRUE(write_durable(folder_ / "data", as_bytes("hello")));
+  EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 3, bytes));
+  // Not every file system can tell.
+  EXPECT_TRUE(!real_disk()->read_from_memory(folder_ / "data", 1, bytes) || as_text(bytes) == "ell");
 }
 
 TEST_F(DurableFile, ReadsAndWritesAtPlaces) {

@@ -59,6 +59,11 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     return bytes;
   };
   last_use_ = ++home_->budget->uses_;
+  if (!ReachLimit::includes(Reach::kDisk) && local_bytes_ == size_) {  // without the lock, which others hold while they write
+    Bytes bytes(size);
+    if (home_->disk->read_from_memory(path(), offset, bytes) && decode(bytes)) return bytes;
+  }
+  HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
 
   const Extents extents = extents_of(offset, size);
   std::unique_lock lock(mutex_);

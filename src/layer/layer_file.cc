@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "layer/background.h"
 #include "layer/key_filter.h"
-#include "layer/reach.h"
 
 namespace helium::layer {
 namespace {
@@ -43,7 +42,6 @@ template <typename Decode>
 Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
                                                const Decode& decode, Use use) const {
   if (auto block = cache_->find(file_id_, offset, use)) return block;
-  HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
   Result<Bytes> bytes = bytes_.read(offset, size, decode);
   if (!bytes) return fail(std::move(bytes).error().context(at(part, offset)));
   auto block = std::make_shared<const Bytes>(std::move(*bytes));
@@ -113,7 +111,6 @@ Status LayerFile::read_ahead(std::span<const Position> positions) const {
 
 Status LayerFile::read_joined(std::span<const BlockRef> blocks) const {
   if (blocks.size() < 2) return {};
-  HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
   const uint64_t begin = blocks.front().offset, end = blocks.back().offset + blocks.back().size;
   HELIUM_ASSIGN(const Bytes bytes, bytes_.read(begin, end - begin, [](Bytes&) { return Status(); }));
   for (const BlockRef& ref : blocks) {

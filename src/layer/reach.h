@@ -9,7 +9,7 @@
 
 namespace helium::layer {
 
-enum class Reach { kMemory, kDisk, kObjectStore };
+enum class Reach { kMemory, kDisk, kObjectStore };  // memory: ours or the kernel's
 
 class ReachLimit {
  public:
@@ -20,9 +20,11 @@ class ReachLimit {
 
   bool was_exceeded() const { return was_exceeded_; }
 
+  static bool includes(Reach reach) { return current_ == nullptr || reach <= current_->reach_; }
+
   // Asked by who is about to go there.
   static Status allows(Reach reach) {
-    if (current_ == nullptr || reach <= current_->reach_) return {};
+    if (includes(reach)) return {};
     current_->was_exceeded_ = true;
     return fail(ErrorCode::kUnavailable, "out of reach");
   }

@@ -19,6 +19,7 @@ using layer::Version;
 
 // Databases copied from copied databases: each step is one more look at an older database.
 constexpr int kMaxCopyDepth = 256;
+constexpr size_t kScanRequestBlocks = 32, kScanForkBlocks = 4096;
 constexpr uint8_t kHeap2Visible = 0x40;  // XLOG_HEAP2_VISIBLE, the one record whose redo depends on logged hints
 
 SharedBytes zero_page() {
@@ -77,7 +78,8 @@ Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSiz
 
 Result<PageReader::Pages> PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size,
                                                     std::span<const uint32_t> blknos, Lsn at) const {
-  return read_rel_pages(rel, size, blknos, {at});
+  return read_rel_pages(rel, size, blknos,
+                        {.at = at, .is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks});
 }
 
 Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const {
@@ -186,7 +188,7 @@ Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, cons
   HELIUM_ASSIGN(SharedBytes base, base_of(records, floor.base));
   if (!records.empty() && records.back().kind != ValueKind::kRecord) records = records.first(records.size() - 1);
   if (metrics_ && reading.remembers) metrics_->count_replayed(records.size());
-  const bool remembers = reading.remembers && history.ticket;
+  const bool remembers = reading.remembers && !reading.is_scan && history.ticket;
   if (records.empty() && !remembers) return base;
 
   const auto page = std::make_shared<Bytes>(base.to_bytes());

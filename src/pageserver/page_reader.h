@@ -77,6 +77,7 @@ class PageReader {
     Lsn at;
     bool asks_cache = true;
     bool remembers = true;
+    bool is_scan = false;  // its pages would push out of the cache what is asked for again
     int copy_depth = 0;
   };
   // The page below all versions that count: what to do when they run out.

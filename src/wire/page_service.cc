@@ -489,17 +489,18 @@ Bytes encode(const GetPagesReply& message) {
   FrameWriter out(PageMessageType::kGetPagesReply);
   out.u64(message.request_id);
   out.u32(static_cast<uint32_t>(message.pages.size()));
+  Bytes frame = out.take();
+  frame.reserve(frame.size() + message.pages.size() * (sizeof(uint16_t) + kPageSize));  // so that each page is copied once
   for (const PageAnswer& answer : message.pages) {
-    if (answer.error) {
-      out.u16(static_cast<uint16_t>(answer.error->code));
-      out.text(answer.error->message);
-    } else {
-      CHECK(answer.page.size() == kPageSize);
-      out.u16(0);
-      out.raw(answer.page);
-    }
+    CHECK(answer.error || answer.page.size() == kPageSize);
+    ByteWriter head;
+    head.u16(answer.error ? static_cast<uint16_t>(answer.error->code) : 0);
+    if (answer.error) head.text(answer.error->message);
+    for (const ByteView part : {head.view(), answer.error ? ByteView() : answer.page})
+      frame.insert(frame.end(), part.begin(), part.end());
   }
-  return out.finish();
+  store(frame.data(), static_cast<uint32_t>(frame.size() - sizeof(uint32_t)));
+  return frame;
 }
 
 Bytes encode(const ListSlruReply& message) {
