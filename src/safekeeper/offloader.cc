@@ -93,7 +93,7 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
     const TimePoint begin = time_.now();
     HELIUM_TRY(local.read(start, segment));
     HELIUM_TRY(check.check(*segno, segment));
-    HELIUM_TRY(archive.put_segment(*segno, segment));
+    HELIUM_TRY(archive.put_segment(*segno, segment, segment_path(timeline.folder(), *segno)));
     metrics_.observe_offload(time_.now() - begin, segment.size());
     backup = pg::wal_segment_start(*segno + 1);
     timeline.note_backup(backup);

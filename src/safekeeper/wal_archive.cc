@@ -69,10 +69,10 @@ WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineI
 
 std::string WalArchive::describe() const { return fmt::format("{} in {}", folder_.prefix(), store_->describe()); }
 
-Status WalArchive::put_segment(uint64_t segno, ByteView segment) {
+Status WalArchive::put_segment(uint64_t segno, ByteView segment, const std::string& file) {
   CHECK(segment.size() == pg::kWalSegmentSize);
   const std::string key = folder_.segment_key(segno);
-  const Status put = store_->put(key, segment, PutMode::kIfAbsent);
+  const Status put = store_->put_or_link(key, segment, file);
   if (put || put.error().code != ErrorCode::kExists) return put;
   HELIUM_ASSIGN(const Bytes there, store_->get(key));
   if (std::ranges::equal(there, segment)) return {};

@@ -39,7 +39,8 @@ class WalArchive {
   WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline);
 
   // Idempotent: the same bytes again are fine; other bytes under that name are kCorrupt, and stay.
-  Status put_segment(uint64_t segno, ByteView segment);
+  // `file`: where the same bytes lie on the local disk, if they do.
+  Status put_segment(uint64_t segno, ByteView segment, const std::string& file = "");
   // True: the whole segment is there.
   Result<bool> has_segment(uint64_t segno) const;
   // Bytes [start, start + bytes.size()) of finished segments.

@@ -16,6 +16,8 @@ namespace {
 constexpr uint32_t kPgTimeline = 1;
 constexpr size_t kChunk = 1024 * 1024;
 constexpr uint64_t kLeastRoom = 64 * 1024;  // is taken at once
+// From so much WAL a sync on, zeros ahead of it cost more than they save: each byte would be written twice.
+constexpr uint64_t kBulkBytesPerSync = 128 * 1024;
 // WAL leaves so much of the disk free: votes, and the removal of old WAL, begin with a new control file.
 constexpr uint64_t kFreeForOthers = pg::kWalSegmentSize;
 
@@ -204,11 +206,15 @@ Status WalStorage::write(ByteView bytes) {
 // written up to `end`: nothing is there but a tail that was given up. Steps are longer where more WAL comes.
 void WalStorage::take_room(uint64_t end) {
   if (end <= room_end_) return;
-  const uint64_t step = std::clamp<uint64_t>(written_, kLeastRoom, kChunk);
+  const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_, kLeastRoom, kChunk);
   room_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
   // On a full disk it is the WAL itself that fails, when it comes there.
-  (void)segment_->write_at(end, ByteView(zero_chunk()).first(room_end_ - end));
+  for (uint64_t at = end; at < room_end_; at += kLeastRoom) {  // small writes, for the reason in io/disk.cc
+    if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kLeastRoom, room_end_ - at)))) return;
+  }
 }
+
+bool WalStorage::is_bulk() const { return bytes_per_sync_ >= kBulkBytesPerSync; }
 
 Status WalStorage::parse(ByteView bytes) {
   decoder_.feed(bytes);
@@ -244,6 +250,7 @@ void WalStorage::run_sync(const PendingSync& pending) {
 }
 
 std::optional<Lsn> WalStorage::finish_sync(const PendingSync& pending) {
+  if (pending.written > synced_) bytes_per_sync_ = (7 * bytes_per_sync_ + pending.written - synced_) / 8;
   synced_ = std::max(synced_, pending.written);
   if (pending.truncations != truncations_) return std::nullopt;
   return pending.record_end;
@@ -323,7 +330,7 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
 }
 
 bool WalStorage::wants_next_segment() {
-  if (std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_) < pg::kWalSegmentSize / 2) return false;
+  if (is_bulk() || std::min<uint64_t>(pg::wal_segment_offset(end_of_bytes_), written_) < pg::kWalSegmentSize / 2) return false;
   const uint64_t next = pg::wal_segment_number(end_of_bytes_) + 1;
   return wanted_segment_.exchange(next) != next;
 }

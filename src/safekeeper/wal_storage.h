@@ -87,7 +87,7 @@ class WalStorage {
   // Creates the segment behind the one that is being written, if it is not there, with room for all of it, so that crossing
   // over costs nothing.
   Status prepare_next_segment();
-  // True once in the second half of a segment, when the next one is not there and WAL comes fast enough to need it.
+  // True once in the second half of a segment, when the next one is not there and many small commits would wait for it.
   bool wants_next_segment();
 
   const std::filesystem::path& folder() const { return folder_; }
@@ -102,6 +102,7 @@ class WalStorage {
   Status check_no_wal_behind(Lsn record_end) const;
   Status open_segment(uint64_t segno);
   void take_room(uint64_t end);
+  bool is_bulk() const;
   Status parse(ByteView bytes);
 
   const std::shared_ptr<Disk> disk_;
@@ -112,6 +113,7 @@ class WalStorage {
   std::atomic<Lsn> verify_lsn_;
   uint64_t written_ = 0;          // bytes since the start
   uint64_t synced_ = 0;           // of them
+  uint64_t bytes_per_sync_ = 0;   // of late
   uint64_t truncations_ = 0;
   std::optional<Lsn> dirty_end_;  // bytes at and behind it are zero; unknown after recovery
   std::shared_ptr<OpenFile> segment_;

@@ -393,6 +393,23 @@ TEST(WalStorage, SevenBranchesWithAFewKilobytesTakeLittleOfTheDisk) {
   EXPECT_LT(all, 1024u * 1024);
 }
 
+TEST(WalStorage, ABulkLoadWritesNoZerosAheadOfItself) {
+  test::TempFolder folder;
+  create(folder);
+  WalMaker maker(kStart);
+  auto storage = open(folder);
+  for (int i = 0; i < 9; ++i) {
+    ASSERT_TRUE(storage->write(maker.records(1 << 20, 5000)));
+    storage->sync();
+  }
+  EXPECT_FALSE(storage->wants_next_segment());
+  for (int i = 0; i < 20; ++i) {
+    ASSERT_TRUE(storage->write(maker.record(100)));
+    storage->sync();
+  }
+  EXPECT_TRUE(storage->wants_next_segment()) << "small commits again";
+}
+
 TEST(WalStorage, TheNextSegmentIsPreparedOnceHalfOfOneIsWritten) {
   test::TempFolder folder;
   create(folder);

@@ -205,6 +205,13 @@ Status DirectoryStore::put_from(std::string_view key, uint64_t size, const Conte
   });
 }
 
+Status DirectoryStore::put_or_link(std::string_view key, ByteView content, const std::string& file) {
+  HELIUM_ASSIGN(const fs::path target, path_of(key));
+  HELIUM_TRY(check_there());
+  if (make_folders(target.parent_path()) && ::link(file.c_str(), target.c_str()) == 0) return make_object_durable(target);
+  return put(key, content, PutMode::kIfAbsent);
+}
+
 Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_ASSIGN(const fs::path source, path_of(from));
   HELIUM_ASSIGN(const fs::path target, path_of(to));

@@ -42,6 +42,19 @@ class Directory : public ::testing::Test {
   fs::path folder_;
 };
 
+TEST_F(Directory, ALocalFileIsLinkedWhereThatCanBeAndReplacesNothing) {
+  const auto store = open();
+  const fs::path file = folder_ / ".local";
+  ASSERT_TRUE(write_durable(file, as_bytes("one")));
+  ASSERT_TRUE(store->put_or_link("a/linked", as_bytes("one"), file));
+  ASSERT_TRUE(store->put_or_link("a/put", as_bytes("two"), folder_ / "missing"));
+  EXPECT_EQ(store->put_or_link("a/put", as_bytes("one"), file).error().code, ErrorCode::kExists);
+  EXPECT_EQ(fs::hard_link_count(file), 2u);
+  fs::remove(file);
+  EXPECT_EQ(as_text(*store->get("a/linked")), "one");
+  EXPECT_EQ(as_text(*store->get("a/put")), "two");
+}
+
 // Goal: a writer that is killed leaves whole objects only, and what else it left goes away.
 // Method: kill -9 a process that puts objects of one byte repeated, at random moments; look at what is there.
 TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {

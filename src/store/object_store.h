@@ -45,6 +45,11 @@ class ObjectStore {
   virtual Status put(std::string_view key, ByteView content, PutMode mode) = 0;
   // As put() with kReplace, in bounded memory. An error of `read` ends the put, keeps its code, and changes nothing.
   virtual Status put_from(std::string_view key, uint64_t size, const ContentReader& read);
+  // As put() with kIfAbsent. The local `file` has that content, durably, and never changes: a store on its file system makes a
+  // link.
+  virtual Status put_or_link(std::string_view key, ByteView content, const std::string& /*file*/) {
+    return put(key, content, PutMode::kIfAbsent);
+  }
   // As put() with kReplace of what `from` has, up to 5 GiB; the bytes do not leave the store.
   virtual Status copy(std::string_view from, std::string_view to);
   virtual Result<Bytes> get(std::string_view key) = 0;
