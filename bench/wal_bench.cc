@@ -182,6 +182,7 @@ class Service {
   }
   // One record at a time, each committed before the next: seconds each.
   void latencies(size_t size, int count, std::vector<double>& out) {
+    const walclient::WalProposer::Loop loop(proposer_, -1);  // as the agent does
     for (int i = 0; i < count; ++i) {
       const Lsn start = maker_.end();
       const Bytes wal = exact_record(size);
@@ -273,7 +274,7 @@ void run(int rounds, const char* json_file) {
   fmt::print("  1 kB records, a sync each: {:.0f} us, local {:.0f} us{:>17.2f}  0.50\n", us("wal_1k"), us("local_1k"),
              ratios.at("append_1k_single"));
   fmt::print("commit latency, one client, three safekeepers (aim: at most)\n");
-  fmt::print("  commit {:.0f} us, local write and sync {:.0f} us, round trip {:.0f} us{:>7.2f}  1.50\n", us("commit"),
+  fmt::print("  commit {:.0f} us, local write and sync {:.0f} us, round trip {:.0f} us{:>7.2f}  1.30\n", us("commit"),
              us("local_commit"), us("echo"), ratios.at("commit"));
   if (json_file != nullptr) {
     std::ofstream(json_file) << nlohmann::json{{"figures", figures},

@@ -17,7 +17,8 @@ using std::chrono::milliseconds;
 
 constexpr milliseconds kElectionPatience{5000};  // of one attempt
 constexpr milliseconds kAbandonedPatience{10000};  // a member that starts anew, or whoever wants the timeline, takes less
-constexpr milliseconds kWalWait{200};            // bounds how long stopping the shipper takes
+constexpr milliseconds kWalWait{200};            // WAL that nobody syncs leaves after so long
+constexpr size_t kLargePieceBytes = 256 * 1024;
 constexpr milliseconds kLastFilesPatience{5000};
 constexpr size_t kLastFilesBytesPerMs = 4096;  // and so much longer for each of them
 
@@ -123,32 +124,48 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
       .start = files.checkpoint().end_lsn,
       .pg_version = spec_.pg_version,
-      .wait =
-          [this](uint64_t after_seq) {
-            throttle_->look();
-            const vfs::WalWords::Signal signal = cache_->wal().wait(after_seq, kWalWait);
-            return WalShipper::Written{signal.seq, signal.written_upto, signal.insert_upto};
-          },
       .append =
           [this](Lsn start, ByteView wal) {
-            throttle_->pace(wal.size());
+            throttle_->pace(wal.size(), *loop_);
             proposer_->append(start, wal);
+            if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));  // it travels while the next one is read
           },
       .commit_lsn = [this] { return proposer_->commit_lsn(); },
       .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
       .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_unclear(seq); },
-      .on_damaged =
-          [this](const Error& error) {
-            if (canceled()) return;
-            log::error("PostgreSQL's WAL cannot be shipped", {{"error", error}});
-            events_.on_damaged();
-          },
-      .on_progress = {},
   });
   shipping_.store(shipper_.get(), std::memory_order_release);
-  shipper_->start();
+  shipping_thread_ = std::thread([this] { ship(); });
   started_ = true;
   return {};
+}
+
+// From PostgreSQL's write to the end of its sync, a commit is this thread's alone.
+void PrimaryWal::ship() {
+  vfs::WalWords& words = cache_->wal();
+  loop_.emplace(*proposer_, words.bell());
+  for (uint64_t seen_seq = 0; !shipping_ends_;) {
+    if (!words.sleep(seen_seq, [this] { loop_->turn(kWalWait); })) loop_->turn(Timeout(0));
+    throttle_->look();
+    const vfs::WalWords::Signal written = words.now();
+    if (written.seq == std::exchange(seen_seq, written.seq)) continue;
+    const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
+    if (shipped) continue;
+    if (!canceled()) {
+      log::error("PostgreSQL's WAL cannot be shipped", {{"error", shipped.error()}});
+      events_.on_damaged();
+    }
+    break;
+  }
+  loop_.reset();
+}
+
+void PrimaryWal::stop_shipping() {
+  if (!shipping_thread_.joinable()) return;
+  shipping_ends_ = true;
+  throttle_->lift();
+  cache_->wal().wake_waiter();
+  shipping_thread_.join();
 }
 
 // ---- state
@@ -211,9 +228,7 @@ void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
 // ---- end
 
 void PrimaryWal::on_stopped() {
-  throttle_->lift();
-  cache_->wal().wake_waiter();
-  shipper_->stop();  // whatever PostgreSQL synced has been shipped
+  stop_shipping();  // whatever PostgreSQL synced has been shipped
   const Lsn end_of_wal = shipper_->shipped_lsn();
   keeper_->stop();
   const std::vector<Bytes> messages = keeper_->last_messages(end_of_wal);
@@ -251,10 +266,8 @@ void PrimaryWal::stop() {
   if (!started_) return;
   keeper_->stop();
   old_wal_->stop();
-  throttle_->lift();
-  cache_->wal().wake_waiter();
   shipping_.store(nullptr, std::memory_order_release);
-  shipper_->stop();
+  stop_shipping();
 }
 
 }  // namespace helium::compute

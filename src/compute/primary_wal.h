@@ -11,6 +11,7 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <thread>
 
 #include "compute/endpoint_spec.h"
 #include "compute/state_keeper.h"
@@ -66,6 +67,8 @@ class PrimaryWal final : public WalRole {
  private:
   Result<walclient::WalProposer::Elected> elect();
   Status start_keeping(const LocalFiles& files, PageClient& client);
+  void ship();
+  void stop_shipping();
   Result<Bytes> fetch_old_wal(Lsn from, Lsn upto) const;
   std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
   bool canceled() const { return canceled_.load(); }
@@ -99,6 +102,9 @@ class PrimaryWal final : public WalRole {
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
   std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_
+  std::atomic<bool> shipping_ends_{false};
+  std::optional<walclient::WalProposer::Loop> loop_;  // the shipping thread's
+  std::thread shipping_thread_;
 };
 
 }  // namespace helium::compute

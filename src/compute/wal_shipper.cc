@@ -50,47 +50,32 @@ WalShipper::WalShipper(Options options)
       decoder_(options_.start, options_.pg_version),
       shipped_(options_.start.bytes()) {}
 
-WalShipper::~WalShipper() { stop(); }
-
-void WalShipper::start() {
-  thread_ = std::thread([this] { run(); });
-}
-
-void WalShipper::stop() {
-  stopping_ = true;
-  if (thread_.joinable()) thread_.join();
-}
-
-void WalShipper::run() {
-  while (!stopping_) {
-    const Written written = options_.wait(seen_seq_);
-    if (written.seq <= seen_seq_) continue;
-    if (Status shipped = ship(written); !shipped) {
-      options_.on_damaged(shipped.error());
-      return;
-    }
-    if (options_.on_progress) options_.on_progress(written.written_upto);
+Result<ByteView> WalShipper::read(Lsn from, Lsn upto, Lsn written_upto) {
+  if (from < read_from_ || upto > read_upto_) {
+    const Lsn end = std::min(std::max(upto, from + kReadSize), written_upto);
+    if (buffer_.size() < end - from) buffer_.resize(end - from);
+    HELIUM_TRY(wal_.read(from, MutableByteView(buffer_).first(end - from)));
+    read_from_ = from;
+    read_upto_ = end;
   }
+  return ByteView(buffer_).subspan(from - read_from_, read_upto_ - from);
 }
 
 Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upto) {
   using Kind = NextRecord::Kind;
   const Lsn record_start = pg::wal_record_start_after(from);
-  if (record_start + sizeof(uint32_t) > written_upto) return NextRecord{Kind::kNotWritten, record_start, {}, 0};
-  std::byte field[sizeof(uint32_t)];
-  HELIUM_TRY(wal_.read(record_start, field));
-  const auto total_len = load<uint32_t>(field);
+  if (record_start + sizeof(uint32_t) > written_upto) return NextRecord{Kind::kNotWritten, record_start, {}};
+  HELIUM_ASSIGN(const ByteView bytes, read(from, record_start + sizeof(uint32_t), written_upto));
+  const auto total_len = load<uint32_t>(&bytes[record_start - from]);
   if (total_len < pg::kWalRecordHeader || total_len > kRecordLengthMax) {
     if (must_be_complete(record_start + pg::kWalRecordHeader, written_upto)) {
       return fail(ErrorCode::kCorrupt, fmt::format("no WAL record at {} although PostgreSQL wrote up to {}",
                                                    to_string(record_start), to_string(written_upto)));
     }
-    return NextRecord{Kind::kNone, record_start, {}, 0};
+    return NextRecord{Kind::kNone, record_start, {}};
   }
   const Lsn end = record_end_of(record_start, total_len);
-  if (end > written_upto) return NextRecord{Kind::kRunsOn, record_start, end, 0};
-  return NextRecord{Kind::kWhole, record_start, end,
-                    std::min<uint64_t>(std::max<uint64_t>(end - from, kReadSize), written_upto - from)};
+  return NextRecord{end > written_upto ? Kind::kRunsOn : Kind::kWhole, record_start, end};
 }
 
 // Of a record that runs on behind the last page only the head can be judged.
@@ -102,22 +87,22 @@ Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, 
   constexpr size_t kPrevAt = 8, kPrevEnd = 16;  // xl_prev
   const Lsn prev_start = decoder_.last_record_start();
   if (!prev_start.is_valid() || pg::wal_page_offset(record.start) + kPrevEnd > pg::kWalPageSize) return std::nullopt;
-  std::byte field[sizeof(uint64_t)];
-  HELIUM_TRY(wal_.read(record.start + kPrevAt, field));
-  if (const Lsn prev(load<uint64_t>(field)); prev != prev_start) {
+  HELIUM_ASSIGN(const ByteView head, read(record.start, record.start + kPrevEnd, written.written_upto));
+  if (const Lsn prev(load<uint64_t>(&head[kPrevAt])); prev != prev_start) {
     return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {}: names {} as the record before it, which is at {}",
                                                   to_string(record.start), to_string(prev), to_string(prev_start))};
   }
   return std::nullopt;
 }
 
-WalShipper::Parsed WalShipper::parse(ByteView bytes) {
+// Behind the insert position there are mostly zeros, which next_record() tells more cheaply than the decoder.
+WalShipper::Parsed WalShipper::parse(ByteView bytes, Lsn insert_upto) {
   decoder_.rewind();
   decoder_.feed(bytes);
   while (true) {
     Result<std::optional<pg::WalRecordView>> record = decoder_.next();
     if (!record) return {decoder_.record_end_lsn(), std::move(record).error()};
-    if (!*record) return {decoder_.record_end_lsn(), std::nullopt};
+    if (!*record || (*record)->end_lsn == insert_upto) return {decoder_.record_end_lsn(), std::nullopt};
   }
 }
 
@@ -141,14 +126,11 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
   }
 
   // A switch record runs on to its segment's end, which its length does not say: read again, as far as that takes.
-  const uint64_t in_file = written_upto - from;
-  const uint64_t with_segment = std::min<uint64_t>(in_file, next.read_size + uint64_t{pg::kWalSegmentSize});
-  for (const uint64_t size : {uint64_t{next.read_size}, with_segment}) {
-    buffer_.resize(size);
-    HELIUM_TRY(wal_.read(from, buffer_));
-    Parsed parsed = parse(buffer_);
+  for (const Lsn upto : {next.end, std::min(written_upto, next.end + pg::kWalSegmentSize)}) {
+    HELIUM_ASSIGN(const ByteView bytes, read(from, upto, written_upto));
+    Parsed parsed = parse(bytes, written.insert_upto);
     if (parsed.end != from) {
-      options_.append(from, ByteView(buffer_).first(parsed.end - from));
+      options_.append(from, bytes.first(parsed.end - from));
       shipped_.store(parsed.end.bytes(), std::memory_order_release);
       stop.shipped = true;
       return stop;
@@ -164,13 +146,12 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
 }
 
 Status WalShipper::ship(const Written& written) {
+  read_from_ = read_upto_ = Lsn();  // the last page was written again
   Stop stop;
   do {
-    if (stopping_) return {};
     HELIUM_ASSIGN(stop, ship_some(written));
   } while (stop.shipped);
   if (buffer_.capacity() > 16 * kReadSize) Bytes().swap(buffer_);
-  seen_seq_ = written.seq;
   if (stop.doubt) return wait_for_clarity(written.seq, std::move(stop));
   unclear_ = {};
   remember(written.seq, shipped_lsn());

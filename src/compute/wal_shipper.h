@@ -5,7 +5,6 @@
 // record end up to what was written, ships whole CRC-checked records only, and remembers for each write (its sequence
 // number) the record end that it reached. When the quorum has committed that position, everything that a fdatasync
 // behind that write may promise is safe: PostgreSQL completes all records up to its flush target before it writes.
-// Shipping starts at the write, not at the sync, so that the network works while PostgreSQL gets there.
 //
 // The flush target itself is not to be seen from outside. What is known is PostgreSQL's insert position before the write,
 // which is not below it: a record that starts in front of that position has its place, and may be half copied (then it lies
@@ -14,10 +13,10 @@
 // PostgreSQL's buffers (vfs/preload/wal.cc), with that record complete within microseconds. What stays unclear is damage.
 // (If nothing of the record is in the buffers yet, that process names its start as the insert position instead.)
 //
-// Unit: LSNs are record ends; sequence numbers count writes. Ownership: callbacks must outlive it; the destructor
-// stops the thread. Errors: WAL that cannot be read or parsed although PostgreSQL must have completed it, or that stays unclear
-// for `patience`, is reported once through on_damaged; nothing is acknowledged from then on.
-// Threads: one of its own; on_commit() and the getters from any.
+// Unit: LSNs are record ends; sequence numbers count writes. Ownership: callbacks must outlive it.
+// Errors: WAL that cannot be read or parsed although PostgreSQL must have completed it, or that stays unclear
+// for `patience`, fails ship(), which is not to be called again.
+// Threads: ship() from one, the rest from any.
 
 #pragma once
 
@@ -29,7 +28,6 @@
 #include <functional>
 #include <mutex>
 #include <optional>
-#include <thread>
 
 #include "base/bytes.h"
 #include "base/lsn.h"
@@ -50,23 +48,16 @@ class WalShipper {
     std::filesystem::path wal_folder;
     Lsn start;                                          // record end: WAL behind it is to be shipped
     int pg_version = 0;                                 // of the timeline: other WAL is damage; 0: not known
-    std::function<Written(uint64_t after_seq)> wait;    // returns on a write behind after_seq, or after a while
     std::function<void(Lsn start, ByteView)> append;    // to the proposer; may wait for room
     std::function<Lsn()> commit_lsn;                    // of the proposer
     std::function<void(uint64_t seq)> publish_flushed;  // quick
     std::function<void(uint64_t seq)> publish_unclear;  // quick; this write is never published as flushed
-    std::function<void(const Error&)> on_damaged;
-    std::function<void(Lsn written_upto)> on_progress;  // after each round, for the WAL reserve; may be empty
     std::chrono::milliseconds patience{30'000};         // with one record unclear: its writer may have been stopped
   };
 
   explicit WalShipper(Options options);
-  ~WalShipper();
   WalShipper(const WalShipper&) = delete;
   WalShipper& operator=(const WalShipper&) = delete;
-
-  void start();
-  void stop();  // returns when the thread has ended; `wait` must return soon
 
   // The proposer's commit_lsn advanced: releases the syncs that waited for it.
   void on_commit(Lsn commit_lsn);
@@ -74,7 +65,7 @@ class WalShipper {
   // The end of the last record handed to the proposer.
   Lsn shipped_lsn() const { return Lsn(shipped_.load(std::memory_order_acquire)); }
 
-  // One round: ships what `written` makes complete and remembers its sequence number. The thread's body; for tests.
+  // One round: ships what `written` makes complete and remembers its sequence number.
   Status ship(const Written& written);
 
  private:
@@ -84,14 +75,15 @@ class WalShipper {
     Kind kind = Kind::kNotWritten;
     Lsn start;
     Lsn end;               // kRunsOn, kWhole
-    size_t read_size = 0;  // kWhole: bytes to read at once, so that at least this record is whole
   };
+  // From `from` on, at least up to `upto`. Valid until the next call.
+  Result<ByteView> read(Lsn from, Lsn upto, Lsn written_upto);
   Result<NextRecord> next_record(Lsn from, Lsn written_upto);
   struct Parsed {
     Lsn end;                     // of the last whole record
     std::optional<Error> error;  // why the one behind it is none; nothing if bytes are missing
   };
-  Parsed parse(ByteView bytes);
+  Parsed parse(ByteView bytes, Lsn insert_upto);
   // Why no more could be shipped. Without a doubt: nothing was there to ship, or what is there is still being written.
   struct Stop {
     bool shipped = false;  // it was not a stop at all
@@ -105,14 +97,13 @@ class WalShipper {
   Status wait_for_clarity(uint64_t seq, Stop stop);
   void remember(uint64_t seq, Lsn position);
   void release(Lsn commit_lsn);
-  void run();
 
   const Options options_;
-  // Confined to the thread.
+  // Confined to ship().
   LocalWal wal_;
   pg::WalStreamDecoder decoder_;
   Bytes buffer_;
-  uint64_t seen_seq_ = 0;
+  Lsn read_from_, read_upto_;  // what this round has read into it
   struct Unclear {
     Lsn record_start;
     uint64_t rounds = 0;
@@ -121,8 +112,6 @@ class WalShipper {
   Unclear unclear_;
 
   std::atomic<uint64_t> shipped_;
-  std::atomic<bool> stopping_{false};
-  std::thread thread_;
 
   struct Waiting {
     uint64_t seq;

@@ -95,7 +95,6 @@ class WalShipperTest : public testing::Test {
     return WalShipper(WalShipper::Options{
         .wal_folder = folder_,
         .start = start,
-        .wait = [](uint64_t) { return WalShipper::Written{}; },
         .append =
             [this, start](Lsn at, ByteView bytes) {
               EXPECT_EQ(at, start + shipped_.size()) << "a gap or an overlap";
@@ -104,8 +103,6 @@ class WalShipperTest : public testing::Test {
         .commit_lsn = [this] { return commit_lsn_; },
         .publish_flushed = [this](uint64_t seq) { flushed_ = seq; },
         .publish_unclear = [this](uint64_t seq) { unclear_ = seq; },
-        .on_damaged = [](const Error&) {},
-        .on_progress = {},
         .patience = patience_,
     });
   }

@@ -1,7 +1,6 @@
 #include "compute/wal_throttle.h"
 
 #include <algorithm>
-#include <thread>
 
 #include "base/log.h"
 
@@ -22,13 +21,13 @@ Pressure WalThrottle::pressure() const {
                      {told.received_lsn, told.flushed_lsn, told.uploaded_lsn});
 }
 
-void WalThrottle::pace(uint64_t bytes) {
+void WalThrottle::pace(uint64_t bytes, walclient::WalProposer::Loop& loop) {
   while (true) {
     look();
     const Clock::time_point now = Clock::now();
     const Seconds left = debt_.pay(now - std::exchange(paid_at_, now), pressure().delay_per_mb);
     if (left < kShortestPause) break;
-    std::this_thread::sleep_for(std::min(left, kLongestPause));
+    loop.turn(std::chrono::round<Timeout>(std::min(left, kLongestPause)));
     waited_seconds_ += Seconds(Clock::now() - now).count();
   }
   debt_.add(bytes);

@@ -18,8 +18,8 @@ class WalThrottle {
   WalThrottle(const ByLag<LagLimit>& limits, PageClient& client, const walclient::WalProposer& proposer)
       : limits_(limits), client_(client), proposer_(proposer) {}
 
-  void look();                // several times a second, at least
-  void pace(uint64_t bytes);  // returns when so much WAL may leave
+  void look();  // several times a second, at least
+  void pace(uint64_t bytes, walclient::WalProposer::Loop& loop);  // turns it until so much WAL may leave
   void lift() { is_lifted_ = true; }  // for good: the compute stops
 
   Pressure pressure() const;

@@ -42,7 +42,9 @@ class PushSession {
   Status run() {
     while (true) {
       const bool answer_next = may_answer();
-      const auto message = socket_->receive(answer_next ? std::optional(Timeout(0)) : std::nullopt);
+      Result<std::optional<walclient::PgSocket::Message>> message = std::nullopt;
+      if (!answer_next) message = socket_->receive(std::nullopt);
+      else if (!socket_->was_drained()) message = socket_->receive(Timeout(0));
       if (fenced()) return tell_fenced();
       if (is_stale()) return tell_stale();
       if (!message) return fail(message.error());

@@ -197,9 +197,9 @@ struct ArenaHeader {
   std::atomic<uint32_t> workers_asleep;
   std::atomic<uint32_t> slots_used;            // slots ever used, from the front
 
-  alignas(64) std::atomic<uint64_t> wal_seq;   // writes to WAL; futex (low half) of the agent's shipper
+  alignas(64) std::atomic<uint64_t> wal_seq;   // writes to WAL
   std::atomic<uint64_t> wal_written_upto;
-  std::atomic<uint32_t> wal_seq_waiters;
+  std::atomic<uint32_t> wal_seq_waiters;       // not zero: the agent sleeps until its bell rings (wal_words.h)
   std::atomic<uint64_t> wal_insert_upto;       // PostgreSQL's insert position before the last write
   std::atomic<uint64_t> wal_page_address;      // in PostgreSQL's buffers: the last page of the last write; 0: not known
   std::atomic<uint64_t> wal_page_lsn;

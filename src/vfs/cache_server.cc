@@ -80,12 +80,12 @@ class Server final : public CacheServer {
   }
   ~Server() override { stop(); }
 
-  std::vector<int> inherited_fds() const override { return {mapping_.fd(), cache_dir_.get()}; }
+  std::vector<int> inherited_fds() const override { return {mapping_.fd(), cache_dir_.get(), wal_.bell()}; }
 
   std::vector<std::string> child_environment() const override {
     std::string aliases;
     for (const std::string& alias : options_.pgdata_aliases) aliases += (aliases.empty() ? "" : ":") + alias;
-    return {fmt::format("HELIUM_VFS_FD={}", mapping_.fd()),
+    return {fmt::format("HELIUM_VFS_FD={}", mapping_.fd()), fmt::format("HELIUM_VFS_BELL_FD={}", wal_.bell()),
             fmt::format("HELIUM_VFS_CACHE_FD={}", cache_dir_.get()), "HELIUM_VFS_PGDATA=" + kernel_name(options_.pgdata_dir),
             "HELIUM_VFS_PGDATA_ALIASES=" + aliases};
   }

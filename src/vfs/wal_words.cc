@@ -1,26 +1,39 @@
 #include "vfs/wal_words.h"
 
-#include <algorithm>
-#include <climits>
+#include <poll.h>
+#include <sys/eventfd.h>
 
+#include <climits>
+#include <utility>
+
+#include "base/check.h"
 #include "vfs/arena.h"
 
 namespace helium::vfs {
 
+WalWords::WalWords(ArenaHeader& header) : header_(header), bell_(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) { CHECK(bell_); }
+
+WalWords::Signal WalWords::now() const {
+  return {header_.wal_seq.load(), Lsn(header_.wal_written_upto.load()), Lsn(header_.wal_insert_upto.load())};
+}
+
+bool WalWords::sleep(uint64_t after_seq, const std::function<void()>& until_bell) {
+  header_.wal_seq_waiters.fetch_add(1);
+  const bool sleeps = header_.wal_seq.load() <= after_seq;
+  if (sleeps) until_bell();
+  header_.wal_seq_waiters.fetch_sub(1);
+  return sleeps;
+}
+
 WalWords::Signal WalWords::wait(uint64_t after_seq, std::chrono::milliseconds timeout) {
-  const auto deadline = std::chrono::steady_clock::now() + timeout;
-  for (;;) {
-    const uint64_t seq = header_.wal_seq.load();
-    const auto left = deadline - std::chrono::steady_clock::now();
-    if (seq > after_seq || left <= left.zero() || interrupted_.exchange(false))
-      return {seq, Lsn(header_.wal_written_upto.load()), Lsn(header_.wal_insert_upto.load())};
-    header_.wal_seq_waiters.fetch_add(1);
-    const auto micros = std::chrono::duration_cast<std::chrono::microseconds>(left).count();
-    if (header_.wal_seq.load() == seq && !interrupted_.load())
-      futex_wait(low_half(header_.wal_seq), static_cast<uint32_t>(seq),
-                 static_cast<uint32_t>(std::min<int64_t>(micros + 1, 1'000'000)));
-    header_.wal_seq_waiters.fetch_sub(1);
+  eventfd_t rings = 1;
+  while (std::exchange(rings, 0) != 0 && !interrupted_.exchange(false)) {  // a ring may be an old one
+    sleep(after_seq, [&] {
+      pollfd waiting{bell(), POLLIN, 0};
+      if (poll(&waiting, 1, static_cast<int>(timeout.count())) > 0) eventfd_read(bell(), &rings);
+    });
   }
+  return now();
 }
 
 void WalWords::publish_flushed(uint64_t seq) {
@@ -39,7 +52,7 @@ uint64_t WalWords::wanted_flush_seq() const { return header_.wanted_seq.load(); 
 
 void WalWords::wake_waiter() {
   interrupted_.store(true);
-  futex_wake(low_half(header_.wal_seq), INT_MAX);
+  eventfd_write(bell(), 1);
 }
 
 }  // namespace helium::vfs

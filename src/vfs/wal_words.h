@@ -6,8 +6,10 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <functional>
 
 #include "base/lsn.h"
+#include "io/fd.h"
 
 namespace helium::vfs {
 
@@ -15,7 +17,10 @@ struct ArenaHeader;
 
 class WalWords {
  public:
-  explicit WalWords(ArenaHeader& header) : header_(header) {}
+  explicit WalWords(ArenaHeader& header);
+
+  // An eventfd, which PostgreSQL inherits. It rings during sleep() when a process syncs WAL, or much was written without a sync.
+  int bell() const { return bell_.get(); }
 
   // `seq` counts writes to files of pg_wal; `written_upto` is the end of the highest byte ever written; `insert_upto`
   // PostgreSQL's insert position just before write `seq`, or a later one.
@@ -24,9 +29,11 @@ class WalWords {
     Lsn written_upto;
     Lsn insert_upto;
   };
-  // Returns as soon as the sequence number is above `after_seq`, or with the present values after the timeout.
+  Signal now() const;
+  // Calls `until_bell`, unless the sequence number is above `after_seq`: then false.
+  bool sleep(uint64_t after_seq, const std::function<void()>& until_bell);
+  // The same for who has no event loop; then the present values.
   Signal wait(uint64_t after_seq, std::chrono::milliseconds timeout);
-  Signal now() { return wait(UINT64_MAX, std::chrono::milliseconds(0)); }
   // Every fdatasync that started when the sequence number was ≤ seq returns. Never goes back. One store and,
   // if somebody waits, one wake.
   void publish_flushed(uint64_t seq);
@@ -35,11 +42,12 @@ class WalWords {
   void publish_unclear(uint64_t seq);
   // Highest seq some process waits for in fdatasync (0: none ever); a hint for batching.
   uint64_t wanted_flush_seq() const;
-  // Makes a thread in wait return at once (for stopping it).
+  // Rings the bell, to stop who sleeps.
   void wake_waiter();
 
  private:
   ArenaHeader& header_;
+  const Fd bell_;
   std::atomic<bool> interrupted_ = false;
 };
 

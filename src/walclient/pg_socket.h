@@ -31,6 +31,8 @@ class PgSocket {
   };
   // The next message; nullopt: none that is complete within `timeout` (zero: only what is here already).
   Result<std::optional<Message>> receive(std::optional<Timeout> timeout);
+  // All that had come when the socket was read last has been received: asking again at once would be in vain.
+  bool was_drained() const { return begin_ == end_ && end_ < buffer_.size(); }
   // The next startup packet's body (no type byte in front).
   Result<ByteView> receive_startup(Timeout timeout);
 

@@ -406,8 +406,8 @@ TEST(WalBuffer, KeepsTheNewestBytesAndMakesRoomOnlyBehindWhatIsNeeded) {
   buffer.append(ByteView(bytes).first(60));
   EXPECT_EQ(buffer.start(), Lsn(990));
   EXPECT_EQ(buffer.end(), Lsn(1090));
-  Bytes out;
-  buffer.read(Lsn(1020), 1000, out);
+  EXPECT_EQ(buffer.piece(Lsn(990), 1000).size(), 10u) << "up to the wrap";
+  const ByteView out = buffer.piece(Lsn(1020), 1000);
   ASSERT_EQ(out.size(), 70u);
   EXPECT_EQ(out[9], std::byte{79});
   EXPECT_EQ(out[10], std::byte{0});

@@ -33,32 +33,22 @@ class WalBuffer {
   // The oldest bytes go if there is no room: ask room() first.
   void append(ByteView bytes) {
     CHECK(bytes.size() <= capacity_);
-    copy(end_, bytes.size(), [&](size_t at, size_t done, size_t size) {
-      std::memcpy(ring_.get() + at, bytes.data() + done, size);
-    });
-    end_ = end_ + bytes.size();
+    while (!bytes.empty()) {
+      const size_t at = end_.bytes() % capacity_, size = std::min(bytes.size(), capacity_ - at);
+      std::memcpy(ring_.get() + at, bytes.data(), size);
+      bytes = bytes.subspan(size);
+      end_ = end_ + size;
+    }
     if (end_ - start_ > capacity_) start_ = Lsn(end_.bytes() - capacity_);
   }
-  // Up to `max` bytes from `from`, which must be in [start, end].
-  void read(Lsn from, size_t max, Bytes& out) const {
+  // Up to `max` bytes from `from`, which must be in [start, end]; fewer where the ring wraps. Valid until the next append().
+  ByteView piece(Lsn from, size_t max) const {
     CHECK(start_ <= from);
-    out.resize(std::min<uint64_t>(max, end_ - from));
-    copy(from, out.size(), [&](size_t at, size_t done, size_t size) {
-      std::memcpy(out.data() + done, ring_.get() + at, size);
-    });
+    const size_t at = from.bytes() % capacity_;
+    return {ring_.get() + at, std::min<size_t>({max, end_ - from, capacity_ - at})};
   }
 
  private:
-  template <typename Move>
-  void copy(Lsn lsn, size_t size, Move move) const {
-    for (size_t done = 0; done < size;) {
-      const size_t at = (lsn.bytes() + done) % capacity_;
-      const size_t part = std::min(size - done, capacity_ - at);
-      move(at, done, part);
-      done += part;
-    }
-  }
-
   const size_t capacity_;
   const std::unique_ptr<std::byte[]> ring_;
   Lsn start_, end_;

@@ -38,10 +38,13 @@ Result<WalFeed::Event> WalFeed::next(Timeout timeout) {
   return Event(Wal{data.start, data.bytes, data.wal_end});
 }
 
-Status WalFeed::feedback(Lsn received, Lsn disk_consistent) {
+Status WalFeed::feedback(Lsn received, Lsn disk_consistent, Hurry hurry) {
   return impl_->socket.send_copy_data({wire::encode_standby_status(
-      {.written = received, .flushed = disk_consistent, .applied = disk_consistent}, wire::pg_time_now())});
+      {.written = received, .flushed = disk_consistent, .applied = disk_consistent, .reply_requested = hurry == Hurry::kYes},
+      wire::pg_time_now())});
 }
+
+bool WalFeed::is_quiet() const { return impl_->socket.was_drained() && !readable_now(impl_->socket.fd()); }
 
 void WalFeed::stop() { impl_->socket.shutdown(); }
 

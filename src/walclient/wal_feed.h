@@ -24,6 +24,9 @@ namespace helium::walclient {
 
 class WalFeed {
  public:
+  // Having sent all that is committed, the safekeeper gathers further commits for so long, unless the reader is in a hurry.
+  static constexpr Timeout kGatherTime{50};
+
   struct History {
     TermHistory entries;  // cut at the safekeeper's commit_lsn
   };
@@ -46,8 +49,12 @@ class WalFeed {
 
   Result<Event> next(Timeout timeout);
 
+  enum class Hurry { kNo, kYes };  // kYes: what is being gathered comes now
   // Tells the safekeeper how far this reader is: received, and safe on its own disk.
-  Status feedback(Lsn received, Lsn disk_consistent);
+  Status feedback(Lsn received, Lsn disk_consistent, Hurry hurry = Hurry::kNo);
+
+  // next() would wait.
+  bool is_quiet() const;
 
   void stop();
 

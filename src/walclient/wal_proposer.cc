@@ -11,18 +11,6 @@ namespace helium::walclient {
 
 // -- news for everybody -------------------------------------------------------------------------------------------------
 
-void WalProposer::Impl::tell_commit() {
-  const std::lock_guard tell_lock(tell_mutex);
-  Lsn commit;
-  {
-    const std::lock_guard lock(mutex_);
-    commit = core.commit_lsn();
-  }
-  if (commit <= told_commit) return;
-  told_commit = commit;
-  if (options.on_commit) options.on_commit(commit);
-}
-
 void WalProposer::Impl::check_fenced() {
   if (fenced || !core.fenced_by()) return;
   fenced = true;
@@ -54,17 +42,15 @@ EarlierTerms WalProposer::terms() const {
 void WalProposer::append(Lsn start, ByteView whole_records) {
   std::unique_lock lock(impl_->mutex_);
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
-  while (!whole_records.empty()) {
-    impl_->changed.wait(lock, [&] {
-      return impl_->stopping || impl_->fenced || impl_->buffer.room(impl_->core.commit_lsn()) > 0;
-    });
-    if (impl_->stopping || impl_->fenced) return;
-    const size_t room = impl_->buffer.room(impl_->core.commit_lsn());
-    const ByteView part = whole_records.first(std::min(whole_records.size(), room));
-    const Lsn part_start = impl_->buffer.end();
-    impl_->buffer.append(part);
-    whole_records = whole_records.subspan(part.size());
-    impl_->send_at_once(part_start, part, lock);
+  while (!whole_records.empty() && !impl_->stopping && !impl_->fenced) {
+    const size_t size = std::min(whole_records.size(), impl_->buffer.room(impl_->core.commit_lsn()));
+    if (size == 0) {
+      impl_->wait_for_commits(lock, kHeartbeatInterval);
+      continue;
+    }
+    impl_->buffer.append(whole_records.first(size));
+    whole_records = whole_records.subspan(size);
+    impl_->wake_loop();
   }
 }
 
@@ -86,12 +72,15 @@ Lsn WalProposer::commit_lsn() const {
 
 Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
   std::unique_lock lock(impl_->mutex_);
-  const bool ended = impl_->changed.wait_for(
-      lock, timeout, [&] { return impl_->stopping || impl_->fenced || impl_->core.commit_lsn() >= lsn; });
-  if (impl_->core.commit_lsn() >= lsn) return {};
-  if (!ended) return fail(ErrorCode::kTimeout, fmt::format("{} is not committed in time", to_string(lsn)));
-  if (impl_->fenced) return fail(ErrorCode::kFenced, "another compute holds a later term");
-  return fail(ErrorCode::kCanceled, "the proposer was stopped");
+  const auto deadline = Impl::Clock::now() + timeout;
+  while (impl_->core.commit_lsn() < lsn) {
+    if (impl_->fenced) return fail(ErrorCode::kFenced, "another compute holds a later term");
+    if (impl_->stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
+    const auto left = std::chrono::ceil<Timeout>(deadline - Impl::Clock::now());
+    if (left <= Timeout(0)) return fail(ErrorCode::kTimeout, fmt::format("{} is not committed in time", to_string(lsn)));
+    impl_->wait_for_commits(lock, left);
+  }
+  return {};
 }
 
 std::vector<WalProposer::SafekeeperState> WalProposer::safekeepers() const {
@@ -113,6 +102,7 @@ void WalProposer::stop() {
   const std::lock_guard one_at_a_time(impl_->stop_mutex);
   {
     const std::lock_guard lock(impl_->mutex_);
+    impl_->send_due(Impl::Clock::now() + kSendInterval);  // what was held back
     impl_->stopping = true;
     for (const auto& peer : impl_->peers) {
       if (peer->socket) peer->socket->shutdown();
@@ -122,6 +112,7 @@ void WalProposer::stop() {
   for (const auto& peer : impl_->peers) {
     if (peer->thread.joinable()) peer->thread.join();
   }
+  if (impl_->loop_thread.joinable()) impl_->loop_thread.join();
 }
 
 }  // namespace helium::walclient

@@ -1,6 +1,6 @@
 // WalProposer: a compute's end of the WAL service. Wins a term, then commits WAL on a majority of safekeepers.
 //
-// Unit: LSNs are record ends. Owns one thread per safekeeper for sending and one for receiving, and its connections;
+// Unit: LSNs are record ends. Owns its connections, an event loop, and a thread per safekeeper that connects and votes;
 // the destructor stops them. Lost safekeepers are tried again for ever; one that lags behind the buffer is fed from a
 // donor (READ_WAL) and never delays the others. The membership may change at any time: new members are connected to,
 // those that left are dropped, the term stays (docs/protocols/membership.md).
@@ -37,6 +37,8 @@ struct Safekeeper {
 };
 
 class WalProposer {
+  struct Impl;
+
  public:
   struct Options {
     TenantTimelineId timeline;
@@ -48,7 +50,7 @@ class WalProposer {
     // Another compute holds a later term: end everything. Called at most once, at once (before elect() has won only if
     // `earlier` says that this compute comes back), from a thread of its own; it may call stop(), but must not destroy the proposer.
     std::function<void(uint64_t newer_term)> on_fenced;
-    // commit_lsn advanced. From an internal thread, in order; must be quick and must not call back.
+    // commit_lsn advanced. From whoever turns the loop, in order; must be quick and must not call back.
     std::function<void(Lsn)> on_commit;
   };
 
@@ -73,6 +75,23 @@ class WalProposer {
   // WAL at `start` = the end of what was appended before (X at first); whole records. Copies into a bounded buffer and
   // returns; waits while the buffer is full of uncommitted WAL. After stop() or fencing it does nothing.
   void append(Lsn start, ByteView whole_records);
+
+  // While it lives, the thread that made it turns the event loop, so that a commit is handed to no other thread. Nothing is sent
+  // or heard but in turn(), and while that thread waits in append() or wait_commit(). After elect(); one at a time.
+  class Loop {
+   public:
+    // `bell`: an eventfd that nobody reads, or -1.
+    Loop(WalProposer& proposer, int bell);
+    ~Loop();
+    Loop(const Loop&) = delete;
+    Loop& operator=(const Loop&) = delete;
+    // Sends what is due, and takes what comes. Returns at the first answer or ring of the bell, or earlier.
+    void turn(Timeout longest);
+
+   private:
+    Impl& impl_;
+    const int bell_;
+  };
 
   // WAL waits, and members that could commit it have promised a later term. If it lasts, nobody won that term, and only this
   // compute's next start gets them back.
@@ -99,7 +118,6 @@ class WalProposer {
 
  private:
   friend struct WalProposerInside;  // a test's
-  struct Impl;
   std::unique_ptr<Impl> impl_;
 };
 

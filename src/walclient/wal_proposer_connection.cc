@@ -86,46 +86,32 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
   HELIUM_TRY(vote(peer, *socket));
   set_send_timeout(socket->fd(), kAnswerTimeout);
   HELIUM_TRY(announce(peer, *socket));
+  return fail(stream(peer, *socket));
+}
 
-  std::thread sender([&] { send_loop(peer, *socket); });
-  const Status received = receive_loop(peer, *socket);
-  socket->shutdown();
-  {
-    const std::lock_guard lock(mutex_);
-    peer.ended = true;
-    wake_all();
-  }
-  sender.join();
+Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
   std::unique_lock lock(mutex_);
-  changed.wait(lock, [&] { return !peer.sending; });  // append() may
-  return received;
-}
-
-Status WalProposer::Impl::receive_loop(Peer& peer, PgSocket& socket) {
-  while (true) {
-    const auto reply = receive<wire::AppendReply>(peer, socket, kAnswerTimeout);
-    if (!reply) return fail(reply.error());
-    HELIUM_TRY(on_ack(peer, *reply));
+  enter_loop(peer);
+  while (peer.in_loop) {
+    if (stopping || fenced) {
+      leave_loop(peer, {ErrorCode::kCanceled, "stopping"});
+    } else if (core.election() != Proposer::Election::kWon || core.term() != peer.term) {
+      leave_loop(peer, {ErrorCode::kUnavailable, "the term was given up"});
+    } else if (peer.relaying) {
+      const Result<Lsn> reached = relay(peer, socket, peer.next, lock);
+      if (reached) {
+        peer.next = *reached;
+      } else {
+        take_answers(peer);  // it may have said why
+        leave_loop(peer, reached.error());
+      }
+      peer.relaying = false;
+      wake_loop();
+    } else {
+      for_threads.wait(lock);
+    }
   }
-}
-
-Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
-  bool rose = false, news_wanted = false;
-  {
-    const std::lock_guard lock(mutex_);
-    rose = core.on_ack(peer.safekeeper.id, ack);
-    peer.flush_lsn = ack.flush_lsn;
-    check_fenced();
-    if (stopping || fenced) return fail(ErrorCode::kCanceled, "stopping");
-    if (rose) drop_removed();
-    news_wanted = std::ranges::any_of(peers, [](const auto& each) { return each->wants_news; });
-  }
-  // Those who wait wake up to a mutex that is free.
-  if (!rose) return {};
-  changed.notify_all();
-  tell_commit();
-  if (news_wanted) to_send.notify_all();
-  return {};
+  return peer.why_left_loop;
 }
 
 }  // namespace helium::walclient

@@ -24,6 +24,7 @@ void WalProposer::Impl::start_peers() {
   CHECK(!started);
   started = true;
   system_id = options.system_id;
+  start_loop();
   for (const auto& peer : peers) {
     peer->thread = std::thread([this, &peer = *peer] { run_peer(peer); });
   }
@@ -280,15 +281,16 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   HELIUM_TRY(lead_up(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
   HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
   HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kAnswerTimeout));
-  HELIUM_TRY(on_ack(peer, reply));
   const std::lock_guard lock(mutex_);
+  peer.pace = {};
+  HELIUM_TRY(on_ack(peer, reply));
   peer.streaming = true;
-  peer.ended = false;
+  peer.relaying = false;
   peer.term = elected.term;
   peer.next = reply.flush_lsn;
   peer.commit_sent = Lsn();
   peer.unsent.clear();
-  peer.wal_sent_at = {};
+  peer.sent_at = {};
   peer.heartbeat_due = Clock::now() + kHeartbeatInterval;
   return {};
 }

@@ -2,12 +2,13 @@
 //
 //   wal_proposer.cc             the interface: append, waiting for commits, fencing, the end
 //   wal_proposer_election.cc    from the first greeting to a committed X
-//   wal_proposer_connection.cc  one safekeeper's connection: set up, answers, tried again
+//   wal_proposer_connection.cc  one safekeeper's connection: set up, handed to the loop, tried again
 //   wal_proposer_membership.cc  connections follow the membership
+//   wal_proposer_loop.cc        the event loop, and acknowledgements
 //   wal_proposer_send.cc        WAL out to one safekeeper: from the buffer, or from a donor
 //
-// Threads: mutex_ guards everything that is not constant. Each safekeeper has a Peer: its thread connects, greets, votes
-// and then receives; a second thread, living as long as the connection, sends what append() does not send itself.
+// Threads: mutex_ guards everything that is not constant. Each safekeeper has a Peer: its thread connects, greets, votes, and
+// then sleeps while the loop has its socket, unless WAL is to be fetched from a donor. The loop never waits for a socket.
 
 #pragma once
 
@@ -20,6 +21,7 @@
 #include <utility>
 #include <variant>
 
+#include "walclient/pace.h"
 #include "walclient/pg_socket.h"
 #include "walclient/proposer.h"
 #include "walclient/wal_buffer.h"
@@ -47,14 +49,18 @@ struct WalProposer::Impl {
     bool retry_now = false;            // the connection ended for news of the membership: no pause
     bool removed = false;              // no member any more: its thread ends
 
-    // While streaming. Who sends (this peer's sender, or append() if the sender has nothing to do) sets `sending`.
-    bool sending = false;
-    bool ended = false;                // the connection is over: nobody begins to send
+    // While streaming.
+    bool in_loop = false;
+    Error why_left_loop;
+    bool relaying = false;             // its own thread sends, not the loop
+    bool counts = false;               // towards commits, by its last answer
+    bool is_due = false;               // in this turn
+    Pace pace;
     Lsn next;                          // WAL up to here was sent
     Lsn commit_sent;
     Bytes unsent;                      // the end of a message that the socket had no room for
-    bool wants_news = false;           // its sender waits for commit_lsn to rise
-    Clock::time_point wal_sent_at;
+    Clock::time_point sent_at;
+    std::optional<Clock::time_point> asked_at;  // first, since its last answer
     Clock::time_point heartbeat_due;
     uint64_t term = 0;                 // that it was announced to be in
     uint64_t promised = 0;             // the term that it told of last on this connection
@@ -97,32 +103,45 @@ struct WalProposer::Impl {
   // -- one safekeeper's connection ----------------------------------------------------------------------------------
   void run_peer(Peer& peer);
   Status serve_connection(Peer& peer);
-  Status receive_loop(Peer& peer, PgSocket& socket);
-  Status on_ack(Peer& peer, const wire::AppendReply& ack);
+  Error stream(Peer& peer, PgSocket& socket);
   template <typename Reply>
   Result<Reply> receive(Peer& peer, PgSocket& socket, Timeout timeout);
+  template <typename Reply>
+  Result<Reply> understand(Peer& peer, const PgSocket::Message& message);  // with mutex_
+
+  // -- the loop; all with mutex_ ------------------------------------------------------------------------------------
+  void start_loop();
+  void wake_loop();
+  void turn(std::unique_lock<std::mutex>& lock, Timeout longest);
+  void wait_for_commits(std::unique_lock<std::mutex>& lock, Timeout longest);  // may return early
+  void enter_loop(Peer& peer);
+  void leave_loop(Peer& peer, Error why);
+  void watch_for_room(Peer& peer);
+  void take_answers(Peer& peer);
+  Status on_ack(Peer& peer, const wire::AppendReply& ack);
 
   // -- the membership, as the safekeepers tell of it ------------------------------------------------------------------
   Status tell_membership(Peer& peer, PgSocket& socket);
-  void on_refusal(Peer& peer, const wire::Refusal& refusal);
+  void on_refusal(Peer& peer, const wire::Refusal& refusal);  // with mutex_
   void follow_membership();  // with mutex_: connects to new members, tells those that lag
   void drop_removed();       // with mutex_
 
-  // -- sending ------------------------------------------------------------------------------------------------------
-  void send_loop(Peer& peer, PgSocket& socket);
-  Status send_some(Peer& peer, PgSocket& socket, std::unique_lock<std::mutex>& lock);
-  void send_at_once(Lsn start, ByteView wal, std::unique_lock<std::mutex>& lock);
-  wire::Append next_append(const Peer& peer, ByteView wal) const;  // with mutex_
-  void note_sent(Peer& peer, const wire::Append& append);          // with mutex_
-  const Safekeeper* choose_donor(const Peer& peer, Lsn upto);  // with mutex_
+  // -- sending; all with mutex_ -------------------------------------------------------------------------------------
+  Clock::time_point send_due(Clock::time_point now);  // returns when more will be due
+  bool may_send(const Peer& peer) const;
+  bool is_prompt(const Peer& peer, Clock::time_point now) const;
+  Clock::time_point due_at(const Peer& peer, Clock::time_point now) const;
+  void send_next(Peer& peer, Clock::time_point now);
+  void send_rest(Peer& peer);
+  const Safekeeper* choose_donor(const Peer& peer, Lsn upto);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock);
 
   // -- news for everybody -------------------------------------------------------------------------------------------
-  void tell_commit();
   void check_fenced();  // with mutex_
   void wake_all() {     // with mutex_
     changed.notify_all();
-    to_send.notify_all();
+    for_threads.notify_all();
+    wake_loop();
   }
 
   const Options options;
@@ -130,7 +149,8 @@ struct WalProposer::Impl {
 
   mutable std::mutex mutex_;
   std::condition_variable changed;
-  std::condition_variable to_send;  // for the senders: WAL, wanted news, or the end
+  std::condition_variable for_threads;  // of streaming peers, and the loop's own: no commit wakes them
+  int commit_waiters = 0;               // on `changed`
   Proposer core;
   WalBuffer buffer;
   std::vector<std::unique_ptr<Peer>> peers;
@@ -145,18 +165,28 @@ struct WalProposer::Impl {
   Lsn timeline_start;
   std::thread fence_thread;
 
+  Fd epoll, bell;
+  std::thread loop_thread;
+  std::thread::id driver;     // who holds a Loop; loop_thread stands aside meanwhile
+  bool turns_itself = false;  // it has not yet
+  bool loop_sleeps = false;
+
   std::mutex stop_mutex;  // who stops waits for the threads
-  std::mutex tell_mutex;  // on_commit calls, in order
-  Lsn told_commit;
 };
 
 template <typename Reply>
 Result<Reply> WalProposer::Impl::receive(Peer& peer, PgSocket& socket, Timeout timeout) {
   HELIUM_ASSIGN(const auto message, socket.receive(timeout));
   if (!message) return fail(ErrorCode::kTimeout, "no answer in time");
-  if (message->type == 'E') return fail(to_error(message->payload));
-  if (message->type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the push");
-  HELIUM_ASSIGN(wire::AcceptorMessage decoded, wire::decode_acceptor_message(message->payload));
+  const std::lock_guard lock(mutex_);
+  return understand<Reply>(peer, *message);
+}
+
+template <typename Reply>
+Result<Reply> WalProposer::Impl::understand(Peer& peer, const PgSocket::Message& message) {
+  if (message.type == 'E') return fail(to_error(message.payload));
+  if (message.type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the push");
+  HELIUM_ASSIGN(wire::AcceptorMessage decoded, wire::decode_acceptor_message(message.payload));
   if (const auto* refusal = std::get_if<wire::Refusal>(&decoded)) {
     on_refusal(peer, *refusal);
     return fail(refusal->code, refusal->text);

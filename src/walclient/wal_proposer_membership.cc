@@ -29,7 +29,6 @@ Status WalProposer::Impl::tell_membership(Peer& peer, PgSocket& socket) {
 }
 
 void WalProposer::Impl::on_refusal(Peer& peer, const wire::Refusal& refusal) {
-  const std::lock_guard lock(mutex_);
   const uint32_t before = core.generation_of(peer.safekeeper.id);
   core.on_membership(peer.safekeeper.id, refusal.term, refusal.membership);
   if (core.generation_of(peer.safekeeper.id) != before) peer.retry_now = true;

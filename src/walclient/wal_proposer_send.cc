@@ -1,19 +1,20 @@
-// WAL out to safekeepers. Who has got all that came before gets new WAL from append() itself, without a thread in
-// between; its sender does the rest: WAL that piled up (from the buffer, or from a donor if it has left the buffer),
-// news of commits when no WAL carries them, heartbeats.
+// WAL out to safekeepers: from the buffer by the loop, at once or in pieces (pace.h), with news of commits and heartbeats; from a
+// donor by the peer's own thread, if it has left the buffer.
 
 #include <algorithm>
 
 #include "base/log.h"
 #include "walclient/wal_proposer_impl.h"
+#include "wire/quorum.h"
 
 namespace helium::walclient {
 namespace {
 
 constexpr Timeout kDonorRetry{100};
-constexpr auto kCommitNewsDelay = std::chrono::milliseconds(1);  // commit_lsn rides on the next append if one comes soon
-constexpr size_t kSendBytes = 256 * 1024;
-constexpr size_t kPieceBytes = 32 * 1024;  // worth a system call of its own while other WAL is on its way
+constexpr size_t kSendBytes = 512 * 1024;
+constexpr size_t kPieceBytes = 256 * 1024;  // worth a sync of its own, though nobody waits for it
+constexpr int kPiecesPerTurn = 4;           // who catches up delays no commit for long
+static_assert(kSendBytes <= wire::kMaxAppendBytes);
 
 Status send_append(PgSocket& socket, const wire::Append& append) {
   return socket.send_copy_data({wire::encode_append_header(append), append.wal});
@@ -21,107 +22,78 @@ Status send_append(PgSocket& socket, const wire::Append& append) {
 
 }  // namespace
 
-wire::Append WalProposer::Impl::next_append(const Peer& peer, ByteView wal) const {
-  return {.generation = peer.generation,
-          .term = peer.term,
-          .wants_reply = !wal.empty() || Clock::now() >= peer.heartbeat_due,
-          .start_lsn = peer.next,
-          .commit_lsn = core.commit_lsn(),
-          .wal = wal};
+// A term that is given up has nothing to say any more.
+bool WalProposer::Impl::may_send(const Peer& peer) const {
+  return peer.in_loop && !peer.relaying && peer.unsent.empty() && !stopping && !fenced &&
+         core.election() == Proposer::Election::kWon && core.term() == peer.term;
 }
 
-void WalProposer::Impl::note_sent(Peer& peer, const wire::Append& append) {
-  const auto now = Clock::now();
-  if (append.wants_reply) peer.heartbeat_due = now + kHeartbeatInterval;
-  if (!append.wal.empty()) peer.wal_sent_at = now;
-  peer.next = append.start_lsn + append.wal.size();
-  peer.commit_sent = append.commit_lsn;
+// Unless a majority has been sent all, or is quicker. All are prompt while the members change: then a quorum is more than a count.
+bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
+  const wire::Membership& membership = *core.newest();
+  if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
+  const auto rank = [&](const Peer& each) { return std::pair(each.pace.latency(now), each.safekeeper.id); };
+  const auto before = std::ranges::count_if(peers, [&](const auto& other) {
+    return other->counts && may_send(*other) && (other->next == buffer.end() || rank(*other) < rank(peer));
+  });
+  return static_cast<size_t>(before) < majority(membership.members.size());
 }
 
-void WalProposer::Impl::send_at_once(Lsn start, ByteView wal, std::unique_lock<std::mutex>& lock) {
-  struct Target {
-    Peer& peer;
-    std::shared_ptr<PgSocket> socket;
-    wire::Append append;
-  };
-  std::vector<Target> targets;
-  bool others = false;
+WalProposer::Impl::Clock::time_point WalProposer::Impl::due_at(const Peer& peer, Clock::time_point now) const {
+  const bool has_wal = peer.next < buffer.end();
+  const bool is_awaited = has_wal && core.commit_lsn() < buffer.end() && is_prompt(peer, now);
+  if (is_awaited || (has_wal && buffer.end() - peer.next >= kPieceBytes)) return now;
+  if (!has_wal && core.commit_lsn() <= peer.commit_sent) return peer.heartbeat_due;
+  return peer.commit_sent.is_valid() ? peer.sent_at + kSendInterval : now;  // a start waits for the first news
+}
+
+WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_point now) {
+  auto next = now + kHeartbeatInterval;
+  // All are judged before any is served: what leaves because its interval is over takes no prompt member's place.
+  for (const auto& peer : peers) peer->is_due = may_send(*peer) && due_at(*peer, now) <= now;
   for (const auto& peer : peers) {
-    if (!peer->streaming || peer->ended) continue;
-    const bool caught_up = !peer->sending && peer->unsent.empty() && peer->next == start;
-    const bool quiet = peer->flush_lsn >= start;  // else small pieces pile up until its sender gets to them
-    if (!caught_up || wal.size() > kSendBytes || (!quiet && wal.size() < kPieceBytes)) {
-      others = true;
-      continue;
+    for (int pieces = 0; peer->is_due && pieces < kPiecesPerTurn; ++pieces) {
+      send_next(*peer, now);
+      peer->is_due = may_send(*peer) && peer->next < buffer.end();
     }
-    peer->sending = true;
-    targets.push_back({*peer, peer->socket, next_append(*peer, wal)});
   }
-  lock.unlock();
-  if (others) to_send.notify_all();
-  std::vector<Result<Bytes>> unsent;
-  for (const Target& target : targets) {
-    unsent.push_back(target.socket->send_copy_data_now(wire::encode_append_header(target.append), wal));
-    if (!unsent.back()) target.socket->shutdown();  // its receiver hears of it
+  for (const auto& peer : peers) {
+    if (may_send(*peer)) next = std::min(next, due_at(*peer, now));
   }
-  lock.lock();
-  for (size_t i = 0; i < targets.size(); ++i) {
-    Peer& peer = targets[i].peer;
-    peer.sending = false;
-    note_sent(peer, targets[i].append);
-    if (unsent[i] && !unsent[i]->empty()) peer.unsent = std::move(*unsent[i]);
-    if (peer.ended || !peer.unsent.empty()) wake_all();
-  }
+  return next;
 }
 
-void WalProposer::Impl::send_loop(Peer& peer, PgSocket& socket) {
-  std::unique_lock lock(mutex_);
-  // A term that is given up has nothing to say any more.
-  const auto is_lost = [&] { return core.election() != Proposer::Election::kWon || core.term() != peer.term; };
-  while (!peer.ended && !stopping && !fenced && !is_lost()) {
-    const auto now = Clock::now();
-    const bool has_wal = !peer.unsent.empty() || peer.next < buffer.end();
-    // News of a commit rides on the next WAL if that comes soon: nobody is woken for each commit of a busy compute.
-    const bool has_news = core.commit_lsn() > peer.commit_sent;
-    const auto news_due = peer.wal_sent_at + kCommitNewsDelay;
-    if (!peer.sending && (has_wal || (has_news && now >= news_due) || now >= peer.heartbeat_due)) {
-      peer.sending = true;
-      const Status sent = send_some(peer, socket, lock);
-      peer.sending = false;
-      if (!sent) {
-        socket.shutdown();  // the receiver hears of it
-        return;
-      }
-      continue;
-    }
-    peer.wants_news = !has_news;
-    to_send.wait_until(lock, peer.sending ? now + kCommitNewsDelay
-                                          : std::min(peer.heartbeat_due, has_news ? news_due : peer.heartbeat_due));
-    peer.wants_news = false;
-  }
-}
-
-// One step of the sender, which has work. Unlocks while it sends.
-Status WalProposer::Impl::send_some(Peer& peer, PgSocket& socket, std::unique_lock<std::mutex>& lock) {
-  if (!peer.unsent.empty()) {
-    const Bytes rest = std::exchange(peer.unsent, {});
-    lock.unlock();
-    const Status sent = socket.send(rest);
-    lock.lock();
-    return sent;
-  }
+void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
   if (peer.next < buffer.start()) {
-    HELIUM_ASSIGN(peer.next, relay(peer, socket, peer.next, lock));
-    return {};
+    peer.relaying = true;
+    if (!peer.asked_at) peer.asked_at = now;
+    return for_threads.notify_all();
   }
-  Bytes wal;
-  buffer.read(peer.next, kSendBytes, wal);
-  const wire::Append append = next_append(peer, wal);
-  lock.unlock();
-  const Status sent = send_append(socket, append);
-  lock.lock();
-  if (sent) note_sent(peer, append);
-  return sent;
+  const ByteView wal = buffer.piece(peer.next, kSendBytes);
+  const wire::Append append{.generation = peer.generation,
+                            .term = peer.term,
+                            .wants_reply = !wal.empty() || now >= peer.heartbeat_due,
+                            .start_lsn = peer.next,
+                            .commit_lsn = core.commit_lsn(),
+                            .wal = wal};
+  Result<Bytes> unsent = peer.socket->send_copy_data_now(wire::encode_append_header(append), wal);
+  peer.sent_at = now;
+  peer.next = peer.next + wal.size();
+  peer.commit_sent = append.commit_lsn;
+  if (append.wants_reply && !peer.asked_at) peer.asked_at = now;
+  if (append.wants_reply) peer.heartbeat_due = now + kHeartbeatInterval;
+  if (!wal.empty()) peer.pace.on_sent(peer.next, now);
+  if (!unsent) return peer.socket->shutdown();  // the loop reads why
+  peer.unsent = std::move(*unsent);
+  if (!peer.unsent.empty()) watch_for_room(peer);
+}
+
+void WalProposer::Impl::send_rest(Peer& peer) {
+  if (!peer.in_loop || peer.unsent.empty()) return;
+  const Result<size_t> sent = send_now(peer.socket->fd(), {peer.unsent});
+  if (!sent) return peer.socket->shutdown();
+  peer.unsent.erase(peer.unsent.begin(), peer.unsent.begin() + static_cast<ptrdiff_t>(*sent));
+  if (peer.unsent.empty()) watch_for_room(peer);
 }
 
 // Another one that has WAL up to there: one that is connected, if there is one, and not the same each time.

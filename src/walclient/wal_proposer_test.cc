@@ -81,6 +81,8 @@ class FakeSafekeeper {
   }
 
   std::atomic<int> pause_us = 0;  // before each append is taken
+  std::atomic<bool> stalls = false;
+  std::atomic<int> pieces = 0;  // of WAL
   std::atomic<int> greeting_pause_ms = 0;
   void promise(uint64_t term) {
     const std::lock_guard lock(mutex_);
@@ -139,6 +141,8 @@ class FakeSafekeeper {
     return progress();
   }
   std::optional<wire::AcceptorMessage> on(const wire::Append& append) {
+    stalls.wait(true);
+    pieces += !append.wal.empty();
     if (pause_us > 0) std::this_thread::sleep_for(std::chrono::microseconds(pause_us));
     const std::lock_guard lock(mutex_);
     told_commit_ = std::max(told_commit_, append.commit_lsn);
@@ -266,6 +270,49 @@ TEST(WalProposer, PromisesOfALaterTermEndNobodyAndItsWinnerDoes) {
   EXPECT_EQ(told, 0u);
   safekeepers.three.adopt(elected->term + 1);
   EXPECT_TRUE(eventually([&] { return told == elected->term + 1; }));
+}
+
+TEST(WalProposer, OnItsCallersThreadAMajorityGetsEachCommitAndTheRestGetsPieces) {
+  constexpr int kCommits = 600;
+  ThreeSafekeepers safekeepers;
+  WalProposer::Options options = safekeepers.options();
+  std::thread::id told_on;
+  options.on_commit = [&](Lsn) { told_on = std::this_thread::get_id(); };
+  WalProposer proposer(options);
+  ASSERT_TRUE(proposer.elect(20s).has_value());
+  ASSERT_TRUE(eventually([&] { return std::ranges::all_of(proposer.safekeepers(), &WalProposer::SafekeeperState::connected); }));
+  const auto began = std::chrono::steady_clock::now();
+  {
+    const WalProposer::Loop loop(proposer, -1);
+    for (int i = 0; i < kCommits; ++i) {
+      proposer.append(kEnd + i * 100, Bytes(100));
+      ASSERT_TRUE(proposer.wait_commit(kEnd + (i + 1) * 100, 20s));
+      EXPECT_EQ(told_on, std::this_thread::get_id());
+    }
+  }
+  const auto intervals = (std::chrono::steady_clock::now() - began) / kSendInterval;
+  int pieces = 0;
+  for (FakeSafekeeper* each : safekeepers.all()) {
+    EXPECT_TRUE(eventually([&] { return each->told_commit() == kEnd + kCommits * 100 && each->log().size() == kCommits * 100; }));
+    pieces += each->pieces;
+  }
+  EXPECT_LE(pieces, 2 * kCommits + 3 * (intervals + 2));
+}
+
+TEST(WalProposer, WhicheverMemberStallsCommitsGoOn) {
+  ThreeSafekeepers safekeepers;
+  WalProposer proposer(safekeepers.options());
+  ASSERT_TRUE(proposer.elect(20s).has_value());
+  Lsn at = kEnd;
+  for (FakeSafekeeper* each : safekeepers.all()) {
+    each->stalls = true;
+    for (int i = 0; i < 20 && !HasFailure(); ++i, at = at + 100) {
+      proposer.append(at, Bytes(100));
+      EXPECT_TRUE(proposer.wait_commit(at + 100, kAnswerTimeout / 2));
+    }
+    each->stalls = false;
+    each->stalls.notify_all();
+  }
 }
 
 // Pieces of many sizes, full sockets, slow readers, lost connections: each gets every byte once and in order.

@@ -3,7 +3,7 @@
 import re
 import subprocess
 
-from harness import PG_BIN, parse_lsn
+from harness import PG_BIN, parse_lsn, wait_until
 
 SEGMENT = 16 << 20
 PAGE = 8192
@@ -47,6 +47,7 @@ def _segment(lsn):
 def change_record(cluster, after_lsn, marker, change):
     """Finds the first record behind `after_lsn` that has `marker` in it; change(record), a bytearray, edits it. On
     every safekeeper. Returns the LSN where the record ends, as a number."""
+    wait_until(lambda: len({cluster.safekeeper(number)["flush_lsn"] for number in (1, 2, 3)}) == 1, what="the same WAL everywhere")
     folders = [cluster.repo / "safekeepers" / f"sk{number}" / cluster.tenant_id / cluster.main_id for number in (1, 2, 3)]
     segment = _segment(parse_lsn(after_lsn))
     dump = subprocess.run([PG_BIN / "pg_waldump", "-s", after_lsn, folders[0] / segment], capture_output=True, text=True)

@@ -178,8 +178,13 @@ __attribute__((constructor)) void start_process() {
   if (arena_fd < 0) return;
   g_process.cache_fd = environment_fd("HELIUM_VFS_CACHE_FD");
   if (g_process.cache_fd < 0) refuse("HELIUM_VFS_CACHE_FD is not set", "start postgres through compute_ctl");
+  g_process.bell_fd = environment_fd("HELIUM_VFS_BELL_FD");
+  if (g_process.bell_fd < 0 || g_process.bell_fd >= Process::kFds)
+    refuse("HELIUM_VFS_BELL_FD is not set", "use programs and library of one build");
+  g_process.fds[g_process.bell_fd] = {FdKind::kBell};
   learn_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
-  for (const char* name : {"HELIUM_VFS_FD", "HELIUM_VFS_CACHE_FD", "HELIUM_VFS_PGDATA", "HELIUM_VFS_PGDATA_ALIASES", "LD_PRELOAD"})
+  for (const char* name : {"HELIUM_VFS_FD", "HELIUM_VFS_BELL_FD", "HELIUM_VFS_CACHE_FD", "HELIUM_VFS_PGDATA",
+                           "HELIUM_VFS_PGDATA_ALIASES", "LD_PRELOAD"})
     unsetenv(name);
 
   struct stat arena_stat;

@@ -19,7 +19,7 @@
 
 namespace helium::vfs {
 
-enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4 };
+enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kBell = 5 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
   uint32_t entry = 0;  // kBlocks: the file. kWal: the segment's number
@@ -36,6 +36,7 @@ struct Process {
   Arena arena;
   uint32_t slot = 0;
   int cache_fd = -1;
+  int bell_fd = -1;  // of the agent's WAL loop
   uint32_t pid = 0;
   OpenFile fds[kFds];
 

@@ -19,6 +19,7 @@ constexpr size_t kPageAddressAt = 8;  // xlp_pageaddr
 constexpr size_t kContinuedAt = 16;   // xlp_rem_len
 constexpr size_t kShortPageHeader = 24, kLongPageHeader = 40, kRecordHeader = 24;
 constexpr uint64_t kWalPerCheckpoint = kWalReserveBytes / 8;
+constexpr uint64_t kWalPerRing = 512 * 1024;  // a bulk load writes page by page, and waits for none of them
 
 uint64_t segment_start(const OpenFile& file) {
   return (uint64_t{file.life} << 32 | file.entry) * g_process.arena.header().wal_segment_bytes;
@@ -29,9 +30,11 @@ ssize_t write_at(int fd, const iovec* iov, int count, off_t offset) {
   return REAL(pwritev)(fd, iov, count, offset);
 }
 
-void announce_write(ArenaHeader& header) {
-  header.wal_seq.fetch_add(1);
-  if (header.wal_seq_waiters.load() != 0) futex_wake(low_half(header.wal_seq), INT_MAX);
+// If somebody has closed the bell, the agent still looks several times a second.
+void ring_bell(const ArenaHeader& header) {
+  constexpr uint64_t kOnce = 1;
+  if (header.wal_seq_waiters.load() != 0 && g_process.file(g_process.bell_fd).kind == FdKind::kBell)
+    REAL(write)(g_process.bell_fd, &kOnce, sizeof kOnce);
 }
 
 // PostgreSQL writes whole pages out of its buffers in shared memory; the last one may still grow.
@@ -76,7 +79,8 @@ bool write_last_page_again(int fd) {
   if (write_with_reserve(sizeof page, write) != ssize_t{sizeof page}) return false;
   const uint64_t blank = first_record_not_begun(page, lsn == start ? kLongPageHeader : kShortPageHeader);
   if (blank < kWalPageSize && lsn + blank < header.wal_insert_upto.load()) header.wal_insert_upto.store(lsn + blank);
-  announce_write(header);
+  header.wal_seq.fetch_add(1);
+  ring_bell(header);
   return true;
 }
 
@@ -100,10 +104,11 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
   while (known < upto && !header.wal_written_upto.compare_exchange_weak(known, upto)) {
   }
   remember_last_page(header, iov, count, put, upto);
-  announce_write(header);
+  header.wal_seq.fetch_add(1);
+  const auto crosses = [&](uint64_t step) { return upto / step != (upto - static_cast<uint64_t>(put)) / step; };
+  if (crosses(kWalPerRing)) ring_bell(header);
   // Only a checkpoint removes WAL: on a full disk none waits for max_wal_size, which may be far more than the reserve.
-  const bool is_due = upto / kWalPerCheckpoint != (upto - static_cast<uint64_t>(put)) / kWalPerCheckpoint;
-  if (is_due && header.disk_full.load(std::memory_order_relaxed) != 0) ask_for_checkpoint();
+  if (crosses(kWalPerCheckpoint) && header.disk_full.load(std::memory_order_relaxed) != 0) ask_for_checkpoint();
   return put;
 }
 
@@ -118,6 +123,7 @@ int sync_wal(int fd) {
   while (known < wanted && !header.wanted_seq.compare_exchange_weak(known, wanted)) {
   }
   header.flushed_waiters.fetch_add(1);
+  ring_bell(header);
   bool refused = false;
   for (int round = 0;;) {
     const uint64_t flushed = header.flushed_seq.load();
