@@ -12,7 +12,7 @@ void LsnWaiters::add(Lsn lsn, Clock::time_point deadline, Callback callback) {
     closed = closed_;
     if (!closed && lsn > reached_) {
       waiters_.emplace(lsn, Waiter{deadline, std::move(callback)});
-      return;
+      return demand_.notify_one();
     }
   }
   callback(closed ? Status(fail(ErrorCode::kCanceled, "the timeline is being closed")) : Status());
@@ -56,11 +56,24 @@ Lsn LsnWaiters::wanted() const {
   return waiters_.empty() ? Lsn() : waiters_.rbegin()->first;
 }
 
+void LsnWaiters::hurry() {
+  std::lock_guard lock(mutex_);
+  is_hurried_ = true;
+  demand_.notify_one();
+}
+
+bool LsnWaiters::wait_for_demand(Clock::time_point deadline) {
+  std::unique_lock lock(mutex_);
+  demand_.wait_until(lock, deadline, [&] { return closed_ || is_hurried_ || !waiters_.empty(); });
+  return std::exchange(is_hurried_, false) || !waiters_.empty();
+}
+
 void LsnWaiters::close() {
   std::multimap<Lsn, Waiter> waiters;
   {
     std::lock_guard lock(mutex_);
     closed_ = true;
+    demand_.notify_one();
     waiters.swap(waiters_);
   }
   for (auto& [lsn, waiter] : waiters)

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <chrono>
+#include <condition_variable>
 #include <functional>
 #include <map>
 #include <mutex>
@@ -33,6 +34,10 @@ class LsnWaiters {
   void close();
   // The highest LSN that somebody waits for; invalid when nobody does.
   Lsn wanted() const;
+  // Somebody needs the newest WAL, and will ask again whether it is there.
+  void hurry();
+  // For who fetches WAL: true as soon as somebody waits or has hurried, false at the deadline and when closed.
+  bool wait_for_demand(Clock::time_point deadline);
 
  private:
   struct Waiter {
@@ -42,6 +47,8 @@ class LsnWaiters {
   mutable std::mutex mutex_;
   Lsn reached_;
   bool closed_ = false;
+  bool is_hurried_ = false;
+  std::condition_variable demand_;
   std::multimap<Lsn, Waiter> waiters_;
 };
 

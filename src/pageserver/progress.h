@@ -18,6 +18,7 @@ inline wire::ProgressReply answer_progress(const Tenants& tenants, Timeline& tim
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.give_memory_back();
   if (const auto source = parse_host_port(request.safekeeper); source && auth::is_safekeeper_address(request.safekeeper))
     tenants.hint_source(timeline.id(), *source, request.commit_lsn);
+  if (!request.commit_lsn.is_valid()) timeline.hurry();  // not the throttle asks, but the cache, whose blocks wait to leave
   return reply;
 }
 

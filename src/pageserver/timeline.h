@@ -66,6 +66,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
   Lsn wanted_lsn() const { return waiters_.wanted(); }  // a reader waits for WAL up to there
+  void hurry() { waiters_.hurry(); }
+  bool wait_for_demand(Clock::time_point deadline) { return waiters_.wait_for_demand(deadline); }
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
   Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }  // of the window of history
   Lsn readable_lsn() const;

@@ -183,7 +183,10 @@ Status WalReceiver::stream(const HostPort& source) {
   auto last_wal = last_event;
   auto level_at = last_event;  // since then others may have more than comes from here
   Clock::time_point last_feedback;  // long ago: the stream may be short
+  Clock::time_point gathered_at;    // until then the safekeeper holds further commits back
   while (true) {
+    if (Clock::now() < gathered_at && feed->is_quiet() && timeline_->wait_for_demand(std::exchange(gathered_at, {})))
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn(), WalFeed::Hurry::kYes));
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
     if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
@@ -194,6 +197,7 @@ Status WalReceiver::stream(const HostPort& source) {
       } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
         if (!history_agrees) return fail(ErrorCode::kCorrupt, "WAL came before a term history that agrees with ours");
         HELIUM_TRY(on_wal(decoder, *wal));
+        gathered_at = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kGatherTime : now;
         level_at = last_wal = Clock::now();
       }
       if (!healthy && history_agrees) {

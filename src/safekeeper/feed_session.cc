@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "safekeeper/sessions.h"
+#include "walclient/wal_feed.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -31,8 +32,7 @@ class FeedSession {
               .applied = {}} {
     CHECK(wakeup_);
     listener_ = timeline_.add_listener([this] {
-      const uint64_t one = 1;
-      [[maybe_unused]] const ssize_t n = write(wakeup_.get(), &one, sizeof(one));
+      if (wants_news_.exchange(false)) eventfd_write(wakeup_.get(), 1);
     });
     timeline_.note_reader(listener_, told_);
   }
@@ -43,9 +43,11 @@ class FeedSession {
     while (true) {
       HELIUM_ASSIGN(const bool done, read_client());
       if (done) return true;
+      const bool gathers = Clock::now() < gather_until_;
+      wants_news_ = !gathers;  // before looking
       if (timeline_.stopping()) return fail(ErrorCode::kClosed, "the safekeeper is shutting down");
-      HELIUM_ASSIGN(const bool sent, send_some());
-      if (!sent) HELIUM_TRY(wait());
+      HELIUM_ASSIGN(const bool sent, gathers ? Result<bool>(false) : send_some());
+      if (!sent) HELIUM_TRY(wait(gathers ? gather_until_ : reply_timer_.next()));
       HELIUM_TRY(look_after_client());
     }
   }
@@ -66,7 +68,9 @@ class FeedSession {
       told_.applied = status->applied;
       timeline_.note_reader(listener_, told_);
       if (kind_ == FeedKind::kFeed) timeline_.note_remote_consistent(status->flushed);
-      if (status->reply_requested) HELIUM_TRY(send_keepalive(timeline_.view().commit_lsn));
+      if (!status->reply_requested) continue;
+      gather_until_ = {};
+      HELIUM_TRY(send_keepalive(timeline_.view().commit_lsn));
     }
   }
 
@@ -80,17 +84,18 @@ class FeedSession {
     HELIUM_TRY(socket_.send_copy_data({header, item.wal}));
     last_sent_ = last_wal_ = Clock::now();
     told_.sent = item.start + item.wal.size();
+    if (kind_ == FeedKind::kFeed && told_.sent == item.commit_lsn) gather_until_ = last_wal_ + walclient::WalFeed::kGatherTime;
     timeline_.note_reader(listener_, told_);
     return true;
   }
 
-  Status wait() {
+  Status wait(Clock::time_point until) {
     const auto now = Clock::now();
     if (now >= last_sent_ + keepalive_interval_) {
       if (now - last_wal_ > kRest) cursor_.rest();
       return send_keepalive(commit_lsn_);
     }
-    const auto due = std::min(last_sent_ + keepalive_interval_, reply_timer_.next());
+    const auto due = std::min(last_sent_ + keepalive_interval_, until);
     pollfd waiting[2] = {{socket_.fd().get(), POLLIN, 0}, {wakeup_.get(), POLLIN, 0}};
     const auto left = std::chrono::ceil<Timeout>(std::max(due - now, Clock::duration::zero()));
     if (poll(waiting, 2, static_cast<int>(left.count())) > 0 && (waiting[1].revents & POLLIN)) {
@@ -121,6 +126,8 @@ class FeedSession {
   const Timeout keepalive_interval_;
   ReplyTimer reply_timer_;
   const Fd wakeup_;
+  std::atomic<bool> wants_news_ = false;
+  Clock::time_point gather_until_;
   uint64_t listener_ = 0;
   FeedCursor cursor_;
   Timeline::Reader told_;

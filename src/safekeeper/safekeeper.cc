@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "pg/constants.h"
+#include "safekeeper/news_pace.h"
 #include "safekeeper/peer_follower.h"
 
 namespace helium::safekeeper {
@@ -400,17 +401,17 @@ void Safekeeper::follow_loop() {
 
 void Safekeeper::note_change(const TenantTimelineId& id) {
   const std::lock_guard lock(work_mutex_);
-  if (changed_.insert(id).second) work_.notify_all();
+  if (changed_.insert(id).second) news_.notify_one();
 }
 
 void Safekeeper::publish_loop() {
   auto last_all = std::chrono::steady_clock::time_point();
   size_t part = 0;
+  NewsPace pace;
   std::unique_lock lock(work_mutex_);
   while (!stopping_) {
-    work_.wait_until(lock, last_all + kPublishAllInterval, [&] { return stopping_ || !changed_.empty(); });
-    std::set<TenantTimelineId> changed = std::move(changed_);
-    changed_.clear();
+    news_.wait_until(lock, last_all + kPublishAllInterval, [&] { return stopping_ || !changed_.empty() || !pace.is_idle(); });
+    const std::set<TenantTimelineId> changed = pace.round(std::exchange(changed_, {}));
     lock.unlock();
     const auto now = std::chrono::steady_clock::now();
     const bool all = now - last_all >= kPublishAllInterval;
@@ -419,7 +420,7 @@ void Safekeeper::publish_loop() {
       part = (part + 1) % kPublishClosedParts;
     }
     size_t number = 0;
-    for (const Listed& listed : timelines()) {
+    for (const Listed& listed : all || !changed.empty() ? timelines() : std::vector<Listed>()) {
       ++number;
       if (!listed.timeline || !listed.timeline->recovered()) continue;
       // What is closed has not changed; the broker's client says it again by itself when the broker was away.
@@ -514,6 +515,7 @@ void Safekeeper::stop() {
     const std::lock_guard lock(work_mutex_);
     if (stopping_) return;
     stopping_ = true;
+    news_.notify_one();
     work_.notify_all();
   }
   metrics_.set_positions_source(nullptr);

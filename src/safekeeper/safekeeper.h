@@ -105,6 +105,7 @@ class Safekeeper {
 
   std::mutex work_mutex_;
   std::condition_variable work_;
+  std::condition_variable news_;  // for the publisher, while it has none
   bool stopping_ = false;
   bool housekeep_soon_ = false;
   std::set<TenantTimelineId> changed_;  // to be published
