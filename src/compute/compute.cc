@@ -287,7 +287,8 @@ Compute::Outcome Compute::run_life() {
     }
   }
   if (life->fenced()) outcome = Outcome::kFenced;
-  if (outcome == Outcome::kStopped) life->on_stopped();
+  const bool has_unused_cache = refused_ && life->why_cold().empty();  // with unlogged tables, which are nowhere else
+  if (outcome == Outcome::kStopped || has_unused_cache) life->on_stopped();
   life->end();
   heritage_ = life->heritage();  // final now
   return outcome;

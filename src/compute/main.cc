@@ -101,7 +101,7 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
     return fail(std::move(listener).error().context(
         fmt::format("PostgreSQL's port {} (choose another at 'endpoint create')", spec.pg_address.port)));
   }
-  if (spec.settings.empty() && !takes_over) return {};  // nothing but the defaults, and nobody to lose by it
+  if (!takes_over) return {};  // nobody is lost by a start that fails, and a trial takes as long as the start
   HELIUM_TRY(make_empty_folders("."));  // on a disk that an earlier life filled, there is no room for a trial either
   // What ALTER SYSTEM set refuses no start: should only that keep PostgreSQL from starting, it is set aside, with a word.
   HELIUM_ASSIGN(KeptSettings kept, load_kept_settings("."));

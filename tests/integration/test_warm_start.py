@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from harness import PG_DISTRIB_DIR, wait_until
+from harness import PG_BIN, PG_DISTRIB_DIR, wait_until
 from test_cache import MEGABYTE, verified, wide_table
 
 pytestmark = pytest.mark.usefixtures("warm")
@@ -41,6 +41,18 @@ def prewarmed(endpoint):
 
 def unlogged_lsn(endpoint):
     return struct.unpack_from("<Q", (endpoint.folder / "pgdata/global/pg_control").read_bytes(), 128)[0]
+
+
+def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
+    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
+    endpoint = with_tables(cluster, shared_preload_libraries=library)
+    endpoint.stop()
+    cluster.expect_log("PostgreSQL ended")
+    os.rename(library, library + ".away")
+    assert cluster.run("endpoint", "start", "main", check=False).returncode == 1
+    os.rename(library + ".away", library)
+    endpoint.start()
+    assert endpoint.value("SELECT count(*) FROM u") == 1 and reads_locally(endpoint)
 
 
 @pytest.mark.parametrize("version", [18, *(pytest.param(version, marks=pytest.mark.long) for version in (14, 15, 16, 17))])
