@@ -1,6 +1,4 @@
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(LIBPQ REQUIRED IMPORTED_TARGET libpq)
 find_package(prometheus-cpp REQUIRED)
 add_component(compute DEPS base io auth pg wire http redo vfs walclient
-              LIBS PkgConfig::LIBPQ prometheus-cpp::core nlohmann_json::nlohmann_json fmt::fmt WAITS)
+              LIBS prometheus-cpp::core nlohmann_json::nlohmann_json fmt::fmt WAITS)
 add_daemon(compute_ctl main.cc DEPS compute)

@@ -160,6 +160,9 @@ void add_warmth(json& body, const ComputeLife& life) {
   constexpr const char* kStates[] = {"none", "running", "done", "full"};
   const vfs::CacheMetrics cache = life.cache()->metrics();
   body["start"] = {{"warm", life.why_cold().empty()}, {"why_cold", life.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
+  body["start"]["steps_ms"] = {{"elected", life.phases().elected_ms},
+                               {"bootstrapped", life.phases().bootstrapped_ms},
+                               {"prepared", life.phases().prepared_ms}};
   body["prewarm"] = {{"state", kStates[static_cast<size_t>(cache.prewarm.state)]},
                      {"listed_blocks", cache.prewarm.listed},
                      {"done_blocks", cache.prewarm.done},

@@ -1,50 +1,59 @@
 #include "compute/pg_connection.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
-#include <libpq-fe.h>
+
+#include "io/durable_file.h"
+#include "io/unix_socket.h"
 
 namespace helium::compute {
 namespace {
 
-constexpr const char* kUser = "cloud_admin";
-constexpr const char* kOwnSockets = "/proc/self/cwd/sock";  // libpq wants an absolute path, and a short one
-constexpr const char* kConnectSeconds = "10";
-
-std::string trimmed(const char* message) {
-  std::string text(message);
-  while (!text.empty() && (text.back() == '\n' || text.back() == ' ')) text.pop_back();
-  return text;
-}
+constexpr std::chrono::seconds kLoginPatience{10};
 
 }  // namespace
 
-void PgConnection::Close::operator()(pg_conn* connection) const { PQfinish(connection); }
-
 Result<PgConnection> PgConnection::connect(const HostPort& address, const std::string& database) {
-  const std::string port = std::to_string(address.port);
-  const char* const names[] = {"host", "port", "user", "dbname", "connect_timeout", "application_name", "sslmode", nullptr};
-  const char* const values[] = {kOwnSockets, port.c_str(), kUser,     database.c_str(),
-                                kConnectSeconds,      "compute_ctl", "disable", nullptr};
-  PgConnection connection(PQconnectdbParams(names, values, 0));
-  if (PQstatus(connection.connection_.get()) != CONNECTION_OK) {
-    return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database,
-                                                     trimmed(PQerrorMessage(connection.connection_.get()))));
-  }
-  return connection;
+  const auto log_in = [&]() -> Result<PgConnection> {
+    HELIUM_ASSIGN(const Fd folder, open_file("sock", O_PATH | O_DIRECTORY));
+    HELIUM_ASSIGN(Fd socket, connect_in(folder, fmt::format(".s.PGSQL.{}", address.port)));
+    ::fcntl(socket.get(), F_SETFL, 0);  // blocking
+    PgConnection connection(std::move(socket));
+    HELIUM_TRY(connection.socket_->send(
+        wire::encode_startup_packet({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"},
+                                     {"search_path", "pg_catalog"}})));  // nothing of a database's owner runs as superuser
+    HELIUM_TRY(connection.answer(kLoginPatience));
+    return connection;
+  };
+  Result<PgConnection> connection = log_in();
+  if (connection) return connection;
+  return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database, connection.error().message));
 }
 
-Result<std::vector<std::vector<std::string>>> PgConnection::query(const std::string& sql) {
-  const std::unique_ptr<PGresult, decltype(&PQclear)> result(PQexec(connection_.get(), sql.c_str()), &PQclear);
-  const ExecStatusType status = PQresultStatus(result.get());
-  if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) {
-    return fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), trimmed(PQerrorMessage(connection_.get()))));
+Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
+  (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());  // if it fails, the answer says why
+  Result<Rows> rows = answer(std::nullopt);
+  return rows ? std::move(rows) : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
+}
+
+// All up to ReadyForQuery.
+Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience) {
+  Result<Rows> last = Rows();
+  Rows rows;
+  while (true) {
+    const auto received = socket_->receive(patience);
+    if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL does not answer") : last;
+    const auto [type, payload] = **received;
+    if (type == 'Z') return last;
+    if (type == 'C') last = std::exchange(rows, {});
+    if (type == 'D') {
+      HELIUM_ASSIGN(rows.emplace_back(), wire::parse_data_row(payload));
+    } else if (type == 'E') {
+      HELIUM_ASSIGN(const wire::ErrorFields error, wire::parse_error_response(payload));
+      last = fail(ErrorCode::kInternal, fmt::format("{}:  {}{}{}", error.severity, error.message,
+                                                    error.detail.empty() ? "" : "\nDETAIL:  ", error.detail));
+    }
   }
-  std::vector<std::vector<std::string>> rows;
-  for (int row = 0; row < PQntuples(result.get()); ++row) {
-    std::vector<std::string>& fields = rows.emplace_back();
-    for (int field = 0; field < PQnfields(result.get()); ++field) fields.emplace_back(PQgetvalue(result.get(), row, field));
-  }
-  return rows;
 }
 
 }  // namespace helium::compute

@@ -1,4 +1,5 @@
 // PgConnection: a client connection of compute_ctl to its own PostgreSQL, by the Unix socket in the endpoint's folder.
+// Simple queries, trusted; not libpq, whose 25 libraries would be linked at each start.
 // Owns the connection. Errors: kUnavailable: no connection; kInternal: the statement failed, with PostgreSQL's text.
 // Threads: one at a time.
 
@@ -9,24 +10,22 @@
 #include <vector>
 
 #include "base/result.h"
-#include "io/net.h"
-
-struct pg_conn;
+#include "walclient/pg_socket.h"
 
 namespace helium::compute {
 
 class PgConnection {
  public:
   static Result<PgConnection> connect(const HostPort& address, const std::string& database);
-  // Rows of text; NULL is "".
-  Result<std::vector<std::vector<std::string>>> query(const std::string& sql);
+  // Of the last statement, as text; NULL is "".
+  using Rows = std::vector<std::vector<std::string>>;
+  Result<Rows> query(const std::string& sql);
 
  private:
-  struct Close {
-    void operator()(pg_conn* connection) const;
-  };
-  explicit PgConnection(pg_conn* connection) : connection_(connection) {}
-  std::unique_ptr<pg_conn, Close> connection_;
+  explicit PgConnection(Fd socket) : socket_(std::make_unique<walclient::PgSocket>(std::move(socket))) {}
+  Result<Rows> answer(std::optional<Timeout> patience);
+
+  std::unique_ptr<walclient::PgSocket> socket_;
 };
 
 }  // namespace helium::compute

@@ -22,7 +22,7 @@ struct WalFetch {
   Lsn from;
   Lsn upto;
   std::chrono::seconds patience;   // a safekeeper that gives no WAL for so long is given up
-  std::function<bool()> canceled;  // asked several times a second
+  std::function<bool()> canceled;  // asked several times a second, and between attempts to connect
 };
 
 // They are asked in their order; the next one goes on where one failed.

@@ -32,9 +32,11 @@ class BigEndianReader {
  public:
   explicit BigEndianReader(ByteView bytes) : in_(bytes) {}
   uint8_t u8() { return in_.u8(); }
+  uint16_t u16() { return swap_if_little(in_.u16()); }
   uint32_t u32() { return swap_if_little(in_.u32()); }
   uint64_t u64() { return swap_if_little(in_.u64()); }
   Lsn lsn() { return Lsn(u64()); }
+  ByteView raw(size_t size) { return in_.raw(size); }
   ByteView rest() { return in_.raw(in_.remaining()); }
   size_t remaining() const { return in_.remaining(); }
   bool failed() const { return in_.failed(); }
@@ -219,6 +221,17 @@ MessageWriter& MessageWriter::data_row(std::initializer_list<std::optional<std::
 MessageWriter& MessageWriter::copy_both_response() { return begin('W').u8(0).u16(0).end(); }
 MessageWriter& MessageWriter::copy_out_response() { return begin('H').u8(0).u16(0).end(); }
 
+Result<std::vector<std::string>> parse_data_row(ByteView payload) {
+  BigEndianReader in(payload);
+  std::vector<std::string> fields;
+  for (uint16_t left = in.u16(); left > 0 && !in.failed(); --left) {
+    const uint32_t size = in.u32();
+    fields.emplace_back(as_text(in.raw(size == UINT32_MAX ? 0 : size)));
+  }
+  if (!in.done()) return malformed_packet("data row");
+  return fields;
+}
+
 Result<ErrorFields> parse_error_response(ByteView payload) {
   std::string_view rest = as_text(payload);
   ErrorFields fields;
@@ -230,6 +243,7 @@ Result<ErrorFields> parse_error_response(ByteView payload) {
     if (code == 'S') fields.severity = *value;
     if (code == 'C') fields.sqlstate = *value;
     if (code == 'M') fields.message = *value;
+    if (code == 'D') fields.detail = *value;
   }
   return fields;
 }

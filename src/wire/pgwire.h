@@ -89,9 +89,11 @@ class MessageWriter {
 
 // "message (SQLSTATE 08P01)" of an ErrorResponse's payload, for people.
 struct ErrorFields {
-  std::string severity, sqlstate, message;
+  std::string severity, sqlstate, message, detail;
 };
 Result<ErrorFields> parse_error_response(ByteView payload);
+// NULL is "".
+Result<std::vector<std::string>> parse_data_row(ByteView payload);
 
 // -- commands of the WAL service ----------------------------------------------------------------------------------
 struct IdentifySystem {};

@@ -11,6 +11,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   (void)wire::parse_message_header(bytes, 1 << 20);
   (void)wire::parse_error_response(bytes);
+  (void)wire::parse_data_row(bytes);
   (void)wire::parse_wal_command(as_text(bytes));
   (void)wire::parse_options(as_text(bytes));
   (void)wire::parse_feed_message(bytes);
