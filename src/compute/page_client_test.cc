@@ -397,12 +397,5 @@ TEST(PageserverSource, PrewarmedBlocksAreServedOnceAndOnlyForReadsThatNeedNothin
   client.stop();
 }
 
-TEST(PageserverSource, AnInsertPositionBehindAPageHeaderMeansTheRecordThatEndedBeforeIt) {
-  EXPECT_EQ(record_end_at_or_before(Lsn(8192 * 3 + 24)), Lsn(8192 * 3));
-  EXPECT_EQ(record_end_at_or_before(Lsn(8192 * 3)), Lsn(8192 * 3));
-  EXPECT_EQ(record_end_at_or_before(Lsn(8192 * 3 + 32)), Lsn(8192 * 3 + 32));
-  EXPECT_EQ(record_end_at_or_before(Lsn(0x1000000 + 40)), Lsn(0x1000000));
-}
-
 }  // namespace
 }  // namespace helium::compute

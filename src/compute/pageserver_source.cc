@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "pg/constants.h"
+#include "pg/wal_position.h"
 
 namespace helium::compute {
 namespace {
@@ -41,16 +41,8 @@ bool may_be_cured(ErrorCode code) {
 
 }  // namespace
 
-// PostgreSQL's insert position steps over the header of a page that nobody has written to yet; the last record before
-// it ends at the page's start, and that is what the pageserver can have.
-Lsn record_end_at_or_before(Lsn insert_position) {
-  const uint32_t offset = pg::wal_page_offset(insert_position);
-  if (offset == 0 || offset > pg::wal_page_header_size(insert_position)) return insert_position;
-  return Lsn(insert_position.bytes() - offset);
-}
-
 wire::ReadAt PageserverSource::read_at(Lsn not_modified_since) const {
-  const Lsn needed = std::max(options_.in_storage(record_end_at_or_before(not_modified_since)), options_.start_lsn);
+  const Lsn needed = std::max(options_.in_storage(pg::as_record_end(not_modified_since)), options_.start_lsn);
   return {std::max(needed, options_.shipped_lsn()), needed};
 }
 

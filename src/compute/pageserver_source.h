@@ -25,9 +25,6 @@
 
 namespace helium::compute {
 
-// The end of the last record that may lie before an insert position of PostgreSQL (GetXLogInsertRecPtr).
-Lsn record_end_at_or_before(Lsn insert_position);
-
 class PageserverSource : public vfs::PageSource {
  public:
   struct Options {

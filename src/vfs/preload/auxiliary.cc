@@ -37,21 +37,16 @@ struct WalFunctions {
   }
 };
 
-template <typename T>
-void look_up(const char* name, T& target) {
-  target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
-}
-
 const WalFunctions& wal_functions() {
   static WalFunctions functions;
   static bool looked = false;
   if (!looked) {
-    look_up("XLogBeginInsert", functions.begin_insert);
-    look_up("XLogRegisterData", functions.register_data);
-    look_up("XLogSetRecordFlags", functions.set_record_flags);
-    look_up("XLogInsert", functions.insert);
-    look_up("XLogFlush", functions.flush);
-    look_up("am_walsender", functions.am_walsender);
+    symbol(functions.begin_insert, "XLogBeginInsert");
+    symbol(functions.register_data, "XLogRegisterData");
+    symbol(functions.set_record_flags, "XLogSetRecordFlags");
+    symbol(functions.insert, "XLogInsert");
+    symbol(functions.flush, "XLogFlush");
+    symbol(functions.am_walsender, "am_walsender");
     looked = true;
   }
   return functions;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "pg/wal_position.h"
 #include "vfs/preload/outbox.h"
 #include "vfs/preload/process.h"
 
@@ -85,12 +86,7 @@ void sample_recovery(const Sampling& pg, uint32_t epoch) {
 }  // namespace
 
 // The insert position steps over the header of a page that no record has reached; nobody can flush that.
-uint64_t end_of_last_record() {
-  constexpr uint64_t kWalPage = 8192, kShortHeader = 24, kLongHeader = 40;
-  const uint64_t lsn = insert_position();
-  const bool is_behind_header = lsn % kWalPage == kShortHeader || lsn % g_process.arena.header().wal_segment_bytes == kLongHeader;
-  return is_behind_header ? lsn - lsn % kWalPage : lsn;
-}
+uint64_t end_of_last_record() { return pg::as_record_end(Lsn(insert_position())).bytes(); }
 
 void take_sample_if_asked() {
   const uint32_t epoch = g_process.arena.header().epoch.load();

@@ -1,5 +1,6 @@
 """Goal: the proxies do what their modes say, and a cluster behind them works. Method: an echo server; then a cluster."""
 
+import functools
 import os
 import socket
 import threading
@@ -147,6 +148,7 @@ def test_who_connected_is_found_though_it_opens_and_closes_files(network):
     programs = Programs("/nowhere")
     programs.known = {os.getpid(): "me"}
     programs.name = programs.known.get
+    programs.inode = functools.cache(programs.inode)  # a walk over all sockets of the machine
     done = threading.Event()
 
     def be_busy():
