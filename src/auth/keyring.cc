@@ -109,7 +109,8 @@ Result<uint64_t> Keyring::next_start(uint64_t seen) const {
   uint64_t last = 0;
   if (text) std::from_chars(text->data(), text->data() + text->size(), last);
   const uint64_t next = std::max(last, seen) + 1;
-  HELIUM_TRY(write_in_place(folder_ / "last_start", fmt::format("{}\n", next)));
+  HELIUM_ASSIGN(const Fd file, write_in_place(folder_ / "last_start", fmt::format("{}\n", next)));
+  fdatasync_or_die(file, "last_start");
   return next;
 }
 

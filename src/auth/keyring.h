@@ -32,8 +32,7 @@ class Keyring {
 
   // Writes its credentials; returns their file.
   Result<std::filesystem::path> issue(const std::string& holder, const Claims& claims) const;
-  // Above all earlier ones of this cluster, and above `seen`. The file is not synced: a power cut ends all computes too, and
-  // what is left of their starts is what storage has seen.
+  // Above all earlier ones of this cluster, and above `seen`: storage may know more than a folder that was put back.
   Result<uint64_t> next_start(uint64_t seen) const;
 
   Status set_safekeepers(std::set<std::string> addresses);

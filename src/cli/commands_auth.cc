@@ -11,6 +11,7 @@
 #include "cluster/keys.h"
 #include "cluster/names.h"
 #include "cluster/output.h"
+#include "control/endpoint_keys.h"
 #include "storage_client/timelines.h"
 
 namespace helium::cli {
@@ -21,18 +22,30 @@ Result<auth::Keyring> keys_here() {
   return open_keys(cluster);
 }
 
+bool is_advertised_elsewhere(const ClusterConfig& config) {
+  std::set<std::string> hosts{config.broker_for_others().host};
+  for (const PageserverConfig& each : config.pageservers) hosts.insert(config.address_for_others(each).host);
+  for (const SafekeeperConfig& each : config.safekeepers) hosts.insert(config.address_for_others(each).host);
+  return std::ranges::any_of(hosts, [](const std::string& host) { return !tcp_listen({host, 0}); });
+}
+
 // Nothing runs while config.json changes: no process is ever open in a cluster that says it is closed.
 Status enable_auth(bool pgpass) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  const bool was_running = !try_doors(cluster).empty();
+  if (!was_running) tell("The cluster does not run: 'helium start' starts it");
   if (cluster.config.auth) {
     const Result<auth::Keyring> keys = open_keys(cluster);
     if (keys) say("Authentication is on already");
     if (keys || keys.error().code != ErrorCode::kCorrupt) return keys ? Status() : fail(keys.error());
   }
-  const bool was_running = !try_doors(cluster).empty();
+  if (!cluster.config.auth && is_advertised_elsewhere(cluster.config))
+    return fail(ErrorCode::kInvalid,
+                "tokens go to this machine only, and config.json advertises a daemon at another host: take that out first");
   HELIUM_TRY(stop_cluster(StopMode::kFast));
   HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
     if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists, "somebody has started the cluster meanwhile: try again");
+    HELIUM_TRY(reclaim_registrations(cluster));
     config.auth = true;
     config.pgpass = pgpass;
     return create_keys(cluster);

@@ -21,15 +21,8 @@ std::string pgpass_field(std::string_view text) {
   return field;
 }
 
-std::string with_entry(const std::string& pgpass, std::string_view host, uint16_t port, std::string_view password) {
-  const std::string where = fmt::format("{}:{}:*:cloud_admin:", pgpass_field(host), port), ours = where + pgpass_field(password);
-  std::string changed = ours + "\n";
-  std::istringstream lines(pgpass);
-  for (std::string line; std::getline(lines, line);) {
-    if (line == ours) return pgpass;
-    if (!line.starts_with(where)) changed += line + "\n";
-  }
-  return changed;
+std::string pgpass_line(const HostPort& endpoint, std::string_view password) {
+  return fmt::format("{}:{}:*:cloud_admin:{}", pgpass_field(endpoint.host), endpoint.port, pgpass_field(password));
 }
 
 }  // namespace
@@ -45,15 +38,26 @@ std::filesystem::path pgpass_file() {
 }
 
 std::string with_admin_password(const std::string& pgpass, const HostPort& endpoint, std::string_view password) {
-  std::string text = pgpass;
-  for (const char* host : {"localhost", "127.0.0.1", endpoint.host.c_str()}) text = with_entry(text, host, endpoint.port, password);
-  return text;
+  const std::string ours = pgpass_line(endpoint, password), where = pgpass_line(endpoint, "");
+  std::string changed = ours + "\n";
+  std::istringstream lines(pgpass);
+  for (std::string line; std::getline(lines, line);) {
+    if (line == ours) return pgpass;
+    if (line != "# " + ours) changed += (line.starts_with(where) ? "# " : "") + line + "\n";  // it may be that password's last copy
+  }
+  return changed;
 }
 
-Status put_admin_password(const std::filesystem::path& pgpass, const HostPort& endpoint, std::string_view password) {
+std::string without_admin_password(const std::string& pgpass, const HostPort& endpoint, std::string_view password) {
+  const std::string ours = pgpass_line(endpoint, password) + "\n";
+  const size_t at = ("\n" + pgpass).find("\n" + ours);
+  return at == pgpass.npos ? pgpass : std::string(pgpass).erase(at, ours.size());
+}
+
+Status change_pgpass(const std::function<std::string(const std::string&)>& change) {
   std::error_code error;
   const std::filesystem::path file =
-      std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass, error), error);  // a link stays
+      std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass_file(), error), error);  // a link stays
   if (error) return fail_errno("find it", error.value());
   HELIUM_ASSIGN(const Fd folder, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
   // Whoever may read the folder can lock it for ever.
@@ -65,7 +69,7 @@ Status put_admin_password(const std::filesystem::path& pgpass, const HostPort& e
       return fail(ErrorCode::kInvalid, "it is no plain file of this user");
     HELIUM_ASSIGN(before, read_text_file(file));
   }
-  const std::string after = with_admin_password(before, endpoint, password);
+  const std::string after = change(before);
   return after == before ? Status() : write_durable(file, as_bytes(after));
 }
 

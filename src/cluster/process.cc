@@ -133,12 +133,24 @@ std::vector<char*> c_strings(const std::vector<std::string>& texts) {
   return pointers;
 }
 
-std::vector<std::string> daemon_environment(const DaemonFiles& files, const Fd& ready) {
+// An endpoint's folder is PostgreSQL's user's, who may put a link or a pipe in the place of a file.
+constexpr int kNoTricks = O_NOFOLLOW | O_NONBLOCK;
+
+// That user can also read the environment of the programs that step down to it.
+bool is_secret_from(std::string_view program, std::string_view variable) {
+  const std::string_view name = variable.substr(0, variable.find('='));
+  const bool opens_store = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
+  return name == "HELIUM_ADMIN_PASSWORD" || name == "PGPASSWORD" || name == "NEON_API_KEY" ||
+         (opens_store && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
+}
+
+std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
   std::vector<std::string> variables{
       fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // it keeps it small
   if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
+    if (is_secret_from(program, text)) continue;
     if (!text.starts_with(kLogFileVariable) && !text.starts_with("HELIUM_CLI_DIES_AT_STEP")) variables.emplace_back(text);
   }
   return variables;
@@ -146,7 +158,7 @@ std::vector<std::string> daemon_environment(const DaemonFiles& files, const Fd& 
 
 // Pid files need not survive a power loss: no process does.
 Status write_small_file(const fs::path& path, std::string_view content) {
-  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY));
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY | kNoTricks));
   return pwrite_all(file, as_bytes(content), 0);
 }
 
@@ -174,7 +186,7 @@ bool take_pid_file(const char* path) {
   constexpr timespec kPause{0, 5'000'000};
   int error = EAGAIN;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
-    const int file = open(path, O_RDWR | O_CREAT, 0600);
+    const int file = open(path, O_RDWR | O_CREAT | kNoTricks, 0600);
     if (file < 0) return false;
     struct flock lock = whole_file(F_WRLCK);
     struct stat opened {};
@@ -218,7 +230,7 @@ bool take_pid_file(const char* path) {
 
 // Who holds the lock of a pid file: a daemon from its first moment on.
 std::optional<pid_t> lock_holder(const fs::path& pid_file) {
-  const Result<Fd> file = open_file(pid_file, O_RDONLY);
+  const Result<Fd> file = open_file(pid_file, O_RDONLY | kNoTricks);
   if (!file) return std::nullopt;
   struct flock lock = whole_file(F_WRLCK);
   // A read lock is somebody's who takes a stale file away.
@@ -234,7 +246,7 @@ bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat)
 
 // The file of a process that has ended; not one that a new process took meanwhile.
 void remove_pid_file(const fs::path& pid_file) {
-  const Result<Fd> file = open_file(pid_file, O_RDONLY);
+  const Result<Fd> file = open_file(pid_file, O_RDONLY | kNoTricks);
   if (!file) return;
   struct flock lock = whole_file(F_RDLCK);
   struct stat opened {};
@@ -248,7 +260,7 @@ void remove_pid_file(const fs::path& pid_file) {
 }  // namespace
 
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
-  HELIUM_ASSIGN(const Fd log, open_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
+  HELIUM_ASSIGN(const Fd log, open_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND | kNoTricks));
   HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
@@ -256,7 +268,7 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
   Fd report_out(ends[1]);
   Fd ready_out;
   if (ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) std::tie(*ready, ready_out) = std::pair(Fd(ends[0]), Fd(ends[1]));
-  const std::vector<std::string> variables = daemon_environment(files, ready_out);
+  const std::vector<std::string> variables = daemon_environment(argv[0], files, ready_out);
   const std::vector<char*> environment = c_strings(variables);
 
   const std::vector<char*> arguments = c_strings(argv);

@@ -18,7 +18,7 @@ constexpr const char* kQuietSession = R"(
   SET search_path = pg_catalog; SET role = none; SET default_transaction_read_only = off; SET synchronous_commit = local;
   SET statement_timeout = 0; SET lock_timeout = '10s'; SET log_min_messages = panic; SET track_activities = off;
   SET pg_stat_statements.track = none;
-  SELECT FROM pg_authid WHERE rolname = 'cloud_admin' AND rolpassword IS NULL)";
+  SELECT 1 FROM pg_authid WHERE rolname = 'cloud_admin' AND rolpassword IS NULL)";
 
 }  // namespace
 

@@ -65,7 +65,7 @@ Result<Fd> open_library() {
 
 // One compute_ctl per folder. The lock lasts as long as the process.
 Result<Fd> lock_folder() {
-  HELIUM_ASSIGN(Fd lock, open_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
+  HELIUM_ASSIGN(Fd lock, open_file("compute_ctl.lock", O_CREAT | O_RDWR | O_NOFOLLOW, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return fail(ErrorCode::kExists, "another compute_ctl runs in this folder: stop the endpoint first");
   }
@@ -188,7 +188,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   ::unlink(kFencedFile);
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
   if (user) {
-    HELIUM_TRY(give_folder(".", *user));
+    HELIUM_TRY(give_folder(".", *user, "endpoint.json"));
     HELIUM_TRY(step_down(*user));
   }
   become_subreaper();

@@ -78,13 +78,18 @@ void StateKeeper::run(const std::stop_token& stop) {
     holds_subscriptions_ = !detached;
     if (!detached) log::warn("no subscription runs until a start can disable the inherited ones", {{"error", detached.error()}});
   }
-  if (const Status given = admin_may_lack_password(spec_) ? give_admin_password(spec_) : Status(); !given)
-    log::info("cloud_admin may have no password: 'helium psql' needs none", {{"error", given.error()}});
+  int password_tries = 30;
   std::mutex mutex;
   std::condition_variable_any pause;
   std::unique_lock lock(mutex);
   auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
+    if (password_tries > 0 && admin_may_lack_password(spec_)) {
+      note("cloud_admin's password", give_admin_password(spec_));
+      if (--password_tries == 0) log::warn("cloud_admin may have no password: 'helium psql' needs none");
+    } else {
+      password_tries = 0;
+    }
     note("files", tell(news(), stop));
     ready_ = true;
     if (std::chrono::steady_clock::now() - listed >= std::min(kHotBlocksInterval, saving_interval())) {

@@ -1,5 +1,6 @@
 #include "control/endpoint_keys.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -34,7 +35,9 @@ Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vect
   HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(holder_of_endpoint(endpoint.name), claims));
   argv.insert(argv.end(), {"--credentials", file.string()});
   if (!cluster.config.pgpass) return {};
-  const Status put = put_admin_password(pgpass_file(), {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
+  const Status put = change_pgpass([&](const std::string& text) {
+    return with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
+  });
   if (!put)
     tell("warning: the password is not in '{}' ({}): 'helium auth password' shows it", pgpass_file().string(),
          put.error().message);
@@ -54,7 +57,42 @@ Result<auth::Pass> agent_pass(const Cluster& cluster, const std::string& name) {
 }
 
 void forget_credentials(const Cluster& cluster, const std::string& name) {
-  if (cluster.config.auth) ::unlink(credentials_file(cluster, holder_of_endpoint(name)).c_str());
+  const Result<auth::Keyring> keys = open_keys(cluster);
+  if (!keys) return;
+  ::unlink(credentials_file(cluster, holder_of_endpoint(name)).c_str());
+  const Result<Endpoint> endpoint = find_endpoint(cluster, name);
+  if (!endpoint || !cluster.config.pgpass) return;
+  std::ignore = change_pgpass([&](const std::string& text) {
+    return without_admin_password(text, {cluster.config.host, endpoint->pg_port}, keys->state().admin_password);
+  });
+}
+
+bool is_outbid(const Cluster& cluster, const Endpoint& endpoint) {
+  const auto claims = auth::unverified_claims(agent_pass(cluster, endpoint.name).value_or(auth::Pass()).token);
+  return claims && latest_start_at_safekeepers(cluster.config, claims->timeline) > claims->number;
+}
+
+Result<std::string> read_registration(const Cluster& cluster, const std::filesystem::path& path) {
+  if (!cluster.config.auth) return read_text_file(path);
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
+  struct stat status {}, folder {};
+  if (::fstat(file.get(), &status) != 0 || ::stat(cluster.folder().c_str(), &folder) != 0)
+    return fail_errno("look at a registration", errno);
+  if (status.st_uid != folder.st_uid && status.st_uid != ::geteuid())
+    return fail(ErrorCode::kInvalid,
+                fmt::format("another user has written '{}': remove its folder and create the endpoint anew", path.string()));
+  std::string text(static_cast<size_t>(status.st_size), '\0');
+  HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
+  return text;
+}
+
+Status reclaim_registrations(const Cluster& cluster) {
+  for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
+    HELIUM_ASSIGN(const std::string text, read_registration(cluster, file));
+    HELIUM_TRY(write_durable(file, as_bytes(text)));
+  }
+  return {};
 }
 
 }  // namespace helium::control

@@ -12,6 +12,14 @@ namespace helium::control {
 Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
 // What its agent is called with: its own token, for the user whose its folder is.
 Result<auth::Pass> agent_pass(const Cluster& cluster, const std::string& name);
+// Before its folder goes.
 void forget_credentials(const Cluster& cluster, const std::string& name);
+// A safekeeper has promised a later start than this primary's last, and so takes no WAL of it.
+bool is_outbid(const Cluster& cluster, const Endpoint& endpoint);
+
+// An endpoint.json decides what the next token opens, and lies in a folder of PostgreSQL's user: it counts only as our own file.
+Result<std::string> read_registration(const Cluster& cluster, const std::filesystem::path& path);
+// Before authentication is turned on: agents of earlier releases gave theirs away.
+Status reclaim_registrations(const Cluster& cluster);
 
 }  // namespace helium::control

@@ -91,21 +91,6 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
   }
 }
 
-// Its start came to nothing: whom it ended is still wanted, unless storage was stopped or somebody has the branch by now.
-void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
-  const Result<Fd> lock = cluster.take_lock();
-  if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
-  const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
-  if (!storage) return;
-  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
-    if (!other.is_rival_of(endpoint) || !other.wanted || find_compute(cluster, other)) continue;
-    if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves) || !check_may_start(cluster, other)) continue;
-    const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
-    const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
-    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().message);
-  }
-}
-
 // It has the branch, unless it was stopped meanwhile; it may have been changed, too.
 Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
   HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
@@ -225,13 +210,31 @@ Status end_compute(const Cluster& cluster, const std::string& name, StopMode mod
   return {};
 }
 
+void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
+  const Result<Fd> lock = cluster.take_lock();
+  if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
+  const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
+  if (!storage) return;
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    if (!other.is_rival_of(endpoint) || !other.wanted) continue;
+    if (std::ranges::any_of(other_holders(cluster, other), &Holder::serves) || !check_may_start(cluster, other)) continue;
+    if (const ComputeState state = compute_state(cluster, other); find_compute(cluster, other)) {
+      if (state == ComputeState::kSilent || state == ComputeState::kStopping || !is_outbid(cluster, other)) continue;
+      if (!end_compute(cluster, other.name, StopMode::kImmediate)) continue;
+    }
+    const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
+    const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
+    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().message);
+  }
+}
+
 Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
+  forget_credentials(cluster, name);
   const Result<Endpoint> endpoint = load_endpoint(cluster, name);
   if (endpoint) close_route(cluster, endpoint->id());
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
   if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
-  forget_credentials(cluster, name);
   if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   say("endpoint {} destroyed", name);
   return {};

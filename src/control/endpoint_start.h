@@ -20,6 +20,9 @@ bool awaits_catalog(const Cluster& cluster, const Endpoint& endpoint);
 Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth = {});
 // Each in turn, where no other endpoint serves the branch; goes on behind one that cannot, and returns the first error.
 Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names);
+// Its start came to nothing: whom it ended, or has cost a safekeeper, is started anew, unless storage was stopped or somebody has
+// the branch by now.
+void start_the_ended(Cluster& cluster, const Endpoint& endpoint);
 // Removes the folder of one that is stopped, and says so. Call under the cluster's lock.
 Status destroy_endpoint(const Cluster& cluster, const std::string& name);
 // Returns when its agent has ended; fine if none runs.

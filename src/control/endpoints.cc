@@ -71,7 +71,7 @@ std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::func
     auto& [stamp, endpoint] = known[file];
     if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
       const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;  // it may change again within one tick of the clock
-      endpoint = decode_endpoint(read_text_file(file).value_or(""));
+      endpoint = decode_endpoint(read_registration(cluster, file).value_or(""));
       if (endpoint) endpoint->name = entry->path().filename();
       stamp = is_young || !endpoint ? Stamp() : now;
     }
@@ -209,7 +209,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
 
 Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) {
   HELIUM_TRY(check_name("endpoint", name));
-  const Result<std::string> text = read_text_file(registration_file(cluster, name));
+  const Result<std::string> text = read_registration(cluster, registration_file(cluster, name));
   if (!text && text.error().code == ErrorCode::kNotFound) {
     const std::vector<std::string> names = endpoint_names(cluster);
     const std::vector<std::string> meant = similar_words(name, names);

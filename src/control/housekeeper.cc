@@ -6,6 +6,8 @@
 #include "control/branch_rules.h"
 #include "control/catalog.h"
 #include "control/effects.h"
+#include "control/endpoint_keys.h"
+#include "control/endpoint_start.h"
 #include "control/points_in_time.h"
 #include "control/routes.h"
 #include "storage_client/timelines.h"
@@ -90,6 +92,10 @@ Status Housekeeper::account(Cluster& cluster, const std::vector<Endpoint>& runni
 Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running) {
   for (const Endpoint& endpoint : running) {  // one that may fall asleep: what SQL has done is known then
     if (endpoint.writes() && endpoint.service.sleeps_after_seconds() > 0) (void)sync_catalog(cluster, endpoint);
+  }
+  for (const Endpoint& taker : load_endpoints(cluster)) {  // it may have died behind a vote, and its command with it
+    const auto has_outbid = [&](const Endpoint& holder) { return holder.is_rival_of(taker) && is_outbid(cluster, holder); };
+    if (std::ranges::any_of(running, has_outbid)) start_the_ended(cluster, taker);
   }
   HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", unix_millis() - kOperationsKeptMs));
   HELIUM_TRY(forget_old_usage(cluster, unix_millis()));

@@ -77,7 +77,8 @@ Status write_durable(const std::filesystem::path& path, ByteView content) {
   std::filesystem::path temporary = path;
   temporary += ".tmp";
   {
-    HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY));
+    ::unlink(temporary.c_str());  // in another user's folder it may be a link
+    HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_EXCL | O_WRONLY));
     if (Status written = pwrite_all(file, content, 0); !written) {
       ::unlink(temporary.c_str());
       return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));

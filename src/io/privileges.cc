@@ -1,5 +1,6 @@
 #include "io/privileges.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <grp.h>
 #include <pwd.h>
@@ -10,6 +11,8 @@
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
+
+#include "io/fd.h"
 
 namespace helium {
 namespace {
@@ -43,24 +46,22 @@ Result<std::optional<RunAs>> choose_user() {
               "PostgreSQL does not run as root, and there is neither a user 'postgres' nor 'nobody': set HELIUM_PG_USER");
 }
 
-Status give_folder(const std::string& folder, const RunAs& user) {
-  if (::chown(folder.c_str(), user.uid, user.gid) != 0) {
-    return fail_errno(fmt::format("give folder '{}' to user '{}'", folder, user.name), errno);
-  }
+// By descriptors: the user may exchange names for links meanwhile.
+Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept) {
   std::error_code error;
-  for (fs::recursive_directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+  for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+    const std::string name = it->path().filename();
+    const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct stat status {};
-    if (::lstat(it->path().c_str(), &status) != 0) continue;
-    if (status.st_uid == user.uid) {
-      // pgdata and the cache were made by this user: all below is his.
-      if (S_ISDIR(status.st_mode)) it.disable_recursion_pending();
-      continue;
-    }
-    if (::lchown(it->path().c_str(), user.uid, user.gid) != 0 && errno != ENOENT) {
-      return fail_errno(fmt::format("give '{}' to user '{}'", it->path().string(), user.name), errno);
-    }
+    // pgdata and the cache were made by this user: all below is his.
+    if (name == kept || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
+    if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
+    else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
+      return fail_errno(fmt::format("give '{}' to user '{}'", name, user.name), errno);
   }
   if (error) return fail(ErrorCode::kIo, fmt::format("list folder '{}': {}", folder, error.message()));
+  if (::chown(folder.c_str(), user.uid, user.gid) != 0)
+    return fail_errno(fmt::format("give folder '{}' to user '{}'", folder, user.name), errno);
   return {};
 }
 

@@ -24,7 +24,8 @@ struct RunAs {
 // Nothing when the process is not root.
 Result<std::optional<RunAs>> choose_user();
 // The folder and what lies in it belong to the user afterwards. Symbolic links are not followed.
-Status give_folder(const std::string& folder, const RunAs& user);
+// `kept`: the name of a file in it that stays ours.
+Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept = "");
 // No way back: groups, group and user of all threads.
 Status step_down(const RunAs& user);
 

@@ -214,6 +214,10 @@ Status Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lea
   if (lease.lsn < store_->gc_cutoff_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the window of history of timeline {}, which begins at {}", lease.lsn,
                                                    id_.timeline, store_->gc_cutoff_lsn()));
+  constexpr size_t kStandbysMax = 1000, kNameMax = 100;
+  if (name.size() > kNameMax || (standby_leases_.size() >= kStandbysMax && !standby_leases_.contains(name)))
+    return fail(ErrorCode::kInvalid,
+                fmt::format("a timeline has {} standbys at most, with names of {} bytes", kStandbysMax, kNameMax));
   standby_leases_[name] = lease;
   return {};
 }

@@ -197,7 +197,7 @@ def test_a_false_daemon_on_a_dead_ones_port_is_told_nothing(shared, main):
             wait_until(lambda: "another user (uid 54321)" in shared.refused("tenant", "config"))
             while ports:
                 port, told = impostor.stdout.readline().strip().split(" ", 1)
-                assert told == "b''", port
+                assert told == "b''" or ("GET /v1/status" in told and "helium1_" not in told), port
                 ports.discard(port)
         finally:
             impostor.terminate()
@@ -206,13 +206,33 @@ def test_a_false_daemon_on_a_dead_ones_port_is_told_nothing(shared, main):
             shared.wait_for_attach()
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")
+def test_a_superuser_gets_nothing_from_root_by_the_files_in_its_folder(shared):
+    shared.branch("hostile")
+    endpoint = shared.endpoint("hostile")
+    secret = shared.repo / "secret"
+    secret.write_text("root's")
+    endpoint.sql("COPY (SELECT WHERE false) TO PROGRAM 'test ! -w ../endpoint.json && ln -s ../../secret ../endpoint.json.tmp'")
+    endpoint.stop("immediate")
+    for name in ("compute.log", "compute_ctl.pid"):
+        (endpoint.folder / name).unlink(missing_ok=True)
+        (endpoint.folder / name).symlink_to(secret)
+        assert "symbolic links" in shared.refused("endpoint", "start", "hostile")
+        (endpoint.folder / name).unlink()
+    assert secret.read_text() == "root's"
+    os.chown(endpoint.folder / "endpoint.json", endpoint.folder.stat().st_uid, -1)
+    assert "another user has written" in shared.refused("endpoint", "start", "hostile")
+    assert "hostile" not in shared.helium("endpoint", "list")
+
+
 def test_slow_and_odd_requests_get_nowhere_and_delay_nobody(shared, main):
     slow = [Speaker(port) for port in (shared.pageserver_http, shared.pageserver_port, shared.safekeeper_port) for _ in range(30)]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         served = pool.submit(opened_by, shared, shared.token())
         while True:
             for each in slow[:30]:
-                each.socket.send(b"G")
+                with contextlib.suppress(OSError):
+                    each.socket.send(b"G")
             if concurrent.futures.wait([served], 0.2).done:
                 break
     assert {"pageserver", "pages", "stream"} <= served.result()
@@ -269,8 +289,8 @@ def test_no_secret_is_in_a_log_a_statistic_or_a_process_list(shared, main):
     keys = shared.repo / "keys"
     assert not [path for path in (shared.repo, keys, *keys.rglob("*")) if path.stat().st_mode & 0o077]
     pids = [shared.pid("pageserver"), shared.pid("sk1"), main.agent_pid, main.status()["postgres_pid"]]
-    files = [*shared.log_files(), shared.repo / "config.json", main.folder / "endpoint.json", pathlib.Path(f"/proc/{pids[-1]}/environ"),
-             *(pathlib.Path(f"/proc/{pid}/cmdline") for pid in pids)]
+    files = [*shared.log_files(), shared.repo / "config.json", main.folder / "endpoint.json",
+             *(pathlib.Path(f"/proc/{pid}/{name}") for pid in pids for name in ("cmdline", "environ"))]
     for said in (*(path.read_text(errors="replace") for path in files), str(main.sql("TABLE first_statements")), str(main.status())):
         assert not [secret for secret in (PASSWORD, "helium1_", "SCRAM-SHA-256$") if secret in said]
     assert not [fd for fd in pathlib.Path(f"/proc/{pids[-1]}/fd").iterdir() if "holders" in os.path.realpath(fd)]
@@ -283,6 +303,7 @@ def test_an_open_cluster_is_closed_and_stays_so_without_its_keys(cluster):
     assert "auth enable" in cluster.helium("auth", "status") and "auth enable" in cluster.refused("auth", "rotate")
     assert {"push", "pageserver"} <= opened_by(cluster, "")
     agent = main.agent_pid
+    os.chown(main.folder / "endpoint.json", main.folder.stat().st_uid, -1)  # as earlier releases left it
     assert cluster.run("auth", "enable", check=False, env={"HELIUM_CLI_DIES_AT_STEP": "1"}).returncode == -signal.SIGKILL
     assert not pid_alive(agent)
     cluster.start()

@@ -52,7 +52,7 @@ def test_any_moment_of_any_branch_starts_without_helium(make_cluster, folder, ve
 
     with now:
         with pytest.raises(psycopg.OperationalError, match="password"):
-            now.connect()
+            psycopg.connect(now.dsn(), password="wrong")
         query = f"SELECT current_setting('full_page_writes'), system_identifier = {identifier} FROM pg_control_system()"
         assert subprocess.check_output([*AS_USER, PG_BIN / "psql", "-h", folder, "-p", str(now.pg_port), "-U", "cloud_admin",
                                         "-XAtc", query, "postgres"], cwd="/") == b"on|f\n"
@@ -120,7 +120,7 @@ def test_an_export_holds_its_lsn_and_is_whole_or_does_not_start(cluster, folder)
     assert process.wait(60) == 1 and not target.exists()
 
     process = begin_export(cluster, target, "--lsn", lsns[1])
-    lsns[1] = open(f"/proc/{process.pid}/cmdline").read().split("\0")[-2]  # as it was rounded
+    lsns[1] = open(f"/proc/{process.pid}/cmdline").read().split("\0")[-3]  # as it was rounded
     process.kill()
     process.wait()
     assert not (target / "PG_VERSION").exists()

@@ -48,7 +48,7 @@ def test_list_and_status(cluster):
     wait_until(lambda: cluster.safekeeper(1)["peers"], 20, "safekeeper 1 having heard of a peer")
     text = cluster.helium("safekeeper", "status", "1")
     assert f"safekeeper 1 is running, pid: {cluster.pid('sk1')}" in text
-    assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+1\s+1\s", text), text
+    assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+{1 << 24}\s+{1 << 24}\s", text), text
     for heading in ("PEER", "HEARD", "LOG TERM", "BACKUP LSN"):
         assert heading in text
     wait_until(lambda: any(" feed " in cluster.helium("safekeeper", "status", str(n)) for n in (1, 2, 3)), 20,

@@ -125,6 +125,12 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
     assert first.value("SELECT x FROM t") == 42 and first.agent_pid == agent
     assert not (first.folder / "taken_over_by").exists()
 
+    # Had it got one vote before it failed, the first one could never have that safekeeper back without a new start.
+    assert Push(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
+    assert "'first' is started again" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
+    first.wait_for_sql()
+    wait_until(lambda: cluster.safekeeper(3)["log_term"] == first.status()["term"])
+
 
 def test_a_take_over_that_fails_behind_its_election_brings_the_other_one_back(cluster):
     """PostgreSQL passes the trial of its settings, and then does not start. By then the first endpoint is ended, or about to be."""
