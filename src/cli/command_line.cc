@@ -1,11 +1,14 @@
 #include "cli/command_line.h"
 
 #include "cli/arguments.h"
+#include "cli/colour.h"
 #include "cluster/suggest.h"
 #include "control/routes.h"
 
 namespace helium::cli {
 namespace {
+
+std::string error_word() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
 
 // The deepest command that was named, for "helium endpoint create --help".
 std::string command_path(const CLI::App& app) {
@@ -42,7 +45,6 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
       continue;
     }
     std::string text = fmt::format("unknown command '{}{}'", path, word);
-    if (word == "psql") return text + "; 'helium endpoint list' shows the address of each endpoint, psql -h HOST -p PORT -U cloud_admin postgres connects";
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
     std::vector<std::string> meant = similar_commands(word, paths);
@@ -77,13 +79,14 @@ std::string describe_unknown_option(const CLI::App& app, const std::string& what
 int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::vector<std::string>& arguments) {
   if (error.get_exit_code() == 0) return app.exit(error);  // --help, --version
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
-    fmt::print(stderr, "error: {} See '{} --help'\n", unknown->ends_with('?') ? *unknown : *unknown + ".", command_path(app));
+    fmt::print(stderr, "{} {} See '{} --help'\n", error_word(), unknown->ends_with('?') ? *unknown : *unknown + ".",
+               command_path(app));
     return 2;
   }
   std::string what = error.what();
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr) what += describe_unknown_option(app, what);
   what = what.substr(0, what.find('\n'));
-  fmt::print(stderr, "error: {}; see '{} --help'\n", what, command_path(app));
+  fmt::print(stderr, "{} {}; see '{} --help'\n", error_word(), what, command_path(app));
   return 2;
 }
 
@@ -106,6 +109,11 @@ int run(int argc, char** argv) {
   add_safekeeper_commands(line);
   add_pageserver_commands(line);
   add_broker_commands(line);
+  add_connect_commands(line);
+  add_logs_command(line);
+  add_doctor_command(line);
+  add_service_commands(line);
+  add_completion_command(line);
   add_auth_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
@@ -117,7 +125,7 @@ int run(int argc, char** argv) {
   const Status status = line.action();
   if (status) return 0;
   std::fflush(stdout);
-  fmt::print(stderr, "error: {}\n", status.error().message);
+  fmt::print(stderr, "{} {}\n", error_word(), status.error().message);
   return 1;
 }
 

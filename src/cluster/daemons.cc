@@ -222,6 +222,8 @@ std::optional<pid_t> find_daemon(const Daemon& daemon) {
   return find_daemon(daemon.program, daemon.files, daemon.status.port);
 }
 
+bool has_crashed(const Daemon& daemon) { return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon); }
+
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
                         uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
                         std::string (*waits_for)(const std::string& body), const Fd& ready_pipe) {

@@ -39,6 +39,8 @@ std::vector<Daemon> storage_daemons(const Cluster& cluster);
 
 // Its process, found by the pid file or by its port.
 std::optional<pid_t> find_daemon(const Daemon& daemon);
+// It has ended, and no stop has taken its pid file away.
+bool has_crashed(const Daemon& daemon);
 
 // Returns when all answer. Those that run already are left alone. An error names the daemon and brings the last
 // lines of its log; the others stay up. With `done_without` the error of a dispensable one goes there, and ends nothing.

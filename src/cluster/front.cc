@@ -34,6 +34,12 @@ std::vector<Daemon> front_daemons(const Cluster& cluster) {
   return daemons;
 }
 
+std::vector<Daemon> all_daemons(const Cluster& cluster) {
+  std::vector<Daemon> daemons = storage_daemons(cluster);
+  for (Daemon& daemon : front_daemons(cluster)) daemons.push_back(std::move(daemon));
+  return daemons;
+}
+
 Status move_taken_front_ports(Cluster& cluster) {
   ClusterConfig& config = cluster.config;
   for (const Daemon& daemon : front_daemons(cluster)) {

@@ -7,6 +7,7 @@ namespace helium::cluster {
 
 // "control", then "proxy".
 std::vector<Daemon> front_daemons(const Cluster& cluster);
+std::vector<Daemon> all_daemons(const Cluster& cluster);  // storage first
 // Where one does not run, and nobody chose its ports, those that are taken are exchanged, and that is said. Call under the lock.
 Status move_taken_front_ports(Cluster& cluster);
 

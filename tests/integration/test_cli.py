@@ -21,7 +21,8 @@ COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list
             "endpoint stop", "endpoint set", "endpoint restart", "endpoint list", "pageserver", "pageserver start", "pageserver stop", "pageserver status",
             "safekeeper", "safekeeper start", "safekeeper stop", "safekeeper status", "safekeeper list", "safekeeper dump",
             "safekeeper verify", "storage_broker", "verify",
-            "storage_broker start", "storage_broker stop", "storage_broker status", "status", "branch", "api-key create", "control start"]
+            "storage_broker start", "storage_broker stop", "storage_broker status",
+            "auth", "auth token", "psql", "connection-string", "logs", "doctor", "completion", "service install", "status", "branch", "api-key create", "control start"]
 
 
 @pytest.mark.quick
@@ -210,7 +211,6 @@ def test_daemon_commands(make_cluster):
 def test_unknown_words_get_a_suggestion(make_cluster):
     cluster = make_cluster(start=False)
     for arguments, words in (
-            (["psql"], ["unknown command 'psql'", "endpoint list"]),
             (["strat"], ["unknown command 'strat'", "did you mean 'helium start'?"]),
             (["promote"], ["'helium timeline promote'"]),
             (["endpoint", "strat", "main"], ["unknown command 'endpoint strat'", "'helium endpoint start'"]),

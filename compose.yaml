@@ -1,0 +1,15 @@
+# docker compose up -d --wait && docker compose exec helium helium psql        (docs/service.md)
+services:
+  helium:
+    build: .
+    ports:
+      - 127.0.0.1:4432:4432  # the proxy
+      - 127.0.0.1:7480:7480  # the API
+    volumes:
+      - data:/var/lib/helium
+    shm_size: 1gb
+    stop_grace_period: 3m
+    restart: unless-stopped
+
+volumes:
+  data:

@@ -1,0 +1,20 @@
+// Colours: on a terminal only, and not with NO_COLOR or TERM=dumb.
+
+#pragma once
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cstdlib>
+
+namespace helium::cli {
+
+enum class Colour { kFaint = 2, kRed = 31, kGreen = 32, kYellow = 33 };  // ECMA-48
+
+inline std::string paint(Colour colour, std::string_view text, int fd = STDOUT_FILENO) {
+  const char *no_colour = std::getenv("NO_COLOR"), *terminal = std::getenv("TERM");
+  const bool is_plain = (no_colour && *no_colour) || !terminal || std::string_view(terminal) == "dumb" || !::isatty(fd);
+  return is_plain ? std::string(text) : fmt::format("\033[{}m{}\033[0m", static_cast<int>(colour), text);
+}
+
+}  // namespace helium::cli

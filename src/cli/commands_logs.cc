@@ -1,0 +1,97 @@
+// helium logs.
+
+#include <poll.h>
+
+#include "base/daemon.h"
+#include "cli/arguments.h"
+#include "cli/colour.h"
+#include "cli/log_reader.h"
+#include "cluster/front.h"
+#include "cluster/names.h"
+
+namespace helium::cli {
+namespace {
+
+struct LogsOptions {
+  std::vector<std::string> names;
+  size_t lines = 50;
+  bool follows = false;
+};
+
+// "safekeeper/1", "main/postgres".
+std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster) {
+  std::map<std::string, std::filesystem::path> logs;
+  for (Daemon& daemon : all_daemons(cluster)) {
+    std::ranges::replace(daemon.name, ' ', '/');
+    logs[daemon.name] = daemon.files.log_file;
+  }
+  for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    const DaemonFiles files = cluster.endpoint_files(endpoint.name);
+    logs[endpoint.name + "/agent"] = files.log_file;
+    logs[endpoint.name + "/postgres"] = files.folder / "postgres.log";
+  }
+  return logs;
+}
+
+Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, const std::vector<std::string>& names) {
+  const auto logs = logs_of(cluster);
+  std::map<std::string, LogReader> chosen;
+  for (const std::string& wanted : names.empty() ? std::vector<std::string>{""} : names) {
+    std::vector<std::string> others;
+    for (const auto& [name, path] : logs) {
+      if (wanted.empty() || name == wanted || name.starts_with(wanted + "/")) chosen.emplace(name, path);
+      else others.push_back(name);
+    }
+    if (others.size() == logs.size())
+      return fail(ErrorCode::kNotFound, fmt::format("there is no log '{}': there are {}", wanted, join_names(others)));
+  }
+  return chosen;
+}
+
+// The last `most` of what is new in them, by time.
+void print_log_news(std::map<std::string, LogReader>& logs, size_t most) {
+  size_t width = 0;
+  for (const auto& [name, reader] : logs) width = std::max(width, name.size());
+  std::multimap<std::string, std::string> by_time;
+  for (auto& [name, reader] : logs) {
+    const std::vector<std::string> lines = reader.read();
+    std::string time;  // a line without one stays behind the one before it
+    for (const std::string& raw : std::span(lines).last(std::min(most, lines.size()))) {
+      LogLine line = read_log_line(raw);
+      time = std::max(time, line.time);
+      if (line.level == "WARN" || line.level == "ERROR")
+        line.text = paint(line.level == "WARN" ? Colour::kYellow : Colour::kRed, line.text);
+      by_time.emplace(time, paint(Colour::kFaint, fmt::format("{:{}} | ", name, width)) + line.text);
+      if (by_time.size() > most) by_time.erase(by_time.begin());
+    }
+  }
+  for (const auto& [time, text] : by_time) std::puts(text.c_str());
+  std::fflush(stdout);
+}
+
+Status show_logs(const LogsOptions& options) {
+  constexpr int kLookMs = 200;
+  raise_descriptor_limit();
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(auto logs, choose_logs(cluster, options.names));
+  print_log_news(logs, options.lines);
+  for (pollfd readers_end{STDOUT_FILENO, 0, 0}; options.follows && ::poll(&readers_end, 1, kLookMs) <= 0;) {
+    if (auto with_new_endpoints = choose_logs(cluster, options.names)) logs.merge(*with_new_endpoints);
+    print_log_news(logs, SIZE_MAX);
+  }
+  return {};
+}
+
+}  // namespace
+
+void add_logs_command(CommandLine& line) {
+  static LogsOptions options;
+  CLI::App* command =
+      add_action(line, line.app, "logs", "the logs of daemons and endpoints, merged by time", [] { return show_logs(options); });
+  command->add_option("name", options.names,
+                      "pageserver, safekeeper, safekeeper/2, an endpoint, main/postgres, …; all if not given");
+  command->add_option("-n,--lines", options.lines, "how many of the last lines")->capture_default_str();
+  command->add_flag("-f,--follow", options.follows, "go on with lines as they come");
+}
+
+}  // namespace helium::cli
