@@ -40,7 +40,7 @@ Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
   const std::lock_guard control_lock(control_mutex_);
   AcceptorState state = state_now();
   state.commit_lsn = horizon.lsn;
-  const Acceptor skipped(control_.safekeeper_id, state, horizon.lsn);
+  const Acceptor skipped(control_.safekeeper_id, state, horizon.lsn, environment_.term_step);
   // Step 1: the partial segment is in the timeline's folder.
   const std::string partial = to_string(PartialName{.segno = pg::wal_segment_number(horizon.lsn), .log_term = skipped.log_term(),
                                                     .flush_lsn = horizon.lsn, .commit_lsn = horizon.lsn, .crc = crc32c(head),
