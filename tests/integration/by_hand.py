@@ -8,7 +8,8 @@ PROPOSER = bytes(range(16))
 
 
 class Refused(Exception):
-    pass
+    def __init__(self, answer):
+        super().__init__(answer.decode("latin-1"))
 
 
 def text(value):

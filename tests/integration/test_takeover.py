@@ -126,6 +126,8 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
     assert not (first.folder / "taken_over_by").exists()
 
     # Had it got one vote before it failed, the first one could never have that safekeeper back without a new start.
+    wait_until(lambda: first.status()["status"] == "running")
+    assert "started again" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     assert Push(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
     assert "'first' is started again" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     first.wait_for_sql()
