@@ -35,9 +35,9 @@ inline constexpr Planted kPlanted[] = {
     {Bug::kJointNeedsOneHalf, "JointNeedsOneHalf", Profile::kChanges, 21},
     {Bug::kNewcomerVotesEmpty, "NewcomerVotesEmpty", Profile::kChanges, 2},
     {Bug::kChangerSkipsPrepare, "ChangerSkipsPrepare", Profile::kChanges, 53},
-    {Bug::kVoteOfAnyStart, "VoteOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 1},
-    {Bug::kElectedOfAnyStart, "ElectedOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 1},
-    {Bug::kAppendOfAnyStart, "AppendOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 1},
+    {Bug::kVoteOfAnyStart, "VoteOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kElectedOfAnyStart, "ElectedOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kAppendOfAnyStart, "AppendOfAnyStart", Profile::kGeneral, kSeedsWithTokens + 6},
     {Bug::kSkipsInAnyTerm, "SkipsInAnyTerm", Profile::kDisks, 119},
     {Bug::kServesSkippedFiles, "ServesSkippedFiles", Profile::kDisks, 247},
     {Bug::kAckBeforeFsync, "AckBeforeFsync", Profile::kGeneral, 6},
@@ -45,7 +45,7 @@ inline constexpr Planted kPlanted[] = {
     {Bug::kControlNotSynced, "ControlNotSynced", Profile::kGeneral, 3},
     {Bug::kFolderNotSynced, "FolderNotSynced", Profile::kGeneral, 1},
     {Bug::kFlushedStays, "FlushedStays", Profile::kDisks, 263},
-    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 471},
+    {Bug::kRecoveryNotSynced, "RecoveryNotSynced", Profile::kDisks, 375},
     {Bug::kDamageIsATear, "DamageIsATear", Profile::kGeneral, 193},
 };
 
