@@ -129,7 +129,8 @@ Room DiskRoom::make_slot(Need need) {
   const auto is_coming = [&] { return need != Need::kUrgent && slots_.free() + evictor_.census().soon > enough; };
   if (!is_there()) refill();
   if (is_there()) return Room::kThere;
-  if (is_coming()) return note_wait();
+  // In a stall the room that is kept for what comes and goes may be all hot blocks, which cool only when they crowd each other.
+  if (is_coming() && !is_stalled()) return note_wait();
   evictor_.evict(margin_for(budget_), Evictor::Take::kAny);
   if (is_there()) return Room::kThere;
   if (is_coming()) return note_wait();

@@ -288,6 +288,17 @@ TEST_F(ImpatientBudget, WithoutSamplesNothingWrittenLeaves) {
   EXPECT_EQ(cache_->metrics().blocks_evicted, 0u);
 }
 
+TEST_F(ImpatientBudget, WithoutSamplesAWriterDoesNotWaitBehindHotBlocks) {
+  wal_writer_.reset();
+  put_remote("base/5/500", 100, 'a');
+  const std::string hot = open("base/5/500"), fd = open("base/5/900");
+  scan(hot, 100), scan(hot, 100);
+  backend_->send("write " + fd + " 0 70 256");
+  EXPECT_TRUE(comes_true([&] { return cache_->metrics().unstored_bytes > 200 * kBlockSize; }));
+  cache_->evict_all();
+  EXPECT_EQ(backend_->receive(), "2097152");
+}
+
 // The arena has 600 chunks, the file 2,048. Processes own disjoint blocks of it and of a small one, and check each read.
 TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
   put_remote("base/5/400", 0, 0);
