@@ -419,6 +419,14 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
         def wait_event(pid):
             return watcher.execute(f"SELECT wait_event FROM pg_stat_get_activity({pid})", prepare=False).fetchone()[0]
 
+        def drop_what_may_leave():
+            watcher.execute("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
+            enough = standby.metric("cache_samples_total") + 10
+            wait_until(lambda: standby.metric("cache_samples_total") >= enough, what="samples")
+
+        # A standby that began at the checkpoint before has replayed the metapage.
+        catch_up(standby, main)
+        drop_what_may_leave()
         # Neither may need a catalog while the pageserver is away.
         blocker.execute("SELECT pg_prewarm('hashed', 'buffer', 'main', 1, 1)")
         pid = blocker.info.backend_pid
@@ -431,9 +439,7 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
             main.sql("INSERT INTO t VALUES (1)")
             wait_until(lambda: (wait_event(startup) or "").lower() in ("bufferio", "aioiocompletion"), what="replay to stand")
             cluster.wait_for_ingest(main.lsn())
-            watcher.execute("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
-            enough = standby.metric("cache_samples_total") + 10
-            wait_until(lambda: standby.metric("cache_samples_total") >= enough, what="samples")
+            drop_what_may_leave()
             watcher.execute("SELECT pg_prewarm('hashed', 'buffer', 'main', 1)")
         catch_up(standby, main)
         assert watcher.execute("SELECT n FROM t WHERE n = 1").fetchall() == [(1,)]
