@@ -394,6 +394,23 @@ TEST(ProposerRule9, VotesOfOneGenerationOnly) {
   EXPECT_EQ(left.election(), Proposer::Election::kLost);
 }
 
+TEST(WalBuffer, KeepsTheNewestBytesWhenItChangesItsSize) {
+  WalBuffer buffer(5);
+  const auto all = [&] {
+    std::string text;
+    while (text.size() < buffer.end() - buffer.start()) text += as_text(buffer.piece(buffer.start() + text.size(), 100));
+    return text;
+  };
+  buffer.reset(Lsn(3));
+  buffer.append(as_bytes("abcd"));
+  buffer.resize(9);
+  buffer.append(as_bytes("efghi"));
+  EXPECT_EQ(all(), "abcdefghi");
+  buffer.resize(5);
+  EXPECT_EQ(all(), "efghi");
+  EXPECT_EQ(buffer.end(), Lsn(12));
+}
+
 TEST(WalBuffer, KeepsTheNewestBytesAndMakesRoomOnlyBehindWhatIsNeeded) {
   WalBuffer buffer(100);
   buffer.reset(Lsn(950));

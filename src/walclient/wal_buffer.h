@@ -30,6 +30,13 @@ class WalBuffer {
     const Lsn keep = std::clamp(needed_from, start_, end_);
     return capacity_ - (end_ - keep);
   }
+  // The oldest bytes go if they do not fit.
+  void resize(size_t capacity) {
+    WalBuffer other(capacity);
+    other.reset(end_ - start_ > capacity ? Lsn(end_.bytes() - capacity) : start_);
+    while (other.end_ < end_) other.append(piece(other.end_, capacity));
+    *this = std::move(other);
+  }
   // The oldest bytes go if there is no room: ask room() first.
   void append(ByteView bytes) {
     CHECK(bytes.size() <= capacity_);
@@ -41,7 +48,7 @@ class WalBuffer {
     }
     if (end_ - start_ > capacity_) start_ = Lsn(end_.bytes() - capacity_);
   }
-  // Up to `max` bytes from `from`, which must be in [start, end]; fewer where the ring wraps. Valid until the next append().
+  // Up to `max` bytes from `from`, which must be in [start, end]; fewer where the ring wraps. Valid until the next change.
   ByteView piece(Lsn from, size_t max) const {
     CHECK(start_ <= from);
     const size_t at = from.bytes() % capacity_;
@@ -49,8 +56,8 @@ class WalBuffer {
   }
 
  private:
-  const size_t capacity_;
-  const std::unique_ptr<std::byte[]> ring_;
+  size_t capacity_;
+  std::unique_ptr<std::byte[]> ring_;
   Lsn start_, end_;
 };
 

@@ -42,6 +42,10 @@ EarlierTerms WalProposer::terms() const {
 void WalProposer::append(Lsn start, ByteView whole_records) {
   std::unique_lock lock(impl_->mutex_);
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
+  // Only whole records are committed, so each must fit at once: the buffer is larger for as long as one needs that.
+  const size_t wanted = std::max(impl_->options.buffer_bytes, whole_records.size());
+  const size_t capacity = impl_->buffer.capacity(), uncommitted = capacity - impl_->buffer.room(impl_->core.commit_lsn());
+  if (wanted != capacity && uncommitted <= wanted) impl_->buffer.resize(wanted);
   while (!whole_records.empty() && !impl_->stopping && !impl_->fenced) {
     const size_t size = std::min(whole_records.size(), impl_->buffer.room(impl_->core.commit_lsn()));
     if (size == 0) {

@@ -113,7 +113,7 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   const bool is_electing = !core.commit_lsn().is_valid();
   const bool rose = core.on_ack(peer.safekeeper.id, ack);
   peer.flush_lsn = ack.flush_lsn;
-  peer.counts = !ack.filling && ack.log_term == core.term();
+  peer.counts = !ack.filling && ack.log_term == core.term() && ack.generation == core.newest()->generation;
   peer.asked_at.reset();
   peer.pace.on_flushed(ack.flush_lsn, Clock::now());
   check_fenced();

@@ -23,3 +23,11 @@ def test_a_sync_does_not_wait_for_a_record_whose_inserter_waits_for_the_sync(clu
         acknowledged = {client: commits for client, commits in pool.map(commit, range(12)) if commits}
     endpoint.restart("immediate")
     assert acknowledged and dict(endpoint.sql("SELECT client, count(*) FROM t GROUP BY 1")) == acknowledged
+
+
+def test_a_record_beyond_the_proposers_buffer_is_committed(cluster):
+    endpoint = cluster.endpoint()
+    endpoint.tool("psql", "-Xc", "SELECT pg_logical_emit_message(true, 'large', repeat('x', 70 << 20)); CREATE TABLE t AS SELECT 1",
+                  timeout=90)
+    endpoint.lose()
+    assert endpoint.value("TABLE t") == 1
