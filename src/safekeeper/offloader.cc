@@ -93,7 +93,8 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
     const TimePoint begin = time_.now();
     HELIUM_TRY(local.read(start, segment));
     HELIUM_TRY(check.check(*segno, segment));
-    HELIUM_TRY(archive.put_segment(*segno, segment, segment_path(timeline.folder(), *segno)));
+    // No link to a newcomer's file: after a crash it may have to cut committed WAL off, which would go from the object too.
+    HELIUM_TRY(archive.put_segment(*segno, segment, known.is_filling ? "" : segment_path(timeline.folder(), *segno).string()));
     metrics_.observe_offload(time_.now() - begin, segment.size());
     backup = pg::wal_segment_start(*segno + 1);
     timeline.note_backup(backup);

@@ -71,7 +71,8 @@ class CutDisk : public Disk {
 // One timeline at one safekeeper, what was written to it, and what it promised.
 class Box {
  public:
-  Box() {
+  explicit Box(bool is_newcomer = false) {
+    control_.acceptor.filling = is_newcomer;
     control_.safekeeper_id = 1;
     control_.id = {random_id<TenantId>(), random_id<TimelineId>()};
     control_.pg_version = test::kPgVersion;
@@ -222,6 +223,28 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   ASSERT_TRUE(box.write(1000));
   ASSERT_TRUE(box.reopen_after_crash());
   box.check_all_is_there();
+}
+
+TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) {
+  struct LinkCounter : MemoryStore {
+    Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
+      links += !file.empty();
+      return MemoryStore::put_or_link(key, content, file);
+    }
+    int links = 0;
+  };
+  for (const bool is_newcomer : {false, true}) {
+    Box box(is_newcomer);
+    const auto store = std::make_shared<LinkCounter>();
+    box.store = store;
+    ASSERT_TRUE(box.open());
+    const TermHistory history{{1, kStart}};
+    ASSERT_TRUE(box.timeline->elected({.generation = 1, .term = box.promised_term = 1, .history = history}));
+    ASSERT_TRUE(box.write(kSegment));
+    box.rounds();
+    EXPECT_EQ(store->list("")->size(), 1u);
+    EXPECT_EQ(store->links, is_newcomer ? 0 : 1);
+  }
 }
 
 TEST(TimelineResidency, WhatHasExpiredIsNotOffloadedAgainAndLeavesTheDisk) {

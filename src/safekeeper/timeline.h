@@ -159,6 +159,7 @@ class Timeline {
     std::vector<UploaderCandidate> peers;  // without their silence
     std::vector<Lsn> wanted_from;          // positions of readers, members, the pageserver's disk
     bool has_writers = false;
+    bool is_filling = false;
     Age idle_for{0};
   };
   Retention retention() const;

@@ -87,7 +87,8 @@ Timeline::Retention Timeline::retention() const {
                  .remote_consistent_lsn = keeping_.remote_consistent_lsn,
                  .verify_lsn = keeping_.verify_lsn,
                  .flush_lsn = acceptor_.flush_lsn(),
-                 .commit_lsn = acceptor_.commit_lsn()};
+                 .commit_lsn = acceptor_.commit_lsn(),
+                 .is_filling = acceptor_.state().filling};
     for (const auto& [id, peer] : peers_) {
       now_known.peers.push_back({.safekeeper_id = id, .commit_lsn = peer.commit_lsn});
       now_known.wanted_from.push_back(peer.flush_lsn);
