@@ -30,6 +30,11 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
   return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database, connection.error().message));
 }
 
+// Or PostgreSQL would count the session as abandoned.
+PgConnection::~PgConnection() {
+  if (socket_) (void)send_now(socket_->fd(), {wire::MessageWriter().begin('X').end().view()});
+}
+
 Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
   (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());  // if it fails, the answer says why
   Result<Rows> rows = answer(std::nullopt);

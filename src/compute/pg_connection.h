@@ -17,6 +17,9 @@ namespace helium::compute {
 class PgConnection {
  public:
   static Result<PgConnection> connect(const HostPort& address, const std::string& database);
+  PgConnection(PgConnection&&) = default;
+  PgConnection& operator=(PgConnection&&) = default;
+  ~PgConnection();
   // Of the last statement, as text; NULL is "".
   using Rows = std::vector<std::vector<std::string>>;
   Result<Rows> query(const std::string& sql);

@@ -63,7 +63,7 @@ Status StateKeeper::start(PageClient& client, Lsn start_lsn) {
 }
 
 bool StateKeeper::is_ready() {
-  if (!thread_.joinable()) thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
+  if (!std::exchange(has_served_, true)) thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
   return ready_;
 }
 
@@ -155,9 +155,12 @@ Status StateKeeper::save_maps(const std::stop_token& stop) {
 }
 
 std::vector<Bytes> StateKeeper::last_messages(Lsn end_of_wal) {
-  FileChanges changes = news();
-  changes.merge(hot_blocks());
+  FileChanges changes;
   if (spec_.warmth.keeps) store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
+  // A start that failed may have been a try without some settings: what those keep must not go.
+  if (!has_served_) return messages_of(changes, files_.message_key());
+  changes.merge(news());
+  changes.merge(hot_blocks());
   for (const std::string& path : told_statistics_)
     if (::access((std::filesystem::path(kPgdata) / path).c_str(), F_OK) != 0) changes[path] = std::nullopt;
   std::vector<Bytes> messages = messages_of(changes, files_.message_key());

@@ -58,6 +58,7 @@ class StateKeeper {
   Bytes told_hot_blocks_ = files_.needs().hot_blocks;
   const uint64_t cache_token_ = random_u64() | 1;  // 0: none
 
+  bool has_served_ = false;  // PostgreSQL has taken connections
   std::atomic<bool> ready_{false};
   std::jthread thread_;
 };

@@ -55,6 +55,23 @@ def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
     assert endpoint.value("SELECT count(*) FROM u") == 1 and reads_locally(endpoint)
 
 
+def test_a_start_that_postgres_refuses_leaves_no_gap_in_the_archive(cluster):
+    """Its last try is without what ALTER SYSTEM has set."""
+    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
+    endpoint = cluster.endpoint(settings={"shared_preload_libraries": library})
+    endpoint.sql("ALTER SYSTEM SET archive_mode = on")
+    endpoint.restart()
+    endpoint.sql("CREATE TABLE t ()")
+    first = endpoint.value("SELECT pg_walfile_name(pg_switch_wal())")
+    endpoint.stop()
+    cluster.expect_log("PostgreSQL ended")
+    os.rename(library, library + ".away")
+    assert cluster.run("endpoint", "start", "main", check=False).returncode == 1
+    os.rename(library + ".away", library)
+    endpoint.start()
+    assert (endpoint.folder / f"pgdata/pg_wal/archive_status/{first}.ready").exists()
+
+
 @pytest.mark.parametrize("version", [18, *(pytest.param(version, marks=pytest.mark.long) for version in (14, 15, 16, 17))])
 def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, version):
     if not os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK):
