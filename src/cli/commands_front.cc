@@ -9,6 +9,7 @@
 #include "control/api_keys.h"
 #include "control/branch_rules.h"
 #include "control/routes.h"
+#include "io/durable_file.h"
 #include "storage_client/timelines.h"
 
 namespace helium::cli {
@@ -91,6 +92,17 @@ void add_branch_command(CommandLine& line) {
   add_tenant_id(command, options.tenant_id);
 }
 
+Status back_up_state(const std::filesystem::path& file) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  if (cluster.has_earlier_format()) return fail(ErrorCode::kInvalid, "config.json still has all of the state: copy that");
+  if (std::error_code ignored; std::filesystem::exists(file, ignored))
+    return fail(ErrorCode::kExists, fmt::format("'{}' exists: choose another name", file.string()));
+  HELIUM_ASSIGN(const Bytes image, cluster.state().image());
+  HELIUM_TRY(write_durable(std::filesystem::absolute(file), image));
+  say("Copied the state to '{}': keep it with config.json and keys/ of '{}'", file.string(), cluster.shown());
+  return {};
+}
+
 void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
   static StopMode mode = StopMode::kFast;
   CLI::App& group = *add_group(line.app, name, description);
@@ -105,7 +117,12 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   add_mode(add("stop", "stop it; endpoints go on", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
            mode);
   add("status", "tell whether it runs and answers", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
-  if (name != "proxy") return;
+  if (name == "control") {
+    static std::string file;
+    CLI::App* backup = add_action(line, group, "backup", "copy its state while everything runs", [] { return back_up_state(file); });
+    not_empty(backup->add_option("file", file, "a new file")->required());
+    return;
+  }
   add("restart", "put a new one in its place; no session is dropped", [](Cluster& cluster, const Daemon& daemon) -> Status {
     if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
     HELIUM_ASSIGN(const Fd lock, cluster.take_lock());

@@ -102,10 +102,13 @@ Status delete_timeline_command(const BranchName& which) {
                 fmt::format("branch '{}' stays as long as its branches do: {}. Delete them, or make them stand by themselves "
                             "with 'helium timeline promote NAME'",
                             which.name, join_names(children)));
-  if (tenant->timelines.size() == 1) {
+  const auto is_other = [&](const TimelineConfig& each) { return each.id != id.timeline && each.branch.is_listed(); };
+  if (std::ranges::none_of(tenant->timelines, is_other)) {
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is the tenant's last branch: 'helium tenant delete {}' deletes both",
                                                  which.name, to_string(id.tenant)));
   }
+  if (branch->branch.id == tenant->project.default_branch)
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is the default branch: make another one that first, by the API", which.name));
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
   HELIUM_TRY(delete_with_endpoints(cluster, timeline_path(id), endpoints));
   if (!branch->members.empty()) cluster.config.deletions.push_back(id);

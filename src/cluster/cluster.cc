@@ -6,6 +6,7 @@
 
 #include <cerrno>
 #include <cstdlib>
+#include <mutex>
 #include <thread>
 
 #include "cluster/failpoint.h"
@@ -74,6 +75,9 @@ Result<Fd> Cluster::take_lock() const {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + kLockTimeout;
   bool said = false;
+  // flock() has no timeout, so it is tried again and again: by one thread of a process, while the others sleep.
+  static std::timed_mutex trying;
+  const std::unique_lock turn(trying, std::chrono::system_clock::now() + kLockTimeout);
   while (flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", shown_), errno);
     if (std::chrono::steady_clock::now() >= deadline) {
@@ -84,7 +88,7 @@ Result<Fd> Cluster::take_lock() const {
       tell("Waiting for another helium command that works on '{}' ...", shown_);
       said = true;
     }
-    std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 500));
+    std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 150));
   }
   return lock;
 }

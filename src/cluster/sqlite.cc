@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <memory>
 #include <utility>
 
 namespace helium::cluster {
@@ -79,6 +80,14 @@ Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values, 
   Status done = code == SQLITE_DONE ? Status() : fail(last_error());
   sqlite3_reset(statement);
   return done;
+}
+
+Result<Bytes> Sqlite::image() {
+  sqlite3_int64 size = 0;
+  const std::unique_ptr<unsigned char, void (*)(void*)> pages(sqlite3_serialize(db_, "main", &size, 0), sqlite3_free);
+  if (!pages) return fail(last_error());
+  const auto* first = reinterpret_cast<const std::byte*>(pages.get());
+  return Bytes(first, first + size);
 }
 
 Status Sqlite::transaction(bool writes, const std::function<Status()>& work) {

@@ -9,6 +9,7 @@
 #include <variant>
 #include <vector>
 
+#include "base/bytes.h"
 #include "base/result.h"
 
 struct sqlite3;
@@ -42,6 +43,8 @@ class Sqlite {
 
   // One statement, which stays prepared: what varies goes into `values`, one for each '?'.
   Status run(const std::string& sql, const std::vector<SqlValue>& values = {}, const std::function<void(SqlRow)>& each_row = {});
+  // The whole database at one moment, with what is only in its log, as the content of one file.
+  Result<Bytes> image();
   // All of `work` or, after any error, none.
   Status transaction(bool writes, const std::function<Status()>& work);
 

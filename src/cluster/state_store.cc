@@ -20,12 +20,13 @@ struct Table {
       places += ", ?";
     });
     create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name, columns);
-    select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY number", columns, name);
+    index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
+    select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);  // '+': by that index
     replace = fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})", name,
                           places.substr(3));
     remove = fmt::format("DELETE FROM {} WHERE tenant = ? AND id = ?", name);
   }
-  std::string create, select, replace, remove;
+  std::string create, index, select, replace, remove;
 };
 const Table<TenantConfig> kTenants("tenants");
 const Table<TimelineConfig> kTimelines("timelines");
@@ -71,7 +72,8 @@ Status StateStore::open(const std::filesystem::path& file, bool may_create) {
 
 Status StateStore::create_tables() {
   for (const std::string& sql : std::initializer_list<std::string>{
-           kTenants.create, kTimelines.create, "CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions)",
+           kTenants.create, kTenants.index, kTimelines.create, kTimelines.index,
+           "CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions)",
            "INSERT INTO cluster VALUES (0, 0, '', '')",
            "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))",
            "CREATE INDEX documents_by_owner ON documents (owner, kind)",
@@ -133,8 +135,20 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, const std::v
     return write_changes(config, changes);
   }));
   ++revision_;
-  copy_state(config, stored_);
+  catch_up(config, changes);
   return changes;
+}
+
+// Mostly one timeline of thousands is new or has changed, and the cluster's lock is held.
+void StateStore::catch_up(const ClusterConfig& config, const StateChanges& changes) {
+  const auto is_removal = [](const StateChanges::Timeline& each) { return !each.after; };
+  if (!changes.tenants.empty() || std::ranges::any_of(changes.timelines, is_removal)) return copy_state(config, stored_);
+  for (const auto& [tenant, before, after] : changes.timelines) {
+    if (before) *stored_.find_timeline({tenant, after->id}) = *after;
+    else stored_.find_tenant(tenant)->timelines.push_back(*after);
+  }
+  stored_.default_tenant = config.default_tenant;
+  stored_.deletions = config.deletions;
 }
 
 Status StateStore::write_changes(const ClusterConfig& config, StateChanges& changes) {
@@ -177,6 +191,18 @@ Status StateStore::write_documents(const std::vector<Document>& documents) {
                              {each.kind, each.id, each.owner, each.body}));
   }
   return {};
+}
+
+Result<Bytes> StateStore::image() {
+  Bytes copy;
+  HELIUM_TRY(db_.transaction(false, [&]() -> Status {
+    std::string verdict;
+    HELIUM_TRY(db_.run("PRAGMA quick_check(1)", {}, [&](SqlRow row) { verdict = row.text(); }));
+    if (verdict != "ok") return fail(ErrorCode::kCorrupt, fmt::format("control.db is damaged ({}): keep your last copy", verdict));
+    HELIUM_ASSIGN(copy, db_.image());
+    return {};
+  }));
+  return copy;
 }
 
 Status StateStore::put(const std::vector<Document>& documents) {

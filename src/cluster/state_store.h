@@ -42,6 +42,9 @@ class StateStore {
   // The same, with `documents`, in one commit. kExists when somebody has stored since load().
   Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
 
+  // A file that can take the place of control.db. Its pages are checked first.
+  Result<Bytes> image();
+
   // kNotFound.
   Result<Document> find(const std::string& kind, const std::string& id);
   // The newest first, from below a number on.
@@ -55,6 +58,7 @@ class StateStore {
   Status create_tables();
   Status read_changes();
   Status write_changes(const ClusterConfig& config, StateChanges& changes);
+  void catch_up(const ClusterConfig& config, const StateChanges& changes);
   Status write_documents(const std::vector<Document>& documents);
   Result<std::vector<Document>> select(const std::string& condition, const std::vector<SqlValue>& values);
 

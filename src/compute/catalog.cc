@@ -19,6 +19,7 @@ constexpr const char* kQuietSettings = R"(
 constexpr const char* kListCatalog = R"(
   SET LOCAL client_encoding = UTF8;
   SELECT json_build_object(
+    'lsn', CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END,
     'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
                                             'has_password', rolpassword IS NOT NULL)
                    FROM pg_authid WHERE NOT rolsuper AND rolname !~ '^(pg_|helium_|cloud_admin$)' ORDER BY oid),
@@ -74,7 +75,8 @@ class CatalogChange {
   }
   Status drop_role() {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
-    return run("DROP ROLE IF EXISTS " + role.identifier());
+    HELIUM_ASSIGN(const bool is_due, is_still_there("pg_authid", "rolname", role));
+    return is_due ? run("DROP ROLE IF EXISTS " + role.identifier()) : Status();
   }
   Status clear_passwords() {
     return run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'");
@@ -101,7 +103,16 @@ class CatalogChange {
   }
   Status drop_database() {
     HELIUM_ASSIGN(const SqlName database, database_name("name"));
-    return run(fmt::format("DROP DATABASE IF EXISTS {} WITH (FORCE)", database.identifier()));
+    HELIUM_ASSIGN(const bool is_due, is_still_there("pg_database", "datname", database));
+    return is_due ? run(fmt::format("DROP DATABASE IF EXISTS {} WITH (FORCE)", database.identifier())) : Status();
+  }
+  // A drop may be repeated hours later, when something else has the name.
+  Result<bool> is_still_there(std::string_view catalog, std::string_view column, const SqlName& name) {
+    if (!change_.contains("oid")) return true;
+    const std::string row = fmt::format("{} WHERE oid = {}", catalog, change_.at("oid").get<uint32_t>());
+    HELIUM_ASSIGN(const bool is_renamed, has(fmt::format("{} AND {} <> {}", row, column, name.literal())));
+    if (is_renamed) return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: drop it by SQL", name.identifier()));
+    return has(row);
   }
 
   Result<SqlName> name(const char* field) const {

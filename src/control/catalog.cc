@@ -9,10 +9,10 @@
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Role, can_login, verifier, sealed_password, created_at, updated_at)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Catalog, roles, databases, creates, clears_passwords, sets_passwords)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CatalogChange, op, name, new_name, owner, role)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Role, can_login, verifier, sealed_password, created_at, updated_at, oid)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at, oid)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Catalog, roles, databases, creates, clears_passwords, sets_passwords, cleared_lsn)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CatalogChange, op, name, new_name, owner, role, oid)
 
 namespace {
 
@@ -33,6 +33,7 @@ Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary,
       if (!text->empty()) item[field] = *text;
     }
     if (!change.role.can_login) item["no_login"] = true;
+    if (change.oid != 0) item["oid"] = change.oid;
     if (change.op == "put_role") known.roles[change.name] = change.role;
   }
   HELIUM_ASSIGN(
@@ -40,16 +41,22 @@ Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary,
       http::expect_ok(changes.empty() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogLook)
                                       : call_agent(cluster, primary, "POST", "/v1/catalog", json_text(body), kCatalogWork)));
   try {
-    const json in = json::parse(answer);
+    // A name has the bytes of the database in which it was given: what is no UTF-8 is replaced.
+    const json in = json::parse(json::parse(json_text(answer)).get<std::string>());
     const UnixMillis now = unix_millis();
-    Catalog seen;
+    HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
+    Catalog seen{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn};
     for (const json& role : in.at("roles")) {
       const auto place = known.roles.emplace(role.at("name").get<std::string>(), Role{.created_at = now, .updated_at = now}).first;
-      seen.roles.insert(*place).first->second.can_login = role.at("can_login").get<bool>();
+      role.at("can_login").get_to(place->second.can_login);
+      role.at("oid").get_to(place->second.oid);
+      seen.roles.insert(*place);
     }
     for (const json& database : in.at("databases")) {
       const auto place = known.databases.emplace(database.at("name").get<std::string>(), Database{.created_at = now}).first;
-      seen.databases.insert(*place).first->second.owner = database.at("owner").get<std::string>();
+      database.at("owner").get_to(place->second.owner);
+      database.at("oid").get_to(place->second.oid);
+      seen.databases.insert(*place);
     }
     return seen;
   } catch (const json::exception& error) {
@@ -96,7 +103,7 @@ Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineCon
                        std::optional<TimelineId> replaced) {
   const bool is_of_protected = child.creation && tenant.find_timeline(child.ancestor_id.value())->branch.is_protected;
   HELIUM_ASSIGN(Catalog in_use, replaced ? load_catalog(cluster, *replaced) : Catalog());
-  catalog.clears_passwords |= is_of_protected;
+  catalog.clears_passwords |= is_of_protected || (child.creation && child.creation->ancestor_lsn.bytes() < catalog.cleared_lsn);
   for (auto& [name, role] : catalog.roles) {
     const std::string inherited = role.verifier;
     if (!in_use.roles[name].verifier.empty()) role = in_use.roles[name];

@@ -13,12 +13,14 @@ struct Role {
   bool can_login = true;
   std::string verifier, sealed_password;  // empty: not the API's, not stored
   UnixMillis created_at = 0, updated_at = 0;
+  uint32_t oid = 0;  // 0: not seen yet
   friend bool operator==(const Role&, const Role&) = default;
 };
 
 struct Database {
   std::string owner;
   UnixMillis created_at = 0;
+  uint32_t oid = 0;
   friend bool operator==(const Database&, const Database&) = default;
 };
 
@@ -27,6 +29,7 @@ struct Catalog {
   std::map<std::string, Database> databases;
   // What the first start does: make them all; take all passwords away; give those roles that are there ours.
   bool creates = false, clears_passwords = false, sets_passwords = false;
+  uint64_t cleared_lsn = 0;  // before it, the timeline has passwords of a protected branch
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -34,6 +37,7 @@ struct CatalogChange {
   std::string op, name;  // as the agent takes them (docs/protocols/compute_spec.md)
   std::string new_name, owner;
   Role role;
+  uint32_t oid = 0;  // of what is dropped
 };
 std::string encode_change(const CatalogChange& change);
 Result<CatalogChange> decode_change(std::string_view text);

@@ -53,8 +53,9 @@ Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Or
   if (open.size() >= kOpenOperationsMax)
     return fail(kLocked, fmt::format("the project has {} unfinished operations: try again later", open.size()));
   stage_operation(cluster, operation);
-  HELIUM_TRY(cluster.store());
-  begin(operation);
+  const Status stored = cluster.store();
+  if (stored || load_operation(cluster, operation.id)) begin(operation);  // the error may have come behind the commit
+  HELIUM_TRY(stored);
   return operation;
 }
 

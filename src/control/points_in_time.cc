@@ -13,15 +13,25 @@ namespace {
 constexpr int kPointsPerProject = 8;
 constexpr int64_t kPointIdleSeconds = 60;
 
-// Not before the branch began: who may read a branch need not be allowed to read its parent's past.
-Result<Endpoint> describe_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch,
-                                const Moment& moment) {
-  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(config, tenant, branch, moment));
-  if (point.renewal_lsn < branch.start_lsn) {
+std::string point_name(const TimelineConfig& branch, Lsn lsn) { return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes()); }
+
+Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_for_proxy) < kPointsPerProject) return {};
+  return fail(kNotAllowed, fmt::format("{} points in time of this project are being read: each is free {} s after its last use",
+                                       kPointsPerProject, kPointIdleSeconds));
+}
+
+// Not before the branch began: who may read a branch need not be allowed to read its parent's past. What is refused gets no lease,
+// which would cost an upload.
+Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
+  HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
+  if (asked.lsn < branch.start_lsn) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("this branch begins at {}: ask its parent for what lies before", to_string(branch.start_lsn)));
   }
-  Endpoint endpoint{.name = fmt::format("past-{}-{:x}", to_string(branch.id), point.renewal_lsn.bytes()), .tenant = tenant};
+  if (!load_endpoint(cluster, point_name(branch, asked.lsn))) HELIUM_TRY(check_room_for_point(cluster, tenant));
+  HELIUM_ASSIGN(const LeasedPoint point, lease_point(cluster.config, tenant, branch, asked));
+  Endpoint endpoint{.name = point_name(branch, point.renewal_lsn), .tenant = tenant};
   endpoint.put_on(branch);
   endpoint.mode = EndpointMode::kStatic;
   endpoint.lsn = point.renewal_lsn;
@@ -31,11 +41,11 @@ Result<Endpoint> describe_point(const ClusterConfig& config, const TenantId& ten
   return endpoint;
 }
 
-Result<Endpoint> find_point(const ClusterConfig& config, const std::string& branch_id, const Moment& moment) {
-  for (const TenantConfig& tenant : config.tenants) {
+Result<Endpoint> find_point(const Cluster& cluster, const std::string& branch_id, const Moment& moment) {
+  for (const TenantConfig& tenant : cluster.config.tenants) {
     for (const TimelineConfig& timeline : tenant.timelines) {
       if (timeline.branch.id == branch_id && timeline.branch.is_listed())
-        return describe_point(config, tenant.id, timeline, moment);
+        return describe_point(cluster, tenant.id, timeline, moment);
     }
   }
   return fail(ErrorCode::kNotFound, "branch not found");
@@ -46,10 +56,7 @@ Status register_point(Cluster& cluster, Endpoint endpoint) {
   HELIUM_TRY(cluster.load());
   if (load_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
-  if (std::ranges::count_if(endpoints_on(cluster, {endpoint.tenant, {}}), &Endpoint::is_for_proxy) >= kPointsPerProject) {
-    return fail(kNotAllowed, fmt::format("{} points in time of this project are being read: each is free {} s after its last use",
-                                         kPointsPerProject, kPointIdleSeconds));
-  }
+  HELIUM_TRY(check_room_for_point(cluster, endpoint.tenant));
   HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));
   return store_endpoint(cluster, endpoint, cluster.identity());
 }
@@ -57,7 +64,7 @@ Status register_point(Cluster& cluster, Endpoint endpoint) {
 }  // namespace
 
 Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
-  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster.config, branch_id, moment));
+  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
   const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
   if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
   HELIUM_TRY(register_point(cluster, endpoint));

@@ -57,7 +57,8 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
     tell("the proxy does not know {} for now: {}", id, written.error().message);
     close_route(cluster, id);
   };
-  put(timeline.branch.id);
+  if (primary) put(timeline.branch.id);
+  else close_route(cluster, timeline.branch.id);  // nobody could say who may read its past
   for (const Endpoint& endpoint : endpoints) {
     if (endpoint.timeline != timeline.id || endpoint.is_for_proxy) continue;
     route.folder = endpoint.name;
@@ -81,8 +82,7 @@ void publish_changes(const Cluster& cluster, const StateChanges& changes) {
   if (!has_routes(cluster)) return;
   for (const auto& [tenant, before, after] : changes.timelines) {
     if (!after) close_route(cluster, before->branch.id);
-    else if (!before) publish_timeline(cluster, *cluster.config.find_tenant(tenant), *after, {});
-    else if (before->branch != after->branch || before->awaits_catalog != after->awaits_catalog)
+    else if (before && (before->branch != after->branch || before->awaits_catalog != after->awaits_catalog))
       publish_routes(cluster, {tenant, after->id});
   }
   for (const TenantId& id : changes.tenants) {

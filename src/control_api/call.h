@@ -71,6 +71,8 @@ TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<T
 void order_endpoint(Call& call, Operation& operation, const TimelineConfig& timeline, const Input& wanted);
 // A setting of PostgreSQL that names no file, library or command, and holds no secret. The API neither takes nor shows others.
 bool is_api_setting(std::string_view name);
+// Refuses what PostgreSQL would.
+void try_settings(const Call& call, Endpoint endpoint);
 // Changes what `wanted` names.
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint);
 std::string read_role_name(const Input& name, const std::string& otherwise = "");

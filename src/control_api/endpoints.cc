@@ -23,10 +23,7 @@ void read_own_options(Call& call, const Input& wanted, Endpoint& endpoint) {
   if (wanted["name"]) must(check_label("endpoint", endpoint.service.label = wanted["name"].text()));
   endpoint.service.is_disabled = wanted["disabled"].flag(endpoint.service.is_disabled);
   endpoint.service.updated_at = unix_millis();
-  if (endpoint.settings == before) return;
-  Endpoint tried = endpoint;
-  std::tie(tried.pg_port, tried.http_port) = must(choose_endpoint_ports(call.cluster));
-  must(try_endpoint(call.cluster, tried));
+  if (endpoint.settings != before) try_settings(call, endpoint);
 }
 
 void create_endpoint(Call& call) {
@@ -102,6 +99,11 @@ bool is_api_setting(std::string_view name) {
   return name.find_first_not_of("abcdefghijklmnopqrstuvwxyz_") == name.npos &&
          (std::ranges::any_of(kFronts, [&](auto front) { return name.starts_with(front); }) ||
           std::ranges::any_of(kEnds, [&](auto end) { return name.ends_with(end); }) || std::ranges::count(kOthers, name) > 0);
+}
+
+void try_settings(const Call& call, Endpoint endpoint) {
+  std::tie(endpoint.pg_port, endpoint.http_port) = must(choose_endpoint_ports(call.cluster));
+  must(try_endpoint(call.cluster, endpoint));
 }
 
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint) {

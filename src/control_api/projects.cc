@@ -35,14 +35,17 @@ void read_project_settings(const Input& wanted, json& settings) {
   }
 }
 
-void change_project(Project& project, Operation& operation, const Input& wanted) {
+void change_project(const Call& call, TenantConfig& tenant, Operation& operation, const Input& wanted) {
+  Project& project = tenant.project;
   if (wanted["name"]) must(check_label("project", project.name = wanted["name"].text()));
   json stored = stored_settings(project);
   read_project_settings(wanted["settings"], stored["settings"]);
   json& defaults = stored["default_endpoint_settings"];
-  Endpoint sample{.service = {.suspend_timeout_seconds = 0}};
+  Endpoint sample{.name = "sample", .tenant = tenant.id, .service = {.suspend_timeout_seconds = 0}};
   for (const Input& each : {Input(&defaults, ""), wanted["default_endpoint_settings"]})
     read_endpoint_options(each, each["pg_settings"], sample);
+  sample.put_on(default_branch(tenant));
+  if (wanted["default_endpoint_settings"]["pg_settings"]) try_settings(call, sample);
   defaults = {{"pg_settings", sample.settings},
               {"autoscaling_limit_min_cu", sample.service.min_units},
               {"autoscaling_limit_max_cu", sample.service.max_units},
@@ -123,7 +126,7 @@ void create_project(Call& call) {
     operation.action = "create_timeline";
     operation.holds = {to_string(tenant.id)};
     operation.steps = {{StepKind::kCreateTimeline, root.id}};
-    change_project(tenant.project, operation, wanted);
+    change_project(call, tenant, operation, wanted);
     order_first_catalog(call, tenant, wanted["branch"], now);
     order_endpoint(call, operation, root, Input(nullptr, ""));
   });
@@ -143,7 +146,7 @@ json new_project_answer(Call& call) {
 
 void update_project(Call& call) {
   call.submit(
-      [&](Operation& operation, Instant) { change_project(call.project().project, operation, call.body["project"].required()); });
+      [&](Operation& operation, Instant) { change_project(call, call.project(), operation, call.body["project"].required()); });
 }
 
 void delete_project(Call& call) {

@@ -30,8 +30,11 @@ void check_unused(const auto& all, const std::string& name) {
 
 // `plan` sees what PostgreSQL has now.
 void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
-  must(wake_endpoint(call.cluster, call.primary_of(call.branch()).name));
-  must(sync_catalog(call.cluster, call.primary_of(call.branch())));
+  Status seen = wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
+  if (seen) seen = sync_catalog(call.cluster, call.primary_of(call.branch()));
+  // Or a DELETE would be told that there is nothing to delete.
+  if (!seen && seen.error().code == ErrorCode::kNotFound) seen.error().code = ErrorCode::kUnavailable;
+  must(seen);
   call.patience = std::chrono::seconds(30);  // PostgreSQL's refusal is the answer
   call.submit([&](Operation& operation, Instant) {
     const Endpoint primary = call.primary_of(call.branch());
@@ -66,7 +69,10 @@ void reset_password(Call& call) {
 void delete_role(Call& call) {
   order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
     const Role role = entry_of(catalog.roles, call.path["role"]);
-    return {{.op = "drop_role", .name = call.path["role"], .role = {.can_login = role.can_login, .created_at = role.created_at}}};
+    return {{.op = "drop_role",
+             .name = call.path["role"],
+             .role = {.can_login = role.can_login, .created_at = role.created_at},
+             .oid = role.oid}};
   });
 }
 
@@ -112,9 +118,8 @@ void update_database(Call& call) {
 
 void delete_database(Call& call) {
   order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
-    return {{.op = "drop_database",
-             .name = call.path["database"],
-             .owner = entry_of(catalog.databases, call.path["database"]).owner}};
+    const Database database = entry_of(catalog.databases, call.path["database"]);
+    return {{.op = "drop_database", .name = call.path["database"], .owner = database.owner, .oid = database.oid}};
   });
 }
 

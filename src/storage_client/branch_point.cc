@@ -86,7 +86,8 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
     HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
     // What it has of this branch, but not yet of the branch's own ancestors, it cannot branch from: soon after its start.
     HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, ancestor.id}));
-    if (now > seen.start_lsn && now <= seen.last_record_lsn) HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
+    if (now > std::max(seen.start_lsn, seen.readable_lsn) && now <= seen.last_record_lsn)
+      HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
     return BranchPoint{ancestor.id, now, true, {}};
   }
   HELIUM_ASSIGN(const Lsn named, parse_lsn(moment.lsn));
@@ -107,6 +108,10 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
 
 Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, moment));
+  return lease_point(config, tenant, branch, point);
+}
+
+Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point) {
   if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // it may lie ahead of the pageserver
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));

@@ -21,6 +21,7 @@ struct LeasedPoint {
   Lsn renewal_lsn;  // to renew with: another one where a branch began inside a transaction, and `lsn` is its ancestor's
 };
 Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment);
+Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point);
 
 // Waits for as long as the pageserver gets on towards `upto`, and shows that. `name` is the branch's.
 Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);

@@ -137,6 +137,14 @@ class Branch:
         return known
 
 
+def as_admin(branch, query):
+    """At the endpoint's own port, which it wakes first."""
+    branch.api("POST", branch.endpoint + "/start")
+    port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+    with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", autocommit=True) as admin:
+        admin.execute(query)
+
+
 class ControlledCluster(Cluster):
     def __init__(self, folder, **options):
         if not (BIN / "helium_proxy").exists():

@@ -9,7 +9,7 @@ import urllib.parse
 
 import psycopg
 
-from control_plane import Api, Branch, ControlledCluster
+from control_plane import Api, Branch, ControlledCluster, as_admin
 from harness import wait_until
 
 
@@ -73,9 +73,26 @@ def test_the_rules_of_defaults_children_expiry_and_protection(api, main):
     copy = child.child()
     assert is_refused(copy, password=main.password) and copy.sql("TABLE t") == 1
     api("DELETE", copy.path)
+    api("POST", f"{main.child(False, name='leaf').path}/set_as_default")
+    assert "default" in api.cluster.refused("timeline", "delete", "leaf", "--tenant-id", main.project_id)
     api("POST", f"{parent.path}/set_as_default")
     assert api("POST", branches)["branch"]["parent_id"] == parent.id and not main.get()["default"]
     api("POST", f"{main.path}/set_as_default")
+
+
+def test_no_password_of_a_protected_branch_opens_the_past_of_its_child(api, main):
+    production = main.child()
+    as_admin(production, "CREATE USER app PASSWORD 'production'")
+    api("PATCH", production.path, {"branch": {"protected": True}})
+    child = production.child()
+    assert child.sql("TABLE t") == 1 and is_refused(child, user="app", password="production")
+    as_admin(child, "ALTER USER app PASSWORD 'own'")
+    early, late = (child.child(parent_lsn=lsn) for lsn in (child.get()["parent_lsn"], child.sql("SELECT pg_current_wal_flush_lsn()::text")))
+    assert early.sql("TABLE t") == 1 and is_refused(early, user="app", password="production")
+    assert late.sql("SELECT 1", user="app", password="own") == 1
+    api("PATCH", production.path, {"branch": {"protected": False}})
+    for each in (early, late, child, production):
+        api("DELETE", each.path)
 
 
 def test_commands_and_the_api_see_one_state(api, main):
@@ -105,6 +122,8 @@ def test_endpoints(api, main):
     api.refused(409, "POST", f"{dev.project}/endpoints", {"endpoint": {"branch_id": dev.id, "type": "read_write"}})
     for settings in ({"archive_command": "id"}, {"shared_preload_libraries": "x"}, {"work_mem": "1MB'\nfsync='off"}, {"work_mem": "lots"}):
         api.refused(400, "PATCH", dev.endpoint, {"endpoint": {"settings": {"pg_settings": settings}}})
+    defaults = {"project": {"default_endpoint_settings": {"pg_settings": {"work_mem": "lots"}}}}
+    assert "work_mem" in api.refused(400, "PATCH", dev.project, defaults) and "work_mem" in api.refused(400, "POST", "/projects", defaults)
     dev.sql("UPDATE t SET x = 5")
     api("PATCH", dev.endpoint, {"endpoint": {"settings": {"pg_settings": {"work_mem": "7MB"}}}})
     api("POST", f"{dev.endpoint}/restart")
@@ -145,6 +164,15 @@ def test_roles_and_databases_of_any_name_and_no_password_in_any_file(api, main):
     api("DELETE", database)
     api("DELETE", role)
     api.refused(204, "DELETE", role)
+    api("DELETE", dev.path)
+
+
+def test_a_name_that_is_no_utf8_stands_in_nobodys_way(api, main):
+    dev = main.child()
+    dev.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+    dev.sql('CREATE DATABASE "café"', dbname="latin")
+    assert dev.sql("TABLE t", password=api("POST", f"{dev.path}/roles/neondb_owner/reset_password")["role"]["password"]) == 1
+    assert "SQL" in api.refused(409, "DELETE", f"{dev.path}/databases/" + urllib.parse.quote("caf\ufffd"))
     api("DELETE", dev.path)
 
 

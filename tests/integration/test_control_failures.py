@@ -121,6 +121,40 @@ def test_control_dies_changing_a_password(api, dev):
         assert api("GET", f"{dev.path}/roles/neondb_owner/reveal_password")["password"] == password != dev.password
 
 
+def test_a_drop_that_is_resumed_spares_a_namesake(api, dev):
+    def make_anew():
+        dev.sql("CREATE DATABASE app")
+        dev.sql("CREATE TABLE kept AS SELECT 3", dbname="app")
+    dev.sql("CREATE DATABASE app")
+    interrupt(api, "after change_catalog", "DELETE", f"{dev.path}/databases/app", meanwhile=make_anew)
+    assert dev.sql("TABLE kept", dbname="app") == 3
+
+
+def test_an_order_that_is_stored_runs_though_its_answer_was_an_error(api, dev):
+    api.cluster.configure()  # the next change writes config.json anew, behind its commit
+    (obstacle := api.cluster.repo / "config.json.tmp").mkdir()
+    try:
+        assert api.send("POST", f"{dev.endpoint}/suspend")[0] >= 400
+    finally:
+        obstacle.rmdir()
+    wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation")
+
+
+def test_a_copy_of_the_state_brings_names_and_keys_back(make_cluster_of, folder):
+    cluster = make_cluster_of(ControlledCluster, init_options=["--num-safekeepers", "1"])
+    dev = cluster.api.project().child(name="dev")
+    cluster.helium("control", "backup", folder / "copy")
+    assert (folder / "copy").stat().st_mode & 0o777 == 0o600
+    assert "exists" in cluster.refused("control", "backup", str(cluster.repo / "control.db"))
+    dev.sql("CREATE TABLE t AS SELECT 2")
+    cluster.stop()
+    for path in cluster.repo.glob("control.db*"):
+        path.unlink()
+    (folder / "copy").rename(cluster.repo / "control.db")
+    cluster.start()
+    assert dev.get()["name"] == "dev" and dev.sql("TABLE t") == 2
+
+
 @pytest.mark.long
 @WHEN
 def test_control_dies_creating_a_project(api, when):
