@@ -54,9 +54,9 @@ void AgentLink::say(const wire::LinkMessage& message) {
   if (::send(stream_.descriptor(), line.data(), line.size(), MSG_NOSIGNAL) != std::ssize(line)) stream_.end();
 }
 
-Task<bool> AgentLink::wait_until_open(Clock::time_point deadline) {
+Task<bool> AgentLink::wait_until_open(Clock::time_point deadline, For whom) {
   while (!is_open() && !has_ended_ && Clock::now() < deadline) {
-    if (const std::optional<wire::LinkVote> vote = gate_.on_knock()) say(*vote);
+    if (const std::optional<wire::LinkVote> vote = whom == For::kClient ? gate_.on_knock() : std::nullopt) say(*vote);
     co_await opened_.wait(deadline);
   }
   co_return is_open() && !has_ended_;
@@ -83,8 +83,7 @@ Task<> AgentLink::take_turn() {
   else --free_turns_;
 }
 
-void AgentLink::end_turn(bool logged_in) {
-  if (logged_in) last_login_ = Clock::now();
+void AgentLink::end_turn() {
   if (!turn_.notify_oldest()) ++free_turns_;
 }
 

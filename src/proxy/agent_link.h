@@ -22,7 +22,9 @@ class AgentLink {
 
   // Nothing goes to PostgreSQL unless the gate is open, and the sender holds a Busy since it saw that.
   bool is_open() const { return gate_.is_open(); }
-  Task<bool> wait_until_open(Clock::time_point deadline);  // false also at the link's end
+  // False also at the link's end. Only for an authenticated client the agent is asked to stay.
+  enum class For { kClient, kStranger };
+  Task<bool> wait_until_open(Clock::time_point deadline, For whom = For::kClient);
   class Busy {
    public:
     explicit Busy(AgentLink& link) : link_(link) { ++link_.busy_; }
@@ -42,7 +44,8 @@ class AgentLink {
 
   // A few log in at a time, in the order of their coming: a thousand forks at once would serve nobody.
   Task<> take_turn();
-  void end_turn(bool logged_in);
+  void end_turn();
+  void note_login() { last_login_ = Clock::now(); }
   Clock::time_point last_login() const { return last_login_; }
 
  private:

@@ -91,6 +91,8 @@ class Authentication {
     if (route->disabled) co_return refuse(kCannotConnectNow, fmt::format("endpoint {} is disabled", target_.id));
     client_.route = std::move(*route);
 
+    const Waiters::Place waiting(shared_.waiters, target_.id);
+    if (waiting.is_one_too_many()) co_return refuse(kTooManyConnections, fmt::format("too many clients wait for {}", target_.id));
     stream_.end_at(kNever);
     const Clock::time_point deadline = Clock::now() + shared_.patience();
     HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));

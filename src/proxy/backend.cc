@@ -9,12 +9,14 @@ namespace {
 
 constexpr size_t kWelcomeBytes = 64 << 10;
 constexpr std::chrono::milliseconds kFirstLoginPause{5}, kLongestLoginPause{200};
+constexpr std::chrono::seconds kSlowLogin{1};
 
-// With a role's or a database's own limit ("for role") a client does not wait: it would hold up those of others.
+// With a role's, a database's or the walsenders' own limit a client does not wait: it would hold up those of others.
 bool may_pass(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
-         (refusal.sqlstate == kTooManyConnections && !refusal.message.starts_with("too many connections for"));
+         (refusal.sqlstate == kTooManyConnections && !refusal.message.starts_with("too many connections for") &&
+          !refusal.message.contains("max_wal_senders"));
 }
 
 std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer"); }
@@ -85,19 +87,48 @@ class Login {
   Stream& stream_;
 };
 
-// Again and again, while the link lasts and there is hope.
+// A turn that was taken. A login that takes long waits for a lock, not for a processor: it goes on without.
+class Turn : public std::enable_shared_from_this<Turn> {
+ public:
+  Turn(asio::io_context& io, Endpoints::Link link) : link_(std::move(link)), slow_(io) {}
+  ~Turn() { end(); }
+
+  void login_begins() {
+    slow_.expires_after(kSlowLogin);
+    slow_.async_wait([weak = weak_from_this()](const boost::system::error_code& canceled) {
+      if (const std::shared_ptr<Turn> turn = weak.lock(); turn && !canceled) turn->end();
+    });
+  }
+
+ private:
+  void end() {
+    if (link_) std::exchange(link_, nullptr)->end_turn();
+  }
+
+  Endpoints::Link link_;
+  asio::steady_timer slow_;
+};
+
+// Again and again, while the link lasts and there is hope: at a full server, for as long as others get in.
 Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const Endpoints::Link& link, Clock::time_point came) {
-  const auto deadline = [&] { return std::max(came, link->last_login()) + worker.shared.patience(); };
+  co_await link->take_turn();
+  const auto turn = std::make_shared<Turn>(worker.io, link);
+  const Clock::time_point began = Clock::now();
   Verdict<void> outcome = refuse(kTooManyConnections, "the endpoint has taken no client for a long time");
+  const auto deadline = [&] {
+    return (outcome.error().sqlstate == kTooManyConnections ? std::max(came, link->last_login()) : began) + worker.shared.patience();
+  };
   for (auto pause = kFirstLoginPause; !link->has_ended() && Clock::now() < deadline();
        pause = std::min(2 * pause, kLongestLoginPause)) {
     outcome = no_answer();
+    turn->login_begins();
     if (Result<Fd> socket = link->connect_to_postgres()) {
       Backend backend{link, std::make_unique<Stream>(worker.io, std::move(*socket))};
       backend.stream->end_at(Clock::now() + worker.shared.patience());
       Login login(client, backend);
       outcome = co_await login.run();
       backend.stream->end_at(kNever);
+      if (outcome) link->note_login();
       if (outcome) co_return std::move(backend);
       if (!may_pass(outcome.error())) break;
     }
@@ -124,9 +155,7 @@ Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
     if (client.greeting.target.is_in_the_past()) {
       HELIUM_CO_TRY(co_await check_same_role(*link, client, deadline));
     }
-    co_await link->take_turn();
     Verdict<Backend> backend = co_await try_in_turn(worker, client, link, came);
-    link->end_turn(backend.has_value());
     if (backend || !link->has_ended() || !may_pass(backend.error())) co_return std::move(backend);
   }
 }

@@ -12,6 +12,7 @@ namespace {
 
 constexpr std::chrono::milliseconds kAfterFailedWake{500};
 constexpr std::chrono::milliseconds kAfterMissedAgent{20};
+constexpr ptrdiff_t kPointsStarting = 8;  // of one branch: each takes a thread of the control plane
 
 std::string wake_request(const Target& target) {
   const std::string body = fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
@@ -36,7 +37,7 @@ Verdict<wire::Route> Endpoints::route_of(const std::string& id) const {
   return std::move(*route);
 }
 
-Task<Endpoints::Link> Endpoints::running(const wire::Route& route, Clock::time_point deadline) {
+Task<Endpoints::Link> Endpoints::running(const wire::Route& route, Clock::time_point deadline, AgentLink::For whom) {
   if (route.gated || route.folder.empty()) co_return nullptr;
   if (!links_.contains(route.folder)) {
     Result<Fd> folder = shared_.directory.socket_folder(route.folder);
@@ -46,7 +47,7 @@ Task<Endpoints::Link> Endpoints::running(const wire::Route& route, Clock::time_p
     spawn(io_, keep(links_[route.folder] = std::make_shared<AgentLink>(io_, route.folder, std::move(*folder), std::move(*socket))));
   }
   const Link link = links_.at(route.folder);
-  const bool is_open = co_await link->wait_until_open(deadline);
+  const bool is_open = co_await link->wait_until_open(deadline, whom);
   if (!is_open || link->postgres().timeline != route.timeline) co_return nullptr;
   co_return link;
 }
@@ -62,7 +63,7 @@ Task<Verdict<Endpoints::Link>> Endpoints::reach(const Target& target, Clock::tim
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
     if (route.disabled) co_return refuse(kCannotConnectNow, fmt::format("endpoint {} is disabled", target.id));
     if (target.is_in_the_past()) route.folder = woken;
-    const Link link = co_await running(route, deadline);
+    const Link link = co_await running(route, deadline, AgentLink::For::kClient);
     if (link) co_return link;
     if (!woken.empty()) co_await rest_for(kAfterMissedAgent);
     const Result<std::string> folder = co_await wake(target, deadline);
@@ -75,7 +76,13 @@ Task<Verdict<Endpoints::Link>> Endpoints::reach(const Target& target, Clock::tim
 
 Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_point deadline) {
   const std::string request = wake_request(target);
-  if (!wakes_.contains(request)) spawn(io_, ask_control(request, wakes_[request] = std::make_shared<Wake>()));
+  if (!wakes_.contains(request)) {
+    const auto is_of_target = [&target](const auto& each) { return each.second->id == target.id; };
+    if (std::ranges::count_if(wakes_, is_of_target) >= kPointsStarting)
+      co_return fail(ErrorCode::kInvalid, "too many points in time of this branch are starting");
+    (wakes_[request] = std::make_shared<Wake>())->id = target.id;
+    spawn(io_, ask_control(request, wakes_[request]));
+  }
   const std::shared_ptr<Wake> wake = wakes_.at(request);
   if (wake->waiters >= shared_.limits.sessions_per_endpoint) co_return fail(ErrorCode::kInvalid, "too many clients wait for it");
   ++wake->waiters;
@@ -105,11 +112,11 @@ Task<> Endpoints::ask_control(std::string request, std::shared_ptr<Wake> wake) {
 
 Task<std::optional<wire::LinkRole>> Endpoints::role_without_wake(const wire::Route& route, const std::string& hex_name,
                                                                  Clock::time_point deadline) {
-  Link link = co_await running(route, deadline);
+  Link link = co_await running(route, deadline, AgentLink::For::kStranger);
   if (!link) {
     const Result<wire::Route> keeper = shared_.directory.route(route.roles_from);
     if (!keeper || keeper->gated || route.gated) co_return std::nullopt;
-    if (keeper->folder != route.folder) link = co_await running(*keeper, deadline);
+    if (keeper->folder != route.folder) link = co_await running(*keeper, deadline, AgentLink::For::kStranger);
     if (!link) co_return shared_.directory.kept_role(*keeper, hex_name);
   }
   co_return co_await link->role(hex_name, deadline);
@@ -125,7 +132,6 @@ Task<Verdict<wire::LinkRole>> Endpoints::role(const Target& target, const std::s
     if (found) co_return *found;
     Target present;
     present.id = target.is_in_the_past() ? route.roles_from : target.id;
-    if (present.id.empty()) co_return refuse(kCannotConnectNow, "this branch has no endpoint that knows its roles", "Create one.");
     const Verdict<Link> link = co_await reach(present, deadline);
     if (link) continue;
     reason = link.error().message;

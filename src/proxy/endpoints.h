@@ -25,13 +25,14 @@ class Endpoints {
 
  private:
   struct Wake {
+    std::string id;
     Signal done;
     size_t waiters = 0;
     Result<std::string> folder = fail(ErrorCode::kTimeout, "it is still starting");  // kInvalid: asking again is of no use
   };
 
   Verdict<wire::Route> route_of(const std::string& id) const;
-  Task<Link> running(const wire::Route& route, Clock::time_point deadline);  // or null
+  Task<Link> running(const wire::Route& route, Clock::time_point deadline, AgentLink::For whom);  // or null
   Task<> keep(Link link);
   Task<std::optional<wire::LinkRole>> role_without_wake(const wire::Route& route, const std::string& hex_name,
                                                         Clock::time_point deadline);

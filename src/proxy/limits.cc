@@ -46,6 +46,16 @@ void Lobby::remove(wire::IpAddress origin, uint64_t number) {
   if (guests_[origin].empty()) guests_.erase(origin);
 }
 
+Waiters::Place::Place(Waiters& waiters, std::string endpoint) : waiters_(waiters), endpoint_(std::move(endpoint)) {
+  const std::lock_guard lock(waiters_.mutex_);
+  is_one_too_many_ = ++waiters_.counts_[endpoint_] > waiters_.per_endpoint_;
+}
+
+Waiters::Place::~Place() {
+  const std::lock_guard lock(waiters_.mutex_);
+  if (--waiters_.counts_[endpoint_] == 0) waiters_.counts_.erase(endpoint_);
+}
+
 Guesses::Key Guesses::key_of(const wire::IpAddress& address, const std::string& endpoint) const {
   Key key(origin_of(address), endpoint);
   if (wrong_.size() >= kPairs && !wrong_.contains(key)) key.second.clear();

@@ -52,6 +52,30 @@ class Lobby {
   uint64_t entered_ = 0;
 };
 
+// Strangers who wait for an endpoint to tell their role. They keep their descriptors meanwhile, even if the lobby has sent them away.
+class Waiters {
+ public:
+  explicit Waiters(size_t per_endpoint) : per_endpoint_(per_endpoint) {}
+
+  class Place {
+   public:
+    Place(Waiters& waiters, std::string endpoint);
+    ~Place();
+    Place(const Place&) = delete;
+    bool is_one_too_many() const { return is_one_too_many_; }
+
+   private:
+    Waiters& waiters_;
+    const std::string endpoint_;
+    bool is_one_too_many_;
+  };
+
+ private:
+  const size_t per_endpoint_;
+  std::mutex mutex_;
+  std::map<std::string, size_t> counts_;
+};
+
 // Wrong passwords by address and endpoint. All are forgotten once a minute.
 class Guesses {
  public:

@@ -57,6 +57,8 @@ class Session {
     co_await client_.write(as_text(answer));
     if (!admitted) co_return;
     client_.end_at(kNever);
+    // A client that reads nothing would outlive its backend, and keep the endpoint awake.
+    backend_.stream->on_hang_up([self] { self->client_.end_at(Clock::now() + self->shared_.patience()); });
     spawn(worker_.io, relay_requests(self));
     spawn(worker_.io, relay_answers(self));
   }

@@ -20,6 +20,7 @@ struct Shared {
   const Directory directory;
   const std::function<void(const std::string&)> on_unknown_cancel_key;
   Lobby lobby{limits.strangers};
+  Waiters waiters{limits.strangers};
   Guesses guesses{limits.guesses_per_minute};
   CancelKeys cancel_keys;
   Metrics metrics;

@@ -9,6 +9,29 @@
 #include <boost/asio/post.hpp>
 
 namespace helium::proxy {
+namespace {
+
+// OpenSSL works through TLS 1.3's KeyUpdates for as long as they come, without returning to us.
+constexpr uint8_t kKeyUpdatesInARow = 16;
+
+void count_key_update(int is_sent, int, int kind, const void* message, size_t size, SSL* ssl, void* count) {
+  if (is_sent || kind != SSL3_RT_HANDSHAKE || size == 0 || *static_cast<const uint8_t*>(message) != SSL3_MT_KEY_UPDATE) return;
+  if (++*static_cast<uint8_t*>(count) > kKeyUpdatesInARow) SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
+}
+
+// OpenSSL would keep both halves of the key exchange for as long as the connection: up to 5 kB, and a secret that is done with.
+void forget_key_exchange(SSL* ssl) {
+  EVP_PKEY *ours = nullptr, *theirs = nullptr;
+  SSL_get_tmp_key(ssl, &ours);
+  SSL_get_peer_tmp_key(ssl, &theirs);
+  for (EVP_PKEY* key : {ours, theirs}) {
+    if (key != nullptr) EVP_PKEY_set_type(key, EVP_PKEY_X25519);  // empties it
+    EVP_PKEY_free(key);
+  }
+  ERR_clear_error();
+}
+
+}  // namespace
 
 uint32_t number_at(std::string_view bytes, size_t offset) {
   return bytes.size() < offset + 4 ? UINT32_MAX : std::byteswap(load<uint32_t>(bytes.data() + offset));
@@ -28,6 +51,10 @@ void Stream::end_at(Clock::time_point deadline) {
   deadline_->async_wait([this, timer = std::weak_ptr(deadline_)](const boost::system::error_code&) {
     if (!timer.expired()) end();
   });
+}
+
+void Stream::on_hang_up(std::function<void()> act) {
+  socket_.async_wait(Readiness::wait_error, [act = std::move(act)](const boost::system::error_code&) { act(); });
 }
 
 void Stream::end() {
@@ -69,12 +96,16 @@ Task<bool> Stream::begins_with_tls() {
 Task<Verdict<void>> Stream::accept_tls(const Tls& tls) {
   ssl_ = SSL_new(tls.context.get());
   if (ssl_ == nullptr || !SSL_set_fd(ssl_, descriptor())) co_return hang_up();
+  SSL_set_msg_callback(ssl_, count_key_update);
+  SSL_set_msg_callback_arg(ssl_, &key_updates_);
   while (true) {
     const Progress progress = progress_of(SSL_accept(ssl_), Readiness::wait_read);
-    if (progress.bytes > 0) co_return Verdict<void>();
+    if (progress.bytes > 0) break;
     if (!progress.waits_for) co_return hang_up();
     co_await socket_.async_wait(*progress.waits_for, kAwait);
   }
+  forget_key_exchange(ssl_);
+  co_return Verdict<void>();
 }
 
 bool Stream::has_alpn() const {
@@ -101,6 +132,7 @@ Task<std::string_view> Stream::read_some() {
     co_await socket_.async_wait(*progress.waits_for, kAwait);
     progress = read_now(buffer, sizeof(buffer));
   }
+  key_updates_ = 0;
   co_return std::string_view(buffer, progress.bytes);
 }
 

@@ -6,6 +6,7 @@
 
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -37,6 +38,7 @@ class Stream {
   int descriptor() { return socket_.native_handle(); }
   void end_at(Clock::time_point deadline);  // in place of an earlier one
   void end();                               // who waits returns
+  void on_hang_up(std::function<void()> act);  // when it has ended in both directions, whatever is still unread
 
   Task<bool> begins_with_tls();
   Task<Verdict<void>> accept_tls(const Tls& tls);
@@ -65,6 +67,7 @@ class Stream {
   asio::posix::stream_descriptor socket_;
   std::shared_ptr<asio::steady_timer> deadline_;
   ssl_st* ssl_ = nullptr;
+  uint8_t key_updates_ = 0;  // since read_some() last returned
 };
 
 }  // namespace helium::proxy

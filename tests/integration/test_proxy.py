@@ -19,7 +19,7 @@ import asyncpg
 import psycopg
 import pytest
 
-from control_plane import node_modules
+from control_plane import as_admin, node_modules
 from harness import PG_BIN, ROOT, free_port_block, http, pid_alive, wait_until
 from proxy_rig import Client, Refused, metric
 
@@ -44,11 +44,6 @@ def let_sleep(branch):
     agent = branch.agent_pid()
     make_drowsy(branch)
     wait_until(lambda: not pid_alive(agent), 120, "sleep", interval=0.01)
-
-
-def as_admin(branch, query):
-    with psycopg.connect(host="127.0.0.1", port=spec(branch)["pg_port"], user="cloud_admin", dbname="neondb", autocommit=True) as admin:
-        admin.execute(query)
 
 
 def greeted(branch, role=OWNER, source="127.0.0.1"):
@@ -308,6 +303,18 @@ def test_a_point_in_time_is_read_with_the_password_of_today(api, main):
             http("PUT", json.loads((each / "endpoint.json").read_text())["http_port"], "/v1/suspend_timeout", {"seconds": 0.04})
     wait_until(lambda: not any(each.exists() for each in computes), 120, "their removal")
     api("DELETE", branch.path)
+
+
+def test_slow_logins_hold_up_no_others(api, main):
+    main.sql("CREATE DATABASE locked")
+    with main.connect() as holder, holder.transaction(force_rollback=True):
+        holder.execute("ALTER DATABASE locked RENAME TO other")
+        waiting = [Client(api.cluster.proxy_port).greet(f"{OWNER}@{main.endpoint_id}", "locked").prove(main.password) for _ in range(5)]
+        wait_until(lambda: holder.execute("SELECT count(*) FROM pg_locks WHERE NOT granted").fetchone() == (5,), 25, "all five logins")
+        assert main.sql("TABLE t") == 1
+    for client in waiting:
+        client.ready().socket.close()
+    main.sql("DROP DATABASE locked WITH (FORCE)")
 
 
 # --- restarts and failures

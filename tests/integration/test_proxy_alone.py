@@ -1,5 +1,6 @@
 """The proxy between hostile clients and a compute that is played by hand, step by step."""
 
+import contextlib
 import os
 import pathlib
 import ssl
@@ -113,6 +114,48 @@ def test_silent_and_deaf_clients_keep_nobody_out(proxy):
     wait_until(lambda: metric(proxy.port + 1, "helium_proxy_evictions_total") == len(silent) - 19)
     proxy.log_in(early)
     assert deaf.socket.makefile("rb").read(sent) == data[:sent]
+
+
+def test_a_client_without_a_password_keeps_no_endpoint_awake(proxy):
+    proxy.log_in(Client(proxy.port))
+    proxy.say("quiesce 1")
+    proxy.hears("agree 1")
+    stranger = Client(proxy.port).send(startup(user="ann@ep-a"))
+    Client(proxy.port).greet("ann@ep-b")  # it has come that far meanwhile
+    proxy.say("open 1 de")
+    proxy.hears("ask 616e6e")
+    stranger.socket.close()
+
+
+def test_strangers_who_wait_for_an_endpoint_are_bounded_though_they_have_gone(proxy):
+    for _ in range(200):
+        with Client(proxy.port).send(startup(user="ann@ep-a")).socket:
+            Client(proxy.port).greet("ann@ep-b").socket.close()
+    with pytest.raises(Refused, match="53300"):
+        Client(proxy.port).greet("ann@ep-a")
+    assert metric(proxy.port + 1, "helium_proxy_connections") < 30
+
+
+def test_a_stranger_cannot_make_it_derive_keys_without_end(proxy):
+    command = ["openssl", "s_client", "-starttls", "postgres", "-connect", f"127.0.0.1:{proxy.port}"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, bufsize=0) as client:
+        try:
+            with contextlib.suppress(BrokenPipeError):
+                for _ in range(200):
+                    client.stdin.write(b"k\n")
+                    any(b"KEYUPDATE" in line for line in client.stderr)
+            client.wait(30)
+        finally:
+            client.kill()
+
+
+def test_a_deaf_client_ends_with_its_backend(folder):
+    with LoneProxy(folder, "--wait-seconds", "3") as proxy:
+        deaf = Client(proxy.port)
+        with proxy.log_in(deaf).socket as flood, pytest.raises(TimeoutError):
+            flood.settimeout(0.3)
+            flood.sendall(bytes(64 << 20))
+        wait_until(lambda: metric(proxy.port + 1, "helium_proxy_connections") == 0, what="the end of the session")
 
 
 def test_a_silent_client_is_closed_and_a_hostile_copy_of_roles_holds_nothing_up(folder):
