@@ -159,7 +159,7 @@ Status start_cluster(bool with_endpoints) {
   // Neither a pageserver that does not start nor what an interrupted command left keeps an endpoint down that needs neither.
   Status first;
   {
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(cluster.ensure_id());
     HELIUM_TRY(move_taken_broker_ports(cluster));
@@ -193,7 +193,7 @@ Status stop_cluster(StopMode mode) {
   std::vector<Daemon> front = front_daemons(cluster);  // first: they would wake endpoints, and may have the lock
   std::erase_if(front, [](const Daemon& each) { return !find_daemon(each); });
   HELIUM_TRY(stop_daemons(front, mode));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
   Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == StopMode::kFast) {
@@ -210,7 +210,7 @@ Status stop_cluster(StopMode mode) {
 
 Status start_broker() {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   return start_one(broker_daemon(cluster));
 }
 

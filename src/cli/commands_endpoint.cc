@@ -88,7 +88,7 @@ json listed_lsn(const Cluster& cluster, const Endpoint& endpoint, ComputeState s
 
 Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(check_name("endpoint", options.name));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const fs::path folder = cluster.endpoints_folder() / options.name;
   if (fs::exists(folder / "endpoint.json")) {
@@ -131,7 +131,7 @@ Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
 
 Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const Endpoint before, load_endpoint(cluster, options.name));
   Endpoint endpoint = before;
@@ -209,7 +209,7 @@ Status start_all_endpoints() {
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_TRY(end_compute(cluster, name, mode));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   return destroy ? destroy_endpoint(cluster, name) : no_longer_want(cluster, name);
 }

@@ -125,7 +125,7 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   }
   add("restart", "put a new one in its place; no session is dropped", [](Cluster& cluster, const Daemon& daemon) -> Status {
     if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     return replace_daemon(daemon);
   });
 }
@@ -133,7 +133,7 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
 }  // namespace
 
 Status start_front(Cluster& cluster, std::string_view only) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.ensure_id());
   HELIUM_TRY(publish_all_routes(cluster));  // before the proxy looks: a loss of power may have left old ones

@@ -87,7 +87,7 @@ std::string free_name(const TenantConfig& tenant, const std::string& name, std::
 
 Status delete_timeline_command(const BranchName& which) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
@@ -122,7 +122,7 @@ Status promote_timeline(const BranchName& which) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_TRY(finish_all_creations(cluster));    // they name the ancestors of now
   HELIUM_TRY(ask_to_promote(cluster, which));  // without the lock, since it may take long; the second time it does not
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const std::set<std::string> its_branches, ask_to_promote(cluster, which));
   TenantConfig* tenant = *find_tenant(cluster.config, which.tenant_id);
@@ -159,7 +159,7 @@ Status set_timeline_archived(const BranchName& which, bool archived) {
 Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));  // never the default one by an empty variable
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
   HELIUM_TRY(check_not_busy(cluster, id));
@@ -184,7 +184,7 @@ Status delete_tenant_command(const std::string& tenant_id) {
 Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   if (!attached) HELIUM_TRY(finish_all_creations(cluster));  // later they would be refused, and forgotten
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
   HELIUM_TRY(check_not_moving(*tenant));
@@ -201,7 +201,7 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
 // A branch NAME_new_N is made; then one change of the configuration gives it the name, and with that the endpoints.
 Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const std::string& name = options.branch.name;
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.branch.tenant_id));

@@ -56,7 +56,7 @@ Status move_away(Cluster& cluster, const TenantConfig& tenant, uint64_t drained,
 
 Status start_pageserver(std::optional<uint64_t> id) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const std::vector<Daemon> daemons, pageserver_daemons(cluster, id));
   HELIUM_TRY(start_daemons(daemons));
@@ -105,7 +105,7 @@ Status list_pageservers(bool as_json) {
 
 Status add_pageserver(PageserverConfig wanted) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const PageserverConfig last = cluster.config.pageservers.back();
   HELIUM_ASSIGN(wanted.port, choose_pageserver_port(cluster, wanted.port, last.port, wanted.http_port));
@@ -121,7 +121,7 @@ Status add_pageserver(PageserverConfig wanted) {
 
 Status remove_pageserver(uint64_t id) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const PageserverConfig pageserver, cluster.config.find_pageserver(id));
   if (cluster.config.pageservers.size() == 1)

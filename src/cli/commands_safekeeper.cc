@@ -141,7 +141,7 @@ Status inspect_files(const char* command, const SafekeeperOptions& options) {
 Status start_safekeeper(uint64_t id) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   {
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_ASSIGN(const Daemon daemon, safekeeper_daemon(cluster, id));
     HELIUM_TRY(start_daemons({daemon}));
   }

@@ -83,7 +83,7 @@ Status check_installed(const ClusterConfig& config, int pg_version) {
 
 Status create_tenant_command(const TenantCreateOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   TenantConfig* tenant = find_unfinished_tenant(cluster.config, options);
   if (tenant == nullptr) {
@@ -151,7 +151,7 @@ Status set_default_tenant(const std::string& tenant_id) {
 
 Status create_timeline_command(const TimelineCreateOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
@@ -203,7 +203,7 @@ Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::strin
 }
 
 Status branch_timeline(Cluster& cluster, const BranchOptions& options) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   const TenantId tenant_id = tenant->id;

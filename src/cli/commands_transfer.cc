@@ -54,7 +54,7 @@ Result<ImportFolder> lock_import(const fs::path& path) {
 }
 
 Result<ImportFolder> begin_import(Cluster& cluster, const ImportOptions& options) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
@@ -128,7 +128,7 @@ Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
 
 // The step that makes it count. Safekeepers hear of it when its first endpoint starts, as of a branch.
 Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id.tenant)));
   HELIUM_ASSIGN(const json made, call_pageserver(cluster.config, "GET", timeline_path(id)));
@@ -191,7 +191,7 @@ void clear_dead_imports(Cluster& cluster) {
   for (const PageserverConfig& pageserver : cluster.config.pageservers) {
     std::error_code error;
     for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end; it.increment(error)) {
-      const Result<Fd> lock = cluster.take_lock();
+      const Result<ClusterLock> lock = cluster.take_lock();
       if (!lock) return;
       if (Result<ImportFolder> folder = lock_import(it->path())) dead.push_back(std::move(*folder));
     }

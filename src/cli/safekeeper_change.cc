@@ -54,7 +54,7 @@ Status start_it(const Cluster& cluster, uint64_t id) {
 
 // Both are known, and the new one runs. Creates it if there is none of that number.
 Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   const auto name_all = [&] {
     std::string text;
@@ -220,7 +220,7 @@ Status retire(Cluster& cluster, uint64_t id) {
 
 Status add_safekeeper(const SafekeeperAddOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   uint64_t id = 0;
   for (const SafekeeperConfig& each : cluster.config.safekeepers) id = std::max(id, each.id);

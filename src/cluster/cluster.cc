@@ -6,7 +6,6 @@
 
 #include <cerrno>
 #include <cstdlib>
-#include <mutex>
 #include <thread>
 
 #include "cluster/failpoint.h"
@@ -68,16 +67,15 @@ Result<Cluster> Cluster::open() {
   return cluster;
 }
 
-Result<Fd> Cluster::take_lock() const {
+Result<ClusterLock> Cluster::take_lock() const {
   HELIUM_ASSIGN(Fd lock, open_file(folder_ / "lock", O_CREAT | O_RDWR));
   std::error_code ignored;
   fs::permissions(folder_, fs::perms::owner_all, ignored);  // earlier releases left it open to everybody
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + kLockTimeout;
   bool said = false;
-  // flock() has no timeout, so it is tried again and again: by one thread of a process, while the others sleep.
-  static std::timed_mutex trying;
-  const std::unique_lock turn(trying, std::chrono::system_clock::now() + kLockTimeout);
+  static std::timed_mutex threads;
+  std::unique_lock turn(threads, std::chrono::system_clock::now() + kLockTimeout);
   while (flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", shown_), errno);
     if (std::chrono::steady_clock::now() >= deadline) {
@@ -88,9 +86,9 @@ Result<Fd> Cluster::take_lock() const {
       tell("Waiting for another helium command that works on '{}' ...", shown_);
       said = true;
     }
-    std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 150));
+    std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 500));
   }
-  return lock;
+  return ClusterLock{std::move(turn), std::move(lock)};
 }
 
 Status Cluster::load() {

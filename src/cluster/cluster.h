@@ -7,6 +7,7 @@
 
 #include <filesystem>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 
@@ -18,6 +19,12 @@
 #include "io/fd.h"
 
 namespace helium::cluster {
+
+// Other processes poll the file's lock; other threads of this one sleep until it is their turn.
+struct ClusterLock {
+  std::unique_lock<std::timed_mutex> turn;
+  Fd file;
+};
 
 class Cluster {
  public:
@@ -34,13 +41,13 @@ class Cluster {
   // `change` returns as an error leaves the file as it was.
   template <typename Change>
   Status update(Change change) {
-    HELIUM_ASSIGN(const Fd lock, take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, take_lock());
     HELIUM_TRY(load());
     HELIUM_TRY(change(config));
     return store();
   }
   // Held until the result is destroyed. kTimeout when another command keeps it.
-  Result<Fd> take_lock() const;
+  Result<ClusterLock> take_lock() const;
   // Writes what has changed of `config` since load(), and what was staged, without taking the lock. Tenants and branches that are
   // new get their ids and times.
   Status store();

@@ -36,16 +36,18 @@ Status Sqlite::open_as(const std::string& name, int flags) {
   if (sqlite3_open_v2(name.c_str(), &db_, flags | SQLITE_OPEN_NOMUTEX, nullptr) != SQLITE_OK) return fail(last_error());
   constexpr int kPauseMicros = 500, kPauses = 60'000;
   sqlite3_busy_handler(db_, [](void*, int count) -> int { return usleep(kPauseMicros), count < kPauses; }, nullptr);
-  // Commands are short: none pays for a checkpoint at its end, nor for a long log at its beginning.
+  // Commands are short: none pays for a checkpoint at its end, nor for a long log at its beginning. The daemon writes over the
+  // old log, which is quicker to sync than a file that grows.
   sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
   sqlite3_wal_hook(
       db_,
-      [](void*, sqlite3* db, const char*, int pages) {
-        constexpr int kLogPages = 256;
-        if (pages >= kLogPages) sqlite3_wal_checkpoint_v2(db, nullptr, SQLITE_CHECKPOINT_TRUNCATE, nullptr, nullptr);
+      [](void* commits, sqlite3* db, const char*, int pages) {
+        constexpr uint64_t kLogPages = 256, kCommitsOfACommand = 16;
+        const int mode = ++*static_cast<uint64_t*>(commits) > kCommitsOfACommand ? SQLITE_CHECKPOINT_RESTART : SQLITE_CHECKPOINT_TRUNCATE;
+        if (static_cast<uint64_t>(pages) >= kLogPages) sqlite3_wal_checkpoint_v2(db, nullptr, mode, nullptr, nullptr);
         return SQLITE_OK;
       },
-      nullptr);
+      &commits_);
   return run("PRAGMA synchronous = FULL");
 }
 

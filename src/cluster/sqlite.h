@@ -55,6 +55,7 @@ class Sqlite {
 
   std::string file_;
   sqlite3* db_ = nullptr;
+  uint64_t commits_ = 0;
   std::map<std::string, sqlite3_stmt*> prepared_;
 };
 

@@ -47,7 +47,7 @@ Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoin
 Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   HELIUM_TRY(end_computes(cluster, endpoints));
   for (const Endpoint& endpoint : endpoints) {
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
       HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
@@ -58,7 +58,7 @@ Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints
 Status put_endpoint(Cluster& cluster, const std::string& registration) {
   HELIUM_ASSIGN(Endpoint wanted, decode_endpoint(registration));
   {
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     if (Result<Endpoint> present = find_endpoint(cluster, wanted.name)) {
       if (present->branch_id != wanted.branch_id)
@@ -80,7 +80,7 @@ Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   // Unless it is busy, it leaves a copy of its roles then, and no stranger can wake it.
   if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(end_computes(cluster, {endpoint}));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   return find_compute(cluster, endpoint) ? Status() : no_longer_want(cluster, endpoint.name);
 }

@@ -93,7 +93,7 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
 
 // It has the branch, unless it was stopped meanwhile; it may have been changed, too.
 Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   Result<Endpoint> endpoint = load_endpoint(cluster, name);
   if (!endpoint || !find_compute(cluster, *endpoint)) return {};
@@ -118,7 +118,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
     std::vector<Holder> holders;
     ClusterIdentity storage;
     {
-      HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+      HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
       HELIUM_TRY(cluster.load());
       HELIUM_ASSIGN(endpoint, load_endpoint(cluster, name));
       HELIUM_TRY(check_may_start(cluster, endpoint));
@@ -211,7 +211,7 @@ Status end_compute(const Cluster& cluster, const std::string& name, StopMode mod
 }
 
 void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
-  const Result<Fd> lock = cluster.take_lock();
+  const Result<ClusterLock> lock = cluster.take_lock();
   if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
   const Result<ClusterIdentity> storage = check_pageserver(cluster.config, endpoint.tenant);
   if (!storage) return;

@@ -42,7 +42,7 @@ Result<std::shared_ptr<Cluster>> Engine::borrow_cluster() {
 
 Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Order& order) {
   if (operation.id.empty()) operation.id = uuid_of(hex(random_id_bytes()));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   if (auto earlier = load_operation(cluster, operation.id); earlier || earlier.error().code != ErrorCode::kNotFound) return earlier;
   HELIUM_ASSIGN(const Instant now, read_clocks(cluster));

@@ -99,7 +99,7 @@ Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running)
   }
   HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", unix_millis() - kOperationsKeptMs));
   HELIUM_TRY(forget_old_usage(cluster, unix_millis()));
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   return publish_all_routes(cluster);  // a command may have been killed behind its commit, or the disk was full
 }

@@ -67,7 +67,7 @@ bool is_being_created(const TenantConfig& tenant) {
 
 // Steps 2 and 3. Where the source does not serve, no compute waits for another one, nor for step 4.
 Status hand_over(Cluster& cluster, const TenantId& id, uint64_t to, bool source_serves) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.config.find_pageserver(to));
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id)));
@@ -118,7 +118,7 @@ Status catch_up_with_what_stays(Cluster& cluster, const TenantId& id) {
     const TenantConfig before = *cluster.config.find_tenant(id);
     Status done = catch_up_with_sources(cluster.config, before);
     if (done) return done;
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_ASSIGN(const TenantConfig* now, find_tenant(cluster.config, to_string(id)));
     const auto stays = [&](const TimelineConfig& timeline) { return now->find_timeline(timeline.id) != nullptr; };
@@ -146,7 +146,7 @@ Status forget_at(Cluster& cluster, TenantConfig& tenant, uint64_t pageserver) {
 
 // Steps 5 and 6.
 Status change_over(Cluster& cluster, const TenantId& id, uint64_t to) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id)));
   if (tenant->pageserver != to || tenant->moving_to.value_or(to) != to)

@@ -52,7 +52,7 @@ Result<Endpoint> find_point(const Cluster& cluster, const std::string& branch_id
 }
 
 Status register_point(Cluster& cluster, Endpoint endpoint) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   if (load_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
@@ -77,7 +77,7 @@ Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& end
     if (!endpoint.is_for_proxy) continue;
     const Turn turn("keep " + endpoint.name, Timeout(0));
     if (!turn || find_compute(cluster, endpoint)) continue;
-    HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
   }

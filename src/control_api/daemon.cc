@@ -108,7 +108,7 @@ Status serve_cluster() {
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));  // now: who starts us waits for it with the cluster's lock
   {
-    Result<Fd> lock = cluster.take_lock();
+    Result<ClusterLock> lock = cluster.take_lock();
     while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(folder, 0ms) == 0) lock = cluster.take_lock();
     if (!lock) return fail(lock.error());
     HELIUM_TRY(cluster.load());

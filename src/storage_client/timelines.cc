@@ -193,7 +193,7 @@ Status finish_all_creations(Cluster& cluster) {
     });
   };
   if (!any()) return {};
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   std::vector<TenantTimelineId> unfinished;
   for (const TenantConfig& tenant : cluster.config.tenants) {
@@ -210,7 +210,7 @@ Status finish_all_creations(Cluster& cluster) {
 }
 
 Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id) {
-  HELIUM_ASSIGN(const Fd lock, cluster.take_lock());
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   Status first = finish_deletions(cluster);
   for (TenantConfig& tenant : cluster.config.tenants) {
