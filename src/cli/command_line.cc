@@ -122,7 +122,12 @@ int run(int argc, char** argv) {
   } catch (const CLI::ParseError& error) {
     return report_usage(line.app, error, std::vector<std::string>(argv + 1, argv + argc));
   }
-  const Status status = line.action();
+  Status status;
+  try {
+    status = line.action();
+  } catch (const std::filesystem::filesystem_error& error) {
+    status = fail(ErrorCode::kIo, fmt::format("use '{}': {}", error.path1().string(), error.code().message()));
+  }
   if (status) return 0;
   std::fflush(stdout);
   fmt::print(stderr, "{} {}\n", error_word(), status.error().message);

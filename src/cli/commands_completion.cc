@@ -58,7 +58,7 @@ void offer_words(const CLI::App& app, const std::string& typed) {
     if (command == &app) group = word;
     command = named.front();
   }
-  if (last.ends_with("-branch-name")) return offer_names(NamesOf::kBranches);
+  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from")) return offer_names(NamesOf::kBranches);
   if (last == "--tenant-id") return offer_names(NamesOf::kTenants);
   if (const CLI::Option* option = command->get_option_no_throw(last);
       last.starts_with('-') && option && option->get_expected_min() > 0)

@@ -67,6 +67,10 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
     target.name = words.front();
     words.erase(words.begin());
   }
+  if (const auto option = std::ranges::find(words, "--tenant-id"); words.end() - option >= 2) {  // behind the branch
+    target.tenant_id = option[1];
+    words.erase(option, option + 2);
+  }
   if (!words.empty() && words.front() == "--") words.erase(words.begin());
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Endpoint endpoint, running_endpoint_for(cluster, target));

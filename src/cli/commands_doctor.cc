@@ -111,6 +111,8 @@ void examine_data(const Cluster& cluster, Findings& found) {
 }
 
 void examine_endpoint(const Cluster& cluster, const Endpoint& endpoint, Findings& found) {
+  if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
+    return found.problem(fmt::format("endpoint {0} has no branch any more: 'helium endpoint stop {0} --destroy'", endpoint.name));
   const ComputeState state = compute_state(cluster, endpoint);
   const std::string text = fmt::format("endpoint {} is {}", endpoint.name, describe_state(cluster, endpoint, state));
   if (state == ComputeState::kStopped || state == ComputeState::kFenced) {

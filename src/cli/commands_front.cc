@@ -67,13 +67,18 @@ void add_key_commands(CommandLine& line) {
 }
 
 Status branch_and_start(BranchOptions options, bool starts) {
+  const std::string& name = options.branch_name;
+  if (name == "list" || name == "ls" || name == "create" || name == "delete") {
+    return fail(ErrorCode::kInvalid, fmt::format("that would make a branch called '{}': 'helium timeline list' and 'helium timeline "
+                                                 "delete NAME' may be what you want", name));
+  }
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
-  const std::string& name = options.branch_name;
   if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = default_branch(*tenant).branch_name;
-  if (starts && find_endpoint(cluster, name))
-    return fail(ErrorCode::kExists,
-                fmt::format("endpoint '{0}' exists already: choose another name, or 'helium endpoint start {0}'", name));
+  if (const Result<Endpoint> taken = find_endpoint(cluster, name); starts && taken) {
+    return fail(ErrorCode::kExists, fmt::format("endpoint '{0}' exists already, in tenant {1}: choose another name, or 'helium endpoint start {0}'",
+                                                name, to_string(taken->tenant)));
+  }
   HELIUM_TRY(branch_timeline(cluster, options));
   if (!starts) return {};
   HELIUM_TRY(create_endpoint(cluster, {.name = name, .tenant_id = options.tenant_id, .branch_name = name}));
@@ -98,7 +103,8 @@ Status back_up_state(const std::filesystem::path& file) {
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
     return fail(ErrorCode::kExists, fmt::format("'{}' exists: choose another name", file.string()));
   HELIUM_ASSIGN(const Bytes image, cluster.state().image());
-  HELIUM_TRY(write_durable(std::filesystem::absolute(file), image));
+  if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
+    return fail(written.error().code, written.error().message + ": name a file in a folder that you may write to");
   say("Copied the state to '{}': keep it with config.json and keys/ of '{}'", file.string(), cluster.shown());
   return {};
 }

@@ -29,7 +29,9 @@ json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
   const ComputeState state = compute_state(cluster, endpoint);
   const json told = json::parse(state == ComputeState::kRunning ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);
   const json::json_pointer lag(endpoint.writes() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
+  const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   return {{"name", endpoint.name},
+          {"project", tenant && !tenant->project.name.empty() ? tenant->project.name : to_string(endpoint.tenant).substr(0, 8)},
           {"id", endpoint.id()},
           {"tenant_id", to_string(endpoint.tenant)},
           {"branch_name", endpoint.branch_name},
@@ -94,8 +96,8 @@ Status cluster_status(bool as_json) {
       format_size(number_field(page["disk"], "total_bytes")));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "TROUBLE"}, {"id", "name", "branches", "trouble"});
-  print_overview_table(page["endpoints"], {"ENDPOINT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
-                       {"name", "branch_name", "mode", "address", "lag_bytes", "status"});
+  print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
+                       {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
   return {};
 }

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/file.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstdlib>
@@ -53,6 +54,8 @@ Result<Cluster> Cluster::at_default_place() {
   fs::path folder = fs::absolute(shown, error).lexically_normal();
   if (error) return fail(ErrorCode::kIo, fmt::format("find '{}': {}", shown, error.message()));
   if (!folder.has_filename()) folder = folder.parent_path();  // "dir/" is "dir"
+  if (::access((folder / "config.json").c_str(), F_OK) != 0 && errno == EACCES)
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is another user's: run helium as its owner, perhaps with sudo", shown));
   return Cluster(std::move(folder), std::move(shown));
 }
 

@@ -91,7 +91,8 @@ json parse_body(std::string_view text) {
 }
 
 std::string rfc3339(UnixMillis time) {
-  return format_timestamp(Timestamp(std::chrono::milliseconds(time))).substr(0, 23).replace(10, 1, "T") + "Z";
+  const std::string whole = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
+  return fmt::format("{}T{}.{:03}Z", whole.substr(0, 10), whole.substr(11, 8), time % 1000);
 }
 
 }  // namespace helium::control_api

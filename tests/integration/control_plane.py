@@ -1,5 +1,6 @@
 """A cluster with helium_control, and a client that checks each answer of the API against Neon's published OpenAPI description."""
 
+import datetime
 import functools
 import http.client
 import json
@@ -33,7 +34,9 @@ def validator(method, template, status):
     answer = answers["default" if status >= 400 else str(status)]
     if "$ref" in answer:
         answer = description()["components"]["responses"][answer["$ref"].split("/")[-1]]
-    return jsonschema.Draft4Validator(answer["content"]["application/json"]["schema"], jsonschema.RefResolver("", description()))
+    formats = jsonschema.FormatChecker(())
+    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
+    return jsonschema.Draft4Validator(answer["content"]["application/json"]["schema"], jsonschema.RefResolver("", description()), formats)
 
 
 def check_answer(method, path, status, body):

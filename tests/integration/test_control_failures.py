@@ -147,10 +147,13 @@ def test_a_copy_of_the_state_brings_names_and_keys_back(make_cluster_of, folder)
     assert (folder / "copy").stat().st_mode & 0o777 == 0o600
     assert "exists" in cluster.refused("control", "backup", str(cluster.repo / "control.db"))
     dev.sql("CREATE TABLE t AS SELECT 2")
+    later = dev.child()
     cluster.stop()
     for path in cluster.repo.glob("control.db*"):
         path.unlink()
     (folder / "copy").rename(cluster.repo / "control.db")
+    assert f"endpoint stop {later.endpoint_id} --destroy" in cluster.run("doctor", check=False).stdout
+    cluster.helium("endpoint", "stop", later.endpoint_id, "--destroy")
     cluster.start()
     assert dev.get()["name"] == "dev" and dev.sql("TABLE t") == 2
 

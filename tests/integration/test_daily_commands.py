@@ -39,6 +39,8 @@ def test_psql_and_the_connection_string_bring_an_endpoint_up(served):
         session.execute("DELETE FROM t")
     assert [served.helium("psql", branch, "-XAt", "-c", "TABLE t") for branch in ("main", "start")] == ["42\n", ""]
     assert served.run("psql", "main", "--", "-Xc", "nonsense", check=False).returncode == 1
+    assert served.helium("psql", "main", "--tenant-id", served.tenant_id, "-XAtc", "TABLE t") == "42\n"
+    assert "timeline list" in served.refused("branch", "list")
     assert "nosuch" in served.refused("psql", "nosuch") and "empty" in served.refused("psql", "")
 
 
@@ -77,7 +79,18 @@ def test_bash_completes_commands_options_and_names(served):
     assert completions("helium doc") == ["doctor"]
     assert completions("helium endpoint start x --take") == ["--take-over"]
     assert completions("helium psql ma") == completions("helium endpoint create x --branch-name m") == ["main"]
+    assert completions("helium branch x --from m") == ["main"]
     assert completions("helium init --pg-distrib-dir ") == []
+
+
+def test_another_users_cluster_is_refused_with_a_sentence(folder):
+    if os.geteuid() != 0:
+        pytest.skip("needs two users")
+    (folder / ".helium").mkdir(0o700)
+    program = shutil.copy(BIN / "helium", folder)
+    for command in ("status", "doctor"):
+        result = subprocess.run([program, command], cwd=folder, user="nobody", capture_output=True, text=True, env={})
+        assert result.returncode == 1 and "another user's" in result.stderr
 
 
 def test_the_unit_is_one_for_systemd_and_replaces_no_other(served, folder):

@@ -7,7 +7,7 @@ import subprocess
 import psycopg
 import pytest
 
-from control_plane import node_modules
+from control_plane import Branch, node_modules
 
 
 @pytest.fixture
@@ -53,6 +53,42 @@ def test_the_sdk_makes_a_branch_and_the_command_line_wakes_it(node, main):
     assert seen["reset"]["parent_id"] == seen["parent"]["id"] == main.id
     uri = client(node, "neon")(f"connection-string sdk --project-id {main.project_id}")
     assert "channel_binding=require" in uri and value(uri, "TABLE t") == value(seen["connectionString"], "TABLE t") == 1
+
+
+def test_the_calls_of_the_create_branch_action(node, main):
+    """By the library that it uses. It puts its connection strings together from the endpoint's host."""
+    seen = node("-e", """(async projectId => {
+        const api = require("@neondatabase/api-client").createApiClient({ apiKey: process.env.NEON_API_KEY, baseURL: process.env.NEON_API_HOST });
+        const named = async search => (await api.listProjectBranches({ projectId, search, limit: 10000 })).data.branches;
+        const [parent] = await named("main");
+        await api.createProjectBranch(projectId, { branch: { name: "preview/pr-7", parent_id: parent.id }, annotation_value: { "github-pr-number": "7" },
+                                                   endpoints: [{ type: "read_write", suspend_timeout_seconds: 0 }] });
+        const [{ id }] = await named("preview/pr-7");
+        await api.getProjectBranchDatabase(projectId, id, "neondb");
+        await api.getProjectBranchRole(projectId, id, "neondb_owner");
+        console.log(JSON.stringify({ ...(await api.listProjectBranchEndpoints(projectId, id)).data.endpoints[0],
+                                     ...(await api.getProjectBranchRolePassword(projectId, id, "neondb_owner")).data }));
+        })(process.argv[1])""", main.project_id, cwd=node_modules().parent)
+    for host in (seen["host"], seen["host"].replace(seen["id"], seen["id"] + "-pooler")):
+        assert value(f"postgresql://neondb_owner:{seen['password']}@{host}/neondb?sslmode=require", "TABLE t") == 1
+
+
+def test_the_calls_of_branchbench(api):
+    """A commit of its is an LSN, from which it branches, and to which it resets."""
+    size = {"autoscaling_limit_min_cu": 2.0, "autoscaling_limit_max_cu": 2.0, "suspend_timeout_seconds": -1}
+    root = api.project(name="project_macro_1", region_id="aws-us-east-1", history_retention_seconds=172800, default_endpoint_settings=size)
+    root.sql("CREATE TABLE t AS SELECT 1 AS x")
+    commit = root.sql("SELECT pg_current_wal_flush_lsn()::text")
+    root.sql("UPDATE t SET x = 2")
+    child = Branch(api, api("POST", f"{root.project}/branches", root.order(parent_lsn=commit) | {"endpoints": [size | {"type": "read_write"}]}))
+    child.uri = api("GET", f"{root.project}/connection_uri?branch_id={child.id}&database_name=neondb&role_name=neondb_owner&pooled=false")["uri"]
+    assert child.sql("TABLE t") == 1
+    api("POST", f"{child.endpoint}/suspend")
+    api("DELETE", child.path)
+    api("POST", f"{root.path}/restore", {"source_branch_id": root.id, "source_lsn": commit, "preserve_under_name": "backup"})
+    assert root.sql("TABLE t") == 1 and root.get()["logical_size"] > 0
+    assert root.project_id in [each["id"] for each in api("GET", "/projects?limit=100")["projects"]]
+    api("DELETE", root.project)
 
 
 @pytest.mark.long
