@@ -160,6 +160,9 @@ def test_pgaudit(start):
 
 def test_wal2json(start):
     endpoint = start(None, {"wal_level": "logical"})
+    if endpoint.value("SELECT current_setting('output_plugin_libraries', true)"):  # later minor versions have a list
+        endpoint.settings["output_plugin_libraries"] = "wal2json"
+        endpoint.lose()
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'wal2json')")
     endpoint.sql("INSERT INTO t VALUES (1); SELECT pg_switch_wal()")
