@@ -1,6 +1,7 @@
 // Roles, databases, connection strings and schemas. Reading wakes no endpoint; a change does.
 #include "cluster/names.h"
 #include "control/effects.h"
+#include "control/points_in_time.h"
 #include "control_api/views.h"
 #include "io/pg_distribution.h"
 #include "wire/proxy_link.h"
@@ -163,13 +164,23 @@ std::string without_restrict_key(std::string dump) {
   return dump;
 }
 
+// The endpoint's name: the primary's, or that of a point in time.
+std::string wake_for_schema(Call& call) {
+  const Input lsn = call.query["lsn"], time = call.query["timestamp"];
+  if (lsn && time) lsn.reject("excludes a timestamp");
+  time.time();
+  if (!lsn.text().empty() || time)
+    return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
+  const std::string name = call.primary_of(call.branch()).name;
+  must(wake_endpoint(call.cluster, name));
+  return name;
+}
+
 // By that version's pg_dump, over the endpoint's own socket. A dump may hold the passwords of foreign servers.
 json dump_schema(Call& call) {
   const std::string database = call.query["db_name"].required().text();
   call.query["format"].one_of({"sql"});
-  for (const char* name : {"lsn", "timestamp"}) call.query[name].unsupported();
-  const std::string name = call.primary_of(call.branch()).name;
-  must(wake_endpoint(call.cluster, name));
+  const std::string name = wake_for_schema(call);
   const Endpoint endpoint = must(find_endpoint(call.cluster, name));
   const auto program = must(find_pg_bin_dir(call.cluster.config.pg_distrib_dir, endpoint.pg_version)) / "pg_dump";
   if (!std::filesystem::exists(program))

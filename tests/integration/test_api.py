@@ -167,6 +167,19 @@ def test_roles_and_databases_of_any_name_and_no_password_in_any_file(api, main):
     api("DELETE", dev.path)
 
 
+def test_the_schema_of_an_earlier_moment(api, main):
+    dev = main.child()
+    dev.sql("CREATE TABLE early ()")
+    moments = [f"lsn={dev.sql('SELECT pg_current_wal_flush_lsn()::text')}", f"timestamp={in_seconds(0.001)}"]
+    dev.sql("SELECT pg_sleep(0.01)")
+    dev.sql("CREATE TABLE late ()")
+    for moment in moments:
+        dump = api("GET", f"{dev.path}/schema?db_name=neondb&{moment}")["sql"]
+        assert "public.early" in dump and "public.late" not in dump
+    api.refused(400, "GET", f"{dev.path}/schema?db_name=neondb&{'&'.join(moments)}")
+    api("DELETE", dev.path)
+
+
 def test_a_name_that_is_no_utf8_stands_in_nobodys_way(api, main):
     dev = main.child()
     dev.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")

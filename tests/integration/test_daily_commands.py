@@ -1,5 +1,6 @@
 """Goal: what docs/service.md says. Method: one cluster, made and run by a container's first process."""
 
+import json
 import os
 import pty
 import shutil
@@ -39,7 +40,8 @@ def test_psql_and_the_connection_string_bring_an_endpoint_up(served):
         session.execute("DELETE FROM t")
     assert [served.helium("psql", branch, "-XAt", "-c", "TABLE t") for branch in ("main", "start")] == ["42\n", ""]
     assert served.run("psql", "main", "--", "-Xc", "nonsense", check=False).returncode == 1
-    assert served.helium("psql", "main", "--tenant-id", served.tenant_id, "-XAtc", "TABLE t") == "42\n"
+    tenant = json.loads(served.helium("status", "--json"))["projects"][0]["id"]
+    assert served.helium("psql", "main", "--tenant-id", tenant, "-XAtc", "TABLE t") == "42\n"
     assert "timeline list" in served.refused("branch", "list")
     assert "nosuch" in served.refused("psql", "nosuch") and "empty" in served.refused("psql", "")
 
