@@ -177,20 +177,21 @@ Status Timeline::open_locked() {
   {
     const std::lock_guard lock(state_mutex_);
     if (!recovered_) acceptor_ = Acceptor(control_.safekeeper_id, control_.acceptor, storage->record_end(), environment_.term_step);
-    // A write that failed may have left a whole record behind what was closed. It is of this log: it counts from now on.
-    if (storage->record_end() > acceptor_.flush_lsn()) {
-      acceptor_ = Acceptor(control_.safekeeper_id, acceptor_.state(), storage->record_end(), environment_.term_step);
-    }
     state = acceptor_.state();
   }
+  // A write that failed may have left a whole record behind what was closed. It is of this log, and counts once the control file
+  // no longer says where WAL ends: or the next start would take that back.
+  const Lsn flush_lsn = std::max(storage->record_end(), acceptor_.flush_lsn());
   if (control.evicted || control.clean_close) {
-    HELIUM_TRY(write_control(state, acceptor_.flush_lsn(), storage->verify_lsn(), [&](ControlFile& next) {
+    HELIUM_TRY(write_control(state, flush_lsn, storage->verify_lsn(), [&](ControlFile& next) {
       if (control.evicted) next.local_start_lsn = local_start_of(control.flushed_lsn, control.acceptor.start_lsn);
       next.evicted = false;
       next.partial_object.clear();
       next.clean_close = false;
     }));
   }
+  if (const std::lock_guard lock(state_mutex_); flush_lsn > acceptor_.flush_lsn())
+    acceptor_ = Acceptor(control_.safekeeper_id, acceptor_.state(), flush_lsn, environment_.term_step);
   storage_ = std::move(storage);
   ++openings_;
   recovered_ = true;
