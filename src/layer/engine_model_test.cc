@@ -52,6 +52,9 @@ class EngineModel : public ::testing::Test {
 TEST_F(EngineModel, SchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 10 : 1000, 120); }
 TEST_F(EngineModel, LongSchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 200 : 10'000, 600); }
 
+// The first upload of a timeline was cut short, and its disk lost: no deletion reached those layers.
+TEST_F(EngineModel, SchedulesThatOnceFailedKeepWhatWasPromised) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
+
 TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
   for (uint64_t seed = 1; seed < 1000; ++seed) {  // the first that has all kinds of work

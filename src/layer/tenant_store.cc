@@ -202,7 +202,8 @@ Status TenantStore::remove(const TimelineId& id) {
   if (member && member->store) HELIUM_TRY(check_no_promotion(id));  // a broken one holds that up
   {
     const std::lock_guard lock(mutex_);
-    if (tombstones_.contains(id) && !member) removals_[id];
+    const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
+    if (has_remains && !member) removals_[id];
     if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
     for (const auto& [other_id, other] : members_) {
       if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.hides_point || member->hides_point))) continue;

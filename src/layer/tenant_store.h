@@ -108,6 +108,7 @@ class TenantStore {
   mutable std::mutex mutex_;  // guards what follows; never held over a disk
   std::map<TimelineId, Member> members_;
   std::set<TimelineId> being_created_, tombstones_, promotions_;
+  std::set<TimelineId> without_index_;  // the store had only layers of them: these stay until the timeline is deleted
   std::map<TimelineId, std::optional<TimelineId>> removals_;  // with the ancestor that holds a point for it
 };
 

@@ -96,7 +96,11 @@ Status TenantStore::catch_up(const Listing& listing) {
     const std::optional<Member> here = find(id);
     const bool is_ours = here && here->store && there.newest().generation == options_.remote->generation();
     if (removals_.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
-    if (there.indexes.empty()) continue;  // a creation that did not end, or the first upload of another disk, which may come back
+    if (there.indexes.empty()) {  // a creation that did not end, or the first upload of another disk, which may come back
+      const std::lock_guard lock(mutex_);
+      without_index_.insert(id);
+      continue;
+    }
     if (there.is_deleted()) {
       if (here || there.indexes.size() > 1 || !there.layers.empty()) deleted.push_back(id);
       must_load |= here.has_value();
