@@ -472,8 +472,10 @@ bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint) {
 
 void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
   constexpr uintmax_t kLeastBytes = 64 << 10;
-  const fs::path kept = cluster.endpoint_files(endpoint.name).folder / "kept_cache";
+  const fs::path folder = cluster.endpoint_files(endpoint.name).folder, kept = folder / "kept_cache";
   std::error_code error;
+  // That of a life which was killed, with its reserve: the agent would remove it, but needs a pid file first.
+  if (fs::space(folder, error).available < kLeastBytes && !error) fs::remove_all(folder / "cache", error);
   if (fs::space(kept, error).available >= kLeastBytes || error) return;
   fs::remove_all(kept, error);
   if (!error) say("the disk is full: the kept cache of endpoint {} goes, and unlogged tables start empty", endpoint.name);

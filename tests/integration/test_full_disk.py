@@ -134,6 +134,9 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
             os.kill(pid, signal.SIGKILL)
     if agent:
         wait_until(lambda: not pid_alive(agent[0]), 30, "the end of the agent")
+        with contextlib.suppress(OSError), other.open("ab", buffering=0) as file:
+            while file.write(bytes(1024)):  # what it had taken back, or given
+                pass
         endpoint.start()
 
     def answers():
