@@ -31,6 +31,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     refusal = cluster.refused("endpoint", "start", "second")
     assert "endpoint 'first' serves branch 'main'" in refusal and "--take-over" in refusal, refusal
     session.execute("INSERT INTO t VALUES ('first', 1)")
+    first.sql("CREATE TABLE durable ()")  # and with it what came before
     assert "Endpoint 'first' was ended: 'second' took branch 'main' over" in second.start(take_over=True)
     for pid in postgres:
         wait_until(lambda: not pid_alive(pid), 3, f"the end of the first endpoint's process {pid}")
