@@ -141,6 +141,7 @@ void CacheKeeper::keep_house(Clock::time_point now) {
     evictor_.count();
     count_at_ = began + kPausePerCount * (Clock::now() - began);
   }
+  if (arena_.percent_used() >= 90) evictor_.fold();  // in a full one nothing comes, so nothing leaves, and it would never be due
   tell_log();
 }
 

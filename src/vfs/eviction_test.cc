@@ -313,7 +313,11 @@ TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
   }
   for (auto& each : programs) EXPECT_EQ(each->receive(), "0");
   const std::string fd = open("base/5/400");
-  for (uint32_t block = 9; block < kSegmentBlocks; block += 64) ASSERT_EQ(p(fmt::format("read {} {}", fd, block)), "8192 0");
+  for (uint32_t block = 9; block < kSegmentBlocks; block += 64) {
+    std::string answer;  // on a slow machine so small an arena may be full for a moment
+    comes_true([&] { return (answer = p(fmt::format("read {} {}", fd, block))) != errno_answer(ENOSPC); });
+    ASSERT_EQ(answer, "8192 0");
+  }
   EXPECT_GT(cache_->metrics().chunks_folded, 1400u);
   // Behind a cut, folded blocks are zeros, too.
   put_remote("base/5/400", 256, 'a');

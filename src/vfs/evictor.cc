@@ -144,7 +144,10 @@ void Evictor::fold_if_due() {
   constexpr uint64_t kFewestEvicted = 1 << 16;
   const uint64_t due =
       arena_.percent_used() < 50 ? std::max(uint64_t{2} * file_.size(), kFewestEvicted) : arena_.header().unit_count / 16;
-  if (evicted_.load() < folded_at_evicted_.load() + due) return;
+  if (evicted_.load() >= folded_at_evicted_.load() + due) fold();
+}
+
+void Evictor::fold() {
   chunks_folded_ += fold_chunks(arena_, residues_);
   folded_at_evicted_.store(evicted_.load());
 }

@@ -43,6 +43,7 @@ class Evictor {
   void count();           // a turn that takes nothing
 
   // --- from the keeper ---
+  void fold();
   void fold_if_due();  // chunk_folding.h; in an arena that is nearly full, evict() does not wait for the keeper
   void advance(const Horizon& horizon);
   // Whether a block was met since the last question that a later horizon might let go.
