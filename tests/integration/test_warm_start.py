@@ -43,14 +43,18 @@ def unlogged_lsn(endpoint):
     return struct.unpack_from("<Q", (endpoint.folder / "pgdata/global/pg_control").read_bytes(), 128)[0]
 
 
-def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
-    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
-    endpoint = with_tables(cluster, shared_preload_libraries=library)
-    endpoint.stop()
+def fail_to_start_without(cluster, library):
     cluster.expect_log("PostgreSQL ended")
     os.rename(library, library + ".away")
     assert cluster.run("endpoint", "start", "main", check=False).returncode == 1
     os.rename(library + ".away", library)
+
+
+def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
+    library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
+    endpoint = with_tables(cluster, shared_preload_libraries=library)
+    endpoint.stop()
+    fail_to_start_without(cluster, library)
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM u") == 1 and reads_locally(endpoint)
 
@@ -64,10 +68,7 @@ def test_a_start_that_postgres_refuses_leaves_no_gap_in_the_archive(cluster):
     endpoint.sql("CREATE TABLE t ()")
     first = endpoint.value("SELECT pg_walfile_name(pg_switch_wal())")
     endpoint.stop()
-    cluster.expect_log("PostgreSQL ended")
-    os.rename(library, library + ".away")
-    assert cluster.run("endpoint", "start", "main", check=False).returncode == 1
-    os.rename(library + ".away", library)
+    fail_to_start_without(cluster, library)
     endpoint.start()
     assert (endpoint.folder / f"pgdata/pg_wal/archive_status/{first}.ready").exists()
 
