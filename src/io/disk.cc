@@ -54,6 +54,14 @@ class RealOpenFile : public OpenFile {
   Status read_at(uint64_t offset, MutableByteView to) const override { return pread_exact(fd_, to, offset); }
   Status write_at(uint64_t offset, ByteView bytes) override { return pwrite_all(fd_, bytes, offset); }
   void sync() override { fdatasync_or_die(fd_, path_.string()); }
+  uint64_t data_end() const override {
+    for (off_t end = 0;;) {
+      const off_t data = ::lseek(fd_.get(), end, SEEK_DATA);
+      if (data < 0) return errno == ENXIO ? static_cast<uint64_t>(end) : UINT64_MAX;
+      end = ::lseek(fd_.get(), data, SEEK_HOLE);
+      if (end <= data) return UINT64_MAX;
+    }
+  }
 
  private:
   Fd fd_;

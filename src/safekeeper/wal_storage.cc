@@ -28,7 +28,8 @@ const Bytes& zero_chunk() {
 
 // The end of the last byte in [from, end) of the file that is not zero; `from` if all are.
 Result<uint64_t> last_nonzero(const OpenFile& file, uint64_t from, uint64_t end) {
-  Bytes chunk(kChunk);
+  end = std::clamp(file.data_end(), from, end);
+  Bytes chunk(std::min<uint64_t>(kChunk, end - from));
   for (uint64_t hi = end; hi > from;) {
     const uint64_t lo = std::max<uint64_t>(from, hi > kChunk ? hi - kChunk : 0);
     const MutableByteView part(chunk.data(), hi - lo);

@@ -6,6 +6,7 @@
 
 #include <sys/stat.h>
 
+#include <fstream>
 #include <random>
 
 #include "io/durable_file.h"
@@ -391,6 +392,27 @@ TEST(WalStorage, SevenBranchesWithAFewKilobytesTakeLittleOfTheDisk) {
     EXPECT_EQ(open(folder, start, start)->record_end(), maker.end()) << to_string(start);
   }
   EXPECT_LT(all, 1024u * 1024);
+}
+
+TEST(WalStorage, TheLookForATailReadsNoHolesAndMissesNothingBetweenThem) {
+  const auto bytes_read = [] {
+    std::string name;
+    uint64_t bytes = 0;
+    std::ifstream("/proc/thread-self/io") >> name >> bytes;
+    return bytes;
+  };
+  test::TempFolder folder;
+  create(folder);
+  auto storage = open(folder);
+  const uint64_t before = bytes_read();
+  ASSERT_TRUE(storage->erase_tail());
+  EXPECT_LT(bytes_read() - before, 4u << 20);
+
+  const Bytes clean = segment(folder, 1);
+  const auto file = real_disk()->open_file(segment_path(folder.path(), 1), Disk::Access::kReadWrite).value();
+  for (const uint64_t offset : {5u << 20, 13u << 20}) ASSERT_TRUE(file->write_at(offset + 100, as_bytes("not synced")));
+  ASSERT_TRUE(open(folder)->erase_tail());
+  EXPECT_TRUE(as_text(segment(folder, 1)) == as_text(clean));
 }
 
 TEST(WalStorage, ABulkLoadWritesNoZerosAheadOfItself) {
