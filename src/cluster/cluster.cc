@@ -71,6 +71,7 @@ Result<Cluster> Cluster::open() {
 }
 
 Result<ClusterLock> Cluster::take_lock() const {
+  is_untouched_ = false;
   HELIUM_ASSIGN(Fd lock, open_file(folder_ / "lock", O_CREAT | O_RDWR));
   std::error_code ignored;
   fs::permissions(folder_, fs::perms::owner_all, ignored);  // earlier releases left it open to everybody
@@ -94,7 +95,28 @@ Result<ClusterLock> Cluster::take_lock() const {
   return ClusterLock{std::move(turn), std::move(lock)};
 }
 
-Status Cluster::load() {
+Status Cluster::update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& then) {
+  const bool was_untouched = is_untouched_;
+  HELIUM_ASSIGN(const ClusterLock lock, take_lock());
+  HELIUM_TRY(read(was_untouched));
+  HELIUM_TRY(change(config));
+  const Status stored = store();
+  if (then) then(stored);
+  is_untouched_ = stored.has_value();
+  return stored;
+}
+
+Status Cluster::load() { return read(false); }
+
+Status Cluster::refresh() {
+  HELIUM_TRY(read(is_untouched_));
+  is_untouched_ = true;
+  return {};
+}
+
+Status Cluster::read(bool is_untouched) {
+  is_untouched_ = false;
+  is_untouched &= !has_earlier_format();  // its tenants were added to those of state_
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
   if (text != file_text_ || text.empty()) {
     Result<ClusterConfig> decoded = decode_config(text);
@@ -107,7 +129,7 @@ Status Cluster::load() {
   std::vector<TenantConfig> room = std::move(config.tenants);  // copying into it allocates next to nothing
   config = in_file_;
   config.tenants = std::move(room);
-  HELIUM_TRY(state_->load(config));
+  HELIUM_TRY(state_->load(config, is_untouched));
   if (has_earlier_format()) import_tenants(in_file_, config);
   for (const TenantConfig& tenant : config.tenants) {
     for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})

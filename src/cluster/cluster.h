@@ -6,6 +6,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -38,20 +39,17 @@ class Cluster {
   bool exists() const { return std::filesystem::exists(config_file()); }
 
   // Makes the change under the cluster's lock, on what is on disk at that moment, and stores it durably. Whatever
-  // `change` returns as an error leaves the file as it was.
-  template <typename Change>
-  Status update(Change change) {
-    HELIUM_ASSIGN(const ClusterLock lock, take_lock());
-    HELIUM_TRY(load());
-    HELIUM_TRY(change(config));
-    return store();
-  }
+  // `change` returns as an error leaves the file as it was. `then` hears how storing went, still under the lock.
+  Status update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& then = {});
   // Held until the result is destroyed. kTimeout when another command keeps it.
   Result<ClusterLock> take_lock() const;
   // Writes what has changed of `config` since load(), and what was staged, without taking the lock. Tenants and branches that are
   // new get their ids and times.
   Status store();
   Status load();
+  // The same for who does not hold the lock, in a time that does not grow with the number of branches. It counts on a rule:
+  // tenants in `config` are changed only under the lock.
+  Status refresh();
   bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }  // until the next store()
   // Of a cluster that was loaded or stored.
   StateStore& state() const { return *state_; }
@@ -82,6 +80,7 @@ class Cluster {
 
   std::filesystem::path config_file() const { return folder_ / "config.json"; }
   Status open_state(bool may_create);
+  Status read(bool is_untouched);
 
   std::filesystem::path folder_;
   std::string shown_;
@@ -89,6 +88,7 @@ class Cluster {
   ClusterConfig in_file_;
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
+  mutable bool is_untouched_ = false;  // the tenants of `config` are those that state_ has read or written last
 };
 
 // A program that was built beside this one. kNotFound says how to build it.

@@ -47,10 +47,19 @@ Status pair_up(const std::vector<T>& before, const std::vector<T>& after, Act ac
   return {};
 }
 
-void copy_state(const ClusterConfig& from, ClusterConfig& to) {
-  to.tenants = from.tenants;
+// `differences`: all by which the two differ, if that is known. Mostly one timeline of thousands is new or has changed.
+void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optional<StateChanges>& differences) {
   to.default_tenant = from.default_tenant;
   to.deletions = from.deletions;
+  const auto is_removal = [](const StateChanges::Timeline& each) { return !each.after; };
+  if (!differences || !differences->tenants.empty() || std::ranges::any_of(differences->timelines, is_removal)) {
+    to.tenants = from.tenants;
+    return;
+  }
+  for (const auto& [tenant, before, after] : differences->timelines) {
+    if (before) *to.find_timeline({tenant, after->id}) = *after;
+    else to.find_tenant(tenant)->timelines.push_back(*after);
+  }
 }
 
 }  // namespace
@@ -82,13 +91,15 @@ Status StateStore::create_tables() {
   return {};
 }
 
-Status StateStore::load(ClusterConfig& config) {
-  HELIUM_TRY(db_.transaction(false, [this] { return read_changes(); }));
-  copy_state(stored_, config);
+Status StateStore::load(ClusterConfig& config, bool is_untouched) {
+  std::optional<StateChanges> changes;
+  HELIUM_TRY(db_.transaction(false, [&] { return read_changes(changes); }));
+  if (!is_untouched) changes.reset();
+  copy_state(stored_, config, changes);
   return {};
 }
 
-Status StateStore::read_changes() {
+Status StateStore::read_changes(std::optional<StateChanges>& changes) {
   std::string damage;
   int64_t newest = 0, known = std::exchange(revision_, 0);
   HELIUM_TRY(db_.run("SELECT * FROM cluster", {}, [&](SqlRow row) {
@@ -104,6 +115,7 @@ Status StateStore::read_changes() {
     column("tenant", id);
     TenantConfig* tenant = stored_.find_tenant(id);
     visit_columns(tenant != nullptr ? *tenant : stored_.tenants.emplace_back(), column);
+    if (changes) changes->tenants.push_back(id);
   };
   const auto read_timeline = [&](SqlRow row) {
     ColumnReader column(row, damage);
@@ -111,11 +123,13 @@ Status StateStore::read_changes() {
     TenantConfig* tenant = stored_.find_tenant(id);
     TimelineConfig read;
     visit_columns(read, column);
-    if (tenant == nullptr) damage = "tenant";
-    else if (TimelineConfig* old = known == 0 ? nullptr : tenant->find_timeline(read.id)) *old = std::move(read);
-    else tenant->timelines.push_back(std::move(read));
+    if (tenant == nullptr) return void(damage = "tenant");
+    TimelineConfig* old = changes ? tenant->find_timeline(read.id) : nullptr;
+    if (changes) changes->timelines.push_back({id, old ? std::optional(*old) : std::nullopt, read});
+    (old ? *old : tenant->timelines.emplace_back()) = std::move(read);
   };
   if (known == 0) stored_.tenants.clear();
+  else changes.emplace();
   if (known != newest) {
     HELIUM_TRY(db_.run(kTenants.select, {known}, read_tenant));
     HELIUM_TRY(db_.run(kTimelines.select, {known}, read_timeline));
@@ -135,20 +149,8 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, const std::v
     return write_changes(config, changes);
   }));
   ++revision_;
-  catch_up(config, changes);
+  copy_state(config, stored_, changes);
   return changes;
-}
-
-// Mostly one timeline of thousands is new or has changed, and the cluster's lock is held.
-void StateStore::catch_up(const ClusterConfig& config, const StateChanges& changes) {
-  const auto is_removal = [](const StateChanges::Timeline& each) { return !each.after; };
-  if (!changes.tenants.empty() || std::ranges::any_of(changes.timelines, is_removal)) return copy_state(config, stored_);
-  for (const auto& [tenant, before, after] : changes.timelines) {
-    if (before) *stored_.find_timeline({tenant, after->id}) = *after;
-    else stored_.find_tenant(tenant)->timelines.push_back(*after);
-  }
-  stored_.default_tenant = config.default_tenant;
-  stored_.deletions = config.deletions;
 }
 
 Status StateStore::write_changes(const ClusterConfig& config, StateChanges& changes) {

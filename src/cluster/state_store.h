@@ -37,8 +37,9 @@ class StateStore {
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const { return db_.can_write(); }
 
-  // Tenants, the default one and deletions.
-  Status load(ClusterConfig& config);
+  // Tenants, the default one and deletions. `is_untouched`: the tenants of `config` are as the last load() or store() left them,
+  // so only what others have changed is copied.
+  Status load(ClusterConfig& config, bool is_untouched = false);
   // The same, with `documents`, in one commit. kExists when somebody has stored since load().
   Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
 
@@ -56,9 +57,8 @@ class StateStore {
 
  private:
   Status create_tables();
-  Status read_changes();
+  Status read_changes(std::optional<StateChanges>& changes);  // none: all was read anew
   Status write_changes(const ClusterConfig& config, StateChanges& changes);
-  void catch_up(const ClusterConfig& config, const StateChanges& changes);
   Status write_documents(const std::vector<Document>& documents);
   Result<std::vector<Document>> select(const std::string& condition, const std::vector<SqlValue>& values);
 

@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
+#include <random>
 
 #include "cluster/cluster.h"
 #include "io/durable_file.h"
@@ -69,6 +70,37 @@ TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
     ASSERT_TRUE(reader.load());
     EXPECT_EQ(reader.config, writer.config);
     EXPECT_EQ(Cluster::open()->config, writer.config);
+  }
+}
+
+TEST_F(StateTest, WhoCopiesOnlyWhatHasChangedSeesWhatANewcomerSees) {
+  stored_cluster();
+  std::array clusters{Cluster::open().value(), Cluster::open().value(), Cluster::open().value()};
+  std::mt19937 random(1);
+  const auto change = [&](ClusterConfig& config) {
+    std::vector<TimelineConfig>& timelines = config.tenants[random() % config.tenants.size()].timelines;
+    switch (const size_t some = random() % timelines.size(); random() % 8) {
+      case 0: config.tenants.push_back({random_id<TenantId>(), {full_timeline()}}); break;
+      case 1: ++config.tenants.back().project.updated_at; break;
+      case 2: timelines.erase(timelines.begin() + std::max<size_t>(some, 1), timelines.end()); break;
+      case 3:
+      case 4: timelines.push_back(full_timeline()); break;
+      default: ++timelines[some].generation;
+    }
+    return random() % 4 == 0 ? Status(fail(ErrorCode::kInvalid, "refused half way")) : Status();
+  };
+  for (int step = 0; step < 150; ++step) {
+    Cluster& one = clusters[random() % clusters.size()];
+    if (random() % 4 > 0) {
+      (void)one.update(change);
+    } else {
+      const ClusterLock lock = one.take_lock().value();
+      ASSERT_TRUE(one.load() && (!change(one.config) || one.store()));
+      (void)change(one.config);  // and never stored
+    }
+    Cluster& other = clusters[random() % clusters.size()];
+    ASSERT_TRUE(other.refresh());
+    ASSERT_EQ(other.config, Cluster::open()->config) << step;
   }
 }
 

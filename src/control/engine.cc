@@ -33,7 +33,7 @@ Result<std::shared_ptr<Cluster>> Engine::borrow_cluster() {
     HELIUM_ASSIGN(Cluster fresh, Cluster::at_default_place());
     cluster = std::make_unique<Cluster>(std::move(fresh));
   }
-  HELIUM_TRY(cluster->load());
+  HELIUM_TRY(cluster->refresh());
   return std::shared_ptr<Cluster>(cluster.release(), [this](Cluster* used) {
     std::unique_ptr<Cluster> back(used);
     if (const std::lock_guard lock(mutex_); idle_clusters_.size() < kIdleClustersMax) idle_clusters_.push_back(std::move(back));
@@ -42,20 +42,26 @@ Result<std::shared_ptr<Cluster>> Engine::borrow_cluster() {
 
 Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Order& order) {
   if (operation.id.empty()) operation.id = uuid_of(hex(random_id_bytes()));
-  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  if (auto earlier = load_operation(cluster, operation.id); earlier || earlier.error().code != ErrorCode::kNotFound) return earlier;
-  HELIUM_ASSIGN(const Instant now, read_clocks(cluster));
-  operation.created_at = operation.updated_at = now.at;
-  HELIUM_TRY(order(operation, now));
-  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
-  HELIUM_TRY(check_no_conflict(operation, open));
-  if (open.size() >= kOpenOperationsMax)
-    return fail(kLocked, fmt::format("the project has {} unfinished operations: try again later", open.size()));
-  stage_operation(cluster, operation);
-  const Status stored = cluster.store();
-  if (stored || load_operation(cluster, operation.id)) begin(operation);  // the error may have come behind the commit
-  HELIUM_TRY(stored);
+  bool is_new = false;
+  const auto place = [&](ClusterConfig&) -> Status {
+    if (auto earlier = load_operation(cluster, operation.id); earlier || earlier.error().code != ErrorCode::kNotFound) {
+      HELIUM_ASSIGN(operation, std::move(earlier));
+      return {};
+    }
+    HELIUM_ASSIGN(const Instant now, read_clocks(cluster));
+    operation.created_at = operation.updated_at = now.at;
+    HELIUM_TRY(order(operation, now));
+    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
+    HELIUM_TRY(check_no_conflict(operation, open));
+    if (open.size() >= kOpenOperationsMax)
+      return fail(kLocked, fmt::format("the project has {} unfinished operations: try again later", open.size()));
+    stage_operation(cluster, operation);
+    is_new = true;
+    return {};
+  };
+  HELIUM_TRY(cluster.update(place, [&](const Status& stored) {
+    if (is_new && (stored || load_operation(cluster, operation.id))) begin(operation);  // the error may have come behind the commit
+  }));
   return operation;
 }
 

@@ -112,7 +112,7 @@ bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) 
                       {"from", request.peer}});
   call.operation = must(call.engine.await(call.cluster, call.operation, call.patience));
   if (call.operation.has_failed) throw call.operation.error;
-  must(call.cluster.load());
+  must(call.cluster.refresh());
   return true;
 }
 
