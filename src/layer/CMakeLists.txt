@@ -2,7 +2,7 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 add_component(layer HOT DEPS base io pg store LIBS PkgConfig::LZ4 PkgConfig::ZSTD fmt::fmt
-              FUZZED data_block.cc index_page.cc key_filter.cc layer_file.cc layer_header.cc layout.cc timeline_index.cc)
+              FUZZED data_block.cc index_page.cc key_filter.cc layer_file.cc layer_header.cc layer_reader.cc layout.cc timeline_index.cc)
 
 # Apart from the tests, which are not optimized: it runs a thousand schedules.
 add_library(layer_model STATIC EXCLUDE_FROM_ALL model/schedule.cc)

@@ -5,24 +5,20 @@
 #include "base/check.h"
 #include "layer/background.h"
 #include "layer/key_filter.h"
+#include "layer/layer_reader.h"
 
 namespace helium::layer {
-namespace {
 
-constexpr uint64_t kJoinedGapBytes = 16 << 10, kJoinedReadBytes = 256 << 10;
-
-bool lies_in_data(const LayerHeader& header, const BlockRef& ref) {
+bool LayerFile::lies_in_data(const LayerHeader& header, const BlockRef& ref) {
   return ref.offset >= kLayerHeaderSize && ref.size > kBlockHeaderSize && ref.offset <= header.index_offset &&
          ref.size <= header.index_offset - ref.offset;
 }
 
-Result<Bytes> open_data_block(ByteView sealed, uint64_t offset) {
+Result<Bytes> LayerFile::open_data_block(ByteView sealed, uint64_t offset) {
   HELIUM_ASSIGN(Bytes raw, unseal_block(sealed, offset));
   HELIUM_TRY(DataBlock::validate(raw, offset));
   return raw;
 }
-
-}  // namespace
 
 LayerFile::LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local)
     : cache_(home->cache),
@@ -87,59 +83,12 @@ Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const
   return load_part("data block", ref.offset, ref.size, caching, decode, works_in_background() ? Use::kInPassing : Use::kNormal);
 }
 
-Status LayerFile::read_ahead(std::span<const Position> positions) const {
-  const auto read = [&]() -> Status {
-    HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
-    std::vector<BlockRef> run;
-    for (const Position& position : positions) {
-      HELIUM_ASSIGN(const Place place, find_place(*header, position));
-      if (!place.page) continue;
-      const BlockRef ref = IndexPage(*place.page).block(place.slot);
-      if (!lies_in_data(*header, ref) || (!run.empty() && run.back().offset == ref.offset) || cache_->find(file_id_, ref.offset)) continue;
-      if (!run.empty()) {
-        const uint64_t end = run.back().offset + run.back().size;
-        if (ref.offset < end || ref.offset - end > kJoinedGapBytes || ref.offset + ref.size - run.front().offset > kJoinedReadBytes)
-          HELIUM_TRY(read_joined(std::exchange(run, {})));
-      }
-      run.push_back(ref);
-    }
-    return read_joined(run);
-  };
-  const Status done = read();
-  return done || may_pass(done.error()) ? done : Status();
-}
-
-Status LayerFile::read_joined(std::span<const BlockRef> blocks) const {
-  if (blocks.size() < 2) return {};
-  const uint64_t begin = blocks.front().offset, end = blocks.back().offset + blocks.back().size;
-  HELIUM_ASSIGN(const Bytes bytes, bytes_.read(begin, end - begin, [](Bytes&) { return Status(); }));
-  for (const BlockRef& ref : blocks) {
-    HELIUM_ASSIGN(Bytes raw, open_data_block(ByteView(bytes).subspan(ref.offset - begin, ref.size), ref.offset));
-    cache_->insert(file_id_, ref.offset, std::make_shared<const Bytes>(std::move(raw)));
-  }
-  return {};
-}
-
 Result<uint64_t> LayerFile::offset_of(const Key& key) const {
   HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
   HELIUM_ASSIGN(const Place place, find_place(*header, {key, Lsn()}));
   if (!place.page) return kLayerHeaderSize;
   const BlockRef block = IndexPage(*place.page).block(place.slot);
   return block.offset + block.size;
-}
-
-Result<bool> LayerFile::may_contain(const Key& key) const {
-  FilterPage page;
-  return may_contain_hash(key.hash(), page);
-}
-
-Result<bool> LayerFile::may_contain_hash(uint64_t hash, FilterPage& last) const {
-  HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
-  if (const uint32_t page_no = filter_page_of(hash, header->filter_pages); !last.bytes || last.page_no != page_no) {
-    HELIUM_ASSIGN(last.bytes, filter_page(*header, page_no));
-    last.page_no = page_no;
-  }
-  return filter_may_contain(*last.bytes, hash, header->filter_pages);
 }
 
 Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const Position& position) const {
@@ -205,27 +154,6 @@ Result<SharedBytes> LayerFile::value_of(const LayerHeader& header, const BlockCa
   return SharedBytes(std::move(target), *value);
 }
 
-Result<bool> LayerFile::collect(const VersionQuery& query, std::vector<Version>& found) const {
-  HELIUM_ASSIGN(const LayerHeader* loaded, loaded_header());
-  const LayerHeader& header = *loaded;
-  const Position newest{query.key, query.at};
-  HELIUM_ASSIGN(Place place, find_place(header, newest));
-  if (!place.page) return false;
-  while (true) {
-    HELIUM_ASSIGN(const BlockCache::Block block, data_block(header, IndexPage(*place.page).block(place.slot)));
-    const DataBlock entries(*block);
-    for (size_t i = entries.upper_bound(newest); i-- > 0;) {
-      const EntryView entry = entries.entry(i);
-      if (entry.position.key != query.key || entry.position.lsn <= query.after) return false;
-      HELIUM_ASSIGN(SharedBytes value, value_of(header, block, entry));
-      found.push_back({entry.position.lsn, entry.kind, entry.will_init, std::move(value)});
-      if (query.ends_at(found.back())) return true;
-    }
-    HELIUM_ASSIGN(const bool moved, move_back(header, place));
-    if (!moved) return false;
-  }
-}
-
 Status LayerFile::verify() const {
   HELIUM_ASSIGN(const LayerHeader header, this->header());
   for (uint32_t i = 0; i < header.index_pages; ++i) HELIUM_TRY(index_page(header, i));
@@ -259,7 +187,7 @@ Status LayerFile::verify() const {
       if (entry_count > 0 && !(last < entry.position)) return corrupt("data blocks are not sorted");
       if (entry_count == 0 || entry.position.key != last.key) {
         ++key_count;
-        HELIUM_ASSIGN(const bool in_filter, may_contain(entry.position.key));
+        HELIUM_ASSIGN(const bool in_filter, LayerReader(*this).may_contain(entry.position.key.hash()));
         if (!in_filter) return corrupt("a key that the filter lacks");
       }
       HELIUM_TRY(value_of(header, block, entry));

@@ -1,7 +1,7 @@
 // LayerFile: a handle to one immutable layer file, wherever its bytes are (layer_bytes.h).
 //
 // Knows its range and size from the timeline's index and touches the file only when a read needs it: the header at
-// first use, then one filter page, one path of the index and one data block for a key. Blocks go through the
+// first use, then one filter page, one path of the index and one data block for a key (layer_reader.h). Blocks go through the
 // BlockCache. Nothing stays open between reads, so that thousands of layers need no descriptors.
 // Ownership: shared_ptr, held by layer maps (layer_map.h) and by the reads that use them; so a layer that a newer map
 // no longer lists stays readable until the last read is done.
@@ -23,7 +23,6 @@
 #include "layer/index_page.h"
 #include "layer/layer_bytes.h"
 #include "layer/layer_header.h"
-#include "layer/version_query.h"
 
 namespace helium::layer {
 
@@ -44,22 +43,6 @@ class LayerFile {
   // About how much of the file lies before the key's versions, in bytes. Reads the index only.
   Result<uint64_t> offset_of(const Key& key) const;
 
-  // False: no version of the key in here. True: probably there is one.
-  Result<bool> may_contain(const Key& key) const;
-  // For one key after the other: `last` spares the block cache the same question. A small file has one such page.
-  struct FilterPage {
-    BlockCache::Block bytes;
-    uint32_t page_no = 0;
-  };
-  Result<bool> may_contain_hash(uint64_t key_hash, FilterPage& last) const;
-
-  // Of the data blocks that have these positions, those that lie close together come into the cache by one read. Damage is
-  // left to who needs the block. Errors: only those that may_pass().
-  Status read_ahead(std::span<const Position> positions) const;
-
-  // Appends the versions that the query wants, newest first. True: the last one ends the query.
-  Result<bool> collect(const VersionQuery& query, std::vector<Version>& found) const;
-
   // Read and checked once.
   Result<LayerHeader> header() const;
 
@@ -68,6 +51,7 @@ class LayerFile {
 
  private:
   friend class LayerCursor;
+  friend class LayerReader;
 
   // A data block by its place in the index, which moves to the neighbours.
   struct Place {
@@ -84,7 +68,8 @@ class LayerFile {
   template <typename Decode>
   Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
                                       Use use = Use::kNormal) const;
-  Status read_joined(std::span<const BlockRef> blocks) const;
+  static bool lies_in_data(const LayerHeader& header, const BlockRef& ref);
+  static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 
   // The last data block that begins at or before `position`; an empty page if all begin behind it.
   Result<Place> find_place(const LayerHeader& header, const Position& position) const;

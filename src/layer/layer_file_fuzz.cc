@@ -3,7 +3,7 @@
 
 #include "base/crc32c.h"
 #include "layer/key_filter.h"
-#include "layer/layer_file.h"
+#include "layer/layer_reader.h"
 #include "layer/memory_disk.h"
 
 namespace helium::layer {
@@ -56,8 +56,8 @@ void read_file(Bytes file) {
   if (!cursor.seek({Key(), Lsn()})) return;
   for (int i = 0; i < 1000 && cursor.valid(); ++i) {
     std::vector<Version> found;
-    (void)layer->may_contain(cursor.entry().position.key);
-    (void)layer->collect({cursor.entry().position.key, cursor.entry().position.lsn, Lsn(), Until::kAll}, found);
+    (void)LayerReader(*layer).may_contain(cursor.entry().position.key.hash());
+    (void)LayerReader(*layer).collect({cursor.entry().position.key, cursor.entry().position.lsn, Lsn(), Until::kAll}, found);
     (void)cursor.value();
     if (!cursor.next()) return;
   }

@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "layer/key_filter.h"
+#include "layer/layer_reader.h"
 #include "layer/layer_writer.h"
 #include "layer/memory_disk.h"
 #include "layer/test_support.h"
@@ -95,13 +96,17 @@ TEST(LayerFile, RoundTripByKeyAndByCursor) {
 
   std::vector<Key> keys = model.keys();
   keys.push_back(page(77, 0));
+  LayerReader ahead(*file, Caching::kPassBy);
+  std::vector<Position> positions;
+  for (const Key& key : keys) positions.insert(positions.begin(), {key, Lsn(1250)});
+  ASSERT_TRUE(is_ok(ahead.read_ahead(positions)));
   for (const Key& key : keys) {
     for (const Lsn at : {Lsn(999), Lsn(1000), Lsn(1250), Lsn(1300), Lsn(2000)}) {
       std::vector<Version> found;
-      ASSERT_TRUE(is_ok(file->collect({key, at, Lsn(), Until::kWillInit}, found)));
+      ASSERT_TRUE(is_ok(LayerReader(*file).collect({key, at, Lsn(), Until::kWillInit}, found)));
       EXPECT_TRUE(contents(found) == model.chain(key, at)) << to_string(key) << " at " << to_string(at);
       found.clear();
-      ASSERT_TRUE(is_ok(file->collect({key, at, Lsn(1100), Until::kAll}, found)));
+      ASSERT_TRUE(is_ok(ahead.collect({key, at, Lsn(1100), Until::kAll}, found)));
       EXPECT_TRUE(contents(found) == model.all(key, Lsn(1100), at));
     }
   }
@@ -130,10 +135,14 @@ TEST(LayerFile, AnIndexOfSeveralLevelsFindsEverything) {
   const auto file = layer.open(16 << 20);
   EXPECT_EQ(file->header()->index_levels, 2u);
   ASSERT_TRUE(is_ok(file->verify()));
-  for (uint32_t i = 0; i < 300 * 1000; i += 100) {
-    std::vector<Version> found;
-    ASSERT_TRUE(is_ok(file->collect({page(1, i), Lsn(1200), Lsn(), Until::kWillInit}, found)));
-    EXPECT_EQ(found.size(), i % 300 == 0 ? 1u : 0u) << i;
+  LayerReader reader(*file);
+  for (const uint32_t stride : {1, 2999, 1009}) {  // up, down, and across the leaves
+    for (uint32_t step = 0; step < 3000; ++step) {
+      const uint32_t i = step * stride % 3000 * 100;
+      std::vector<Version> found;
+      ASSERT_TRUE(is_ok(reader.collect({page(1, i), Lsn(1200), Lsn(), Until::kWillInit}, found)));
+      EXPECT_EQ(found.size(), i % 300 == 0 ? 1u : 0u) << i;
+    }
   }
 }
 
@@ -146,7 +155,7 @@ TEST(LayerFile, AValueLargerThanABlockIsKept) {
   const auto file = layer.open();
   ASSERT_TRUE(is_ok(file->verify()));
   std::vector<Version> found;
-  ASSERT_TRUE(is_ok(file->collect({page(1, 4), Lsn(1200), Lsn(), Until::kFirst}, found)));
+  ASSERT_TRUE(is_ok(LayerReader(*file).collect({page(1, 4), Lsn(1200), Lsn(), Until::kFirst}, found)));
   EXPECT_TRUE(found.at(0).bytes.to_bytes() == layer.versions[4].content.bytes);
 }
 
@@ -165,13 +174,13 @@ TEST(LayerFile, EveryTruncationAndEveryFlippedBitIsSeen) {
     for (int i = 0; i < 5; ++i) {
       const Key& key = keys[random() % keys.size()];
       const Lsn at(1000 + random() % 500);
-      const Result<bool> maybe = file->may_contain(key);
+      const Result<bool> maybe = LayerReader(*file).may_contain(key.hash());
       if (maybe && !*maybe) {
         EXPECT_TRUE(model.all(key, Lsn(), Lsn::max()).empty()) << "the filter denies a key";
         continue;
       }
       std::vector<Version> found;
-      if (file->collect({key, at, Lsn(), Until::kWillInit}, found)) {
+      if (LayerReader(*file).collect({key, at, Lsn(), Until::kWillInit}, found)) {
         EXPECT_TRUE(contents(found) == model.chain(key, at));
       }
     }

@@ -73,6 +73,7 @@ struct BlockQuery {
   Key key;    // is_block()
   Lsn after;  // versions up to here do not count
   bool asks_cache = true;  // false: the layers answer, for all blocks of the call
+  bool is_scanned = false;  // if all are: what is read for them pushes next to nothing out of the block cache
 };
 
 // Under what the result of a read may go into the version cache. False: it may not, or is there.

@@ -104,7 +104,7 @@ class StoreImpl final : public TimelineStore {
   Status flush(FlushItem& item);
   Result<LayoutEntry> write_level0(const FlushItem& item);
   Result<std::unique_lock<std::mutex>> turn_for_job();
-  Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache) const;
+  Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching = Caching::kKeep) const;
   Result<std::vector<Version>> read_stored(const VersionQuery& query) const;
   void count_reads(std::span<const KeyRead> keys, size_t ancestors) const;
 

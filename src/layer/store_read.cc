@@ -24,8 +24,8 @@ bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& 
 }  // namespace
 
 // The cache is that of the first store on the way whose own LSN `at` is: that one says whether it is retained.
-Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache) const {
-  VectoredRead read(keys, until);
+Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
+  VectoredRead read(keys, until, caching);
   CacheTicket ticket;
   size_t ancestors = 0;
   for (const StoreImpl* store = this;; store = store->ancestor_.get(), ++ancestors) {
@@ -69,7 +69,8 @@ Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery
     CHECK(block.key.is_block());
     keys.emplace_back(block.key, block.after).found.reserve(4);
   }
-  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, std::ranges::all_of(blocks, &BlockQuery::asks_cache)));
+  const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_scanned) ? Caching::kPassBy : Caching::kKeep;
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, std::ranges::all_of(blocks, &BlockQuery::asks_cache), caching));
   std::vector<BlockHistory> histories;
   histories.reserve(keys.size());
   for (KeyRead& key : keys) {

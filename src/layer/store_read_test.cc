@@ -65,6 +65,17 @@ TEST_F(StoreRead, NeighboursComeByOneReadOfTheDisk) {
   EXPECT_EQ(disk_reads_, 4) << "header, filter, index, data";
 }
 
+TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
+  auto blocks = write_pages();
+  for (BlockQuery& block : blocks) block.is_scanned = true;
+  const auto histories = *root_->get_many(blocks, Lsn(110));
+  for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
+  ASSERT_TRUE(root_->get_many({&blocks.back(), 1}, Lsn(110)));
+  EXPECT_EQ(disk_reads_, 4);
+  ASSERT_TRUE(root_->get_many({&blocks.front(), 1}, Lsn(110)));
+  EXPECT_EQ(disk_reads_, 5);
+}
+
 TEST_F(StoreRead, DamageInAJoinedReadConcernsItsBlockOnly) {
   const auto blocks = write_pages();
   std::fstream(std::filesystem::directory_iterator(folder_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20) << "damage";

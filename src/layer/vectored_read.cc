@@ -1,6 +1,7 @@
 #include "layer/vectored_read.h"
 
 #include "layer/history.h"
+#include "layer/layer_reader.h"
 #include "layer/store.h"
 
 namespace helium::layer {
@@ -78,19 +79,19 @@ Status VectoredRead::through(const LayerMap& map, const std::vector<LayoutEntry>
 
 Status VectoredRead::through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys) {
   const Lsn at = std::min(at_, entry.covers.last_lsn());
-  const LayerFile* file = nullptr;
-  LayerFile::FilterPage filter;
+  std::optional<LayerReader> file;
   passed_.clear();
   for (KeyRead& read : keys) {
     if (!read.wants(at) || !entry.covers.keys.contains(read.key)) continue;
-    if (file == nullptr) file = map.file_of(entry).get();
-    Result<bool> maybe = file->may_contain_hash(read.hash, filter);
+    if (!file) file.emplace(*map.file_of(entry), caching_);
+    Result<bool> maybe = file->may_contain(read.hash);
     if (!maybe) HELIUM_TRY(end_with_error(read, std::move(maybe).error()));
     else if (*maybe) passed_.push_back(&read);
     else ++read.files_skipped;
   }
   if (passed_.size() > 1) {
     std::vector<Position> positions;
+    positions.reserve(passed_.size());
     for (const KeyRead* read : passed_) positions.push_back({read->key, at});
     HELIUM_TRY(file->read_ahead(positions));
   }

@@ -29,7 +29,7 @@ struct KeyRead {
 
 class VectoredRead {
  public:
-  VectoredRead(std::span<KeyRead> keys, Until until) : keys_(keys), until_(until) {}
+  VectoredRead(std::span<KeyRead> keys, Until until, Caching caching) : keys_(keys), until_(until), caching_(caching) {}
 
   Status through(const StoreSnapshot& snapshot, Lsn at);
   bool wants(Lsn lsn) const;  // versions there may still matter to some key
@@ -42,6 +42,7 @@ class VectoredRead {
 
   const std::span<KeyRead> keys_;
   const Until until_;
+  const Caching caching_;
   Lsn at_;
   std::vector<KeyRead*> passed_;  // one file's filter
 };
