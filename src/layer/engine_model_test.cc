@@ -55,6 +55,12 @@ TEST_F(EngineModel, LongSchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 2
 // The first upload of a timeline was cut short, and its disk lost: no deletion reached those layers.
 TEST_F(EngineModel, SchedulesThatOnceFailedKeepWhatWasPromised) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
 
+// Files were removed in the order of their names' hashes.
+TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
+  const Outcome first = run_schedule({.seed = 89640});
+  for (int again = 0; again < 5; ++again) EXPECT_TRUE(run_schedule({.seed = 89640}) == first);
+}
+
 TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
   for (uint64_t seed = 1; seed < 1000; ++seed) {  // the first that has all kinds of work

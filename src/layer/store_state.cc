@@ -34,7 +34,7 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   Disk& disk = *home_->disk;
   if (!disk.exists(home_->folder)) HELIUM_TRY(disk.make_folders(home_->folder));
   HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_folder(home_->folder));
-  std::unordered_map<std::string, uint64_t> sizes;
+  std::map<std::string, uint64_t> sizes;  // in an order that a model can repeat: names of parts differ from run to run
   for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
 
   LayerMap::Files files;
