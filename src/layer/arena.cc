@@ -4,6 +4,7 @@
 
 #include <cstdlib>
 #include <mutex>
+#include <utility>
 
 #include "base/check.h"
 #include "base/sanitized.h"
@@ -11,16 +12,22 @@
 namespace helium::layer {
 namespace {
 
-// One layer's worth goes from a layer that was flushed to the next open one: the kernel would zero it first.
-constexpr size_t kSpareHugePagesMax = 32;
+// They go from a layer that was flushed to the next open one: the kernel would zero them first. Each holds the next one's address.
 std::mutex spare_huge_pages_mutex;
-void* spare_huge_pages[kSpareHugePagesMax];
-size_t spare_huge_page_count = 0;
+void* spare_huge_pages = nullptr;
+uint64_t spare_bytes = 0;
+
+void* take_spare_huge_page(uint64_t leave_bytes = 0) {
+  const std::lock_guard lock(spare_huge_pages_mutex);
+  if (spare_bytes <= leave_bytes) return nullptr;
+  spare_bytes -= Arena::kHugePageBytes;
+  return std::exchange(spare_huge_pages, load<void*>(spare_huge_pages));
+}
 
 bool is_huge_page(size_t size) { return size == Arena::kHugePageBytes && !kSanitized; }  // sanitizers watch malloc
 
 void* take_huge_page() {
-  if (const std::lock_guard lock(spare_huge_pages_mutex); spare_huge_page_count > 0) return spare_huge_pages[--spare_huge_page_count];
+  if (void* spare = take_spare_huge_page()) return spare;
   // Linux aligns a mapping of this size from 6.7 on; before, it may get small pages.
   void* chunk = mmap(nullptr, Arena::kHugePageBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (chunk == MAP_FAILED) return nullptr;
@@ -32,11 +39,13 @@ void* take_huge_page() {
 
 void Arena::Free::operator()(void* chunk) const {
   if (!is_huge_page(size)) return std::free(chunk);
-  if (const std::lock_guard lock(spare_huge_pages_mutex); spare_huge_page_count < kSpareHugePagesMax) {
-    spare_huge_pages[spare_huge_page_count++] = chunk;
-    return;
-  }
-  munmap(chunk, size);
+  const std::lock_guard lock(spare_huge_pages_mutex);
+  store(chunk, std::exchange(spare_huge_pages, chunk));
+  spare_bytes += size;
+}
+
+void Arena::release_spare_pages(uint64_t leave_bytes) {
+  while (void* spare = take_spare_huge_page(leave_bytes)) munmap(spare, kHugePageBytes);
 }
 
 MutableByteView Arena::add_chunk(size_t size) {

@@ -1,8 +1,8 @@
 // Arena: memory that is taken piece by piece, aligned to 8, and goes all at once.
 //
 // Chunks grow with what is used, so a small arena is small. A large one asks for huge pages: who walks it at random, as a flush
-// does, would else wait for the page tables most of the time. The process keeps up to 64 MB of them for the next arena.
-// Threads: allocate() by one at a time; bytes() from any.
+// does, would else wait for the page tables most of the time. The process keeps them for the next arena, until release_spare_pages().
+// Threads: allocate() by one at a time; the rest from any.
 
 #pragma once
 
@@ -31,6 +31,7 @@ class Arena {
     return taken;
   }
   uint64_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
+  static void release_spare_pages(uint64_t leave_bytes = 0);
 
  private:
   struct Free {

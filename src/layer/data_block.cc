@@ -91,13 +91,12 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
 
 void DataBlockBuilder::header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size) {
   offsets_.push_back(static_cast<uint32_t>(size_));
-  std::array<std::byte, kEntryHeaderSize> header;
+  std::byte* header = extend(kEntryHeaderSize);
   store(&header[0], position.key);
   store(&header[kKeySize], position.lsn.bytes());
   store(&header[26], kind);
   store(&header[27], flags);
   store(&header[28], value_size);
-  append(header);
 }
 
 uint32_t DataBlockBuilder::add(const Position& position, ValueKind kind, bool will_init, ByteView value) {
@@ -118,10 +117,13 @@ void DataBlockBuilder::add_reference(const Position& position, ValueKind kind, b
   append(reference);
 }
 
+std::byte* DataBlockBuilder::extend(size_t size) {
+  if (size_ + size > buffer_.size()) buffer_.resize(size_ + size_ / 2 + size);
+  return buffer_.data() + std::exchange(size_, size_ + size);
+}
+
 void DataBlockBuilder::append(ByteView bytes) {
-  if (size_ + bytes.size() > buffer_.size()) buffer_.resize(size_ + size_ / 2 + bytes.size());
-  if (!bytes.empty()) std::memcpy(&buffer_[size_], bytes.data(), bytes.size());
-  size_ += bytes.size();
+  if (!bytes.empty()) std::memcpy(extend(bytes.size()), bytes.data(), bytes.size());
 }
 
 Bytes DataBlockBuilder::finish() {

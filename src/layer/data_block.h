@@ -92,6 +92,7 @@ class DataBlockBuilder {
 
  private:
   void header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size);
+  std::byte* extend(size_t size);
   void append(ByteView bytes);
   Bytes buffer_;                    // serves block after block
   size_t size_ = sizeof(uint32_t);  // of it: the count and the entries

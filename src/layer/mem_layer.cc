@@ -120,6 +120,19 @@ MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
   return entries;
 }
 
+void MemLayer::expect(std::span<const Key> keys) const {
+  const Table& table = *table_.load(std::memory_order_acquire);
+  for (const Key& key : keys) __builtin_prefetch(&table.slots[key.hash() & table.mask]);
+  for (const Key& key : keys) {
+    for (const uint64_t i : {key.hash(), key.hash() + 1}) {  // its slot, or mostly the next
+      const Node* node = table.slots[i & table.mask].load(std::memory_order_acquire);
+      if (node == nullptr) break;
+      __builtin_prefetch(&node->key);
+      __builtin_prefetch(&node->newest);
+    }
+  }
+}
+
 void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
   const Table& table = *tables_.back();
   for (const Put& put : puts) __builtin_prefetch(&table.slots[put.key.hash() & table.mask]);
@@ -153,7 +166,9 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
       for (Chain& chain : chains) {
         if (chain.next == nullptr) continue;
         chain.newest_first.push_back(chain.next);
-        for (uint32_t at = 32; at < std::min(chain.next->size, 256u); at += 64) __builtin_prefetch(chain.next->data + at);
+        const uint32_t size = std::min(chain.next->size, 256u);
+        for (uint32_t at = 0; at < size; at += 64) __builtin_prefetch(chain.next->data + at);
+        __builtin_prefetch(chain.next->data + size);
         __builtin_prefetch(chain.next = chain.next->older);
         more = true;
       }

@@ -44,6 +44,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
 
   // LSNs do not descend. A second put of one (key, lsn) replaces the first.
   void put(Lsn lsn, std::span<const Put> puts);
+  void expect(std::span<const Key> keys) const;  // they will be put soon
 
   bool empty() const { return first() == nullptr; }
   uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }

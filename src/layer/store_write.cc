@@ -33,6 +33,11 @@ Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
   return {};
 }
 
+void StoreImpl::expect(std::span<const Key> keys) {
+  const std::lock_guard lock(write_mutex_);
+  open_layer_->expect(keys);
+}
+
 void StoreImpl::settle(Lsn lsn) {
   if (lsn > settled_lsn_.load()) settled_lsn_.store(lsn, std::memory_order_release);
 }

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "layer/arena.h"
 
 namespace helium::pageserver {
 namespace {
@@ -62,6 +63,7 @@ void Caretaker::look_at_timelines() {
   uint64_t sum = 0;
   for (const auto& [bytes, timeline] : by_memory)
     if ((sum += bytes) > tenants_.options().memory_bytes) timeline->give_memory_back();
+  layer::Arena::release_spare_pages(std::max(tenants_.options().memory_bytes, sum) - sum);
 }
 
 void Caretaker::look_at_tenants() {
@@ -71,6 +73,7 @@ void Caretaker::look_at_tenants() {
     history_now = clock_.read(tenants_.options().store.clock(), now);
     last_gc_ = now;
     malloc_trim(0);  // what timelines had while they took WAL lies between what stays
+    layer::Arena::release_spare_pages();
   }
   note(TenantId(), tenants_.discover());
   for (const auto& tenant : tenants_.tenants())

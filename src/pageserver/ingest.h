@@ -52,6 +52,9 @@ class Ingest {
   // `store_position`: somebody wants to branch or start exactly here.
   Status ingest(const pg::WalRecordView& record, bool store_position);
 
+  // Speeds up the next `records` records, which lie in `wal` at `at`. Changes nothing.
+  void expect(ByteView wal, Lsn at, size_t records);
+
   // At the last record, if that has none: a cutoff may come to lie there.
   Status store_position();
 
@@ -143,6 +146,7 @@ class Ingest {
   SlruSizes slru_sizes_;
   pg::DecodedRecord decoded_;  // its memory serves record after record
   RecordWriter out_;
+  std::vector<layer::Key> expected_;
   HotPages hot_pages_;
   std::map<uint16_t, std::optional<Lsn>> origins_;  // remote LSNs that were looked up; none: no such origin
   std::optional<pg::AuxiliaryVerdict> refused_message_;

@@ -18,6 +18,16 @@ bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
 
 }  // namespace
 
+void Ingest::expect(ByteView wal, Lsn at, size_t records) {
+  expected_.clear();
+  pg::guess_blocks(wal, at, records, [this](const pg::RelTag& rel, uint32_t blkno) {
+    const Key key = Key::rel_block(rel, blkno);
+    if (!expected_.empty() && expected_.back() == key) return;
+    hot_pages_.expect(expected_.emplace_back(key));
+  });
+  store_->expect(expected_);
+}
+
 Status Ingest::put_blocks(const Context& context) {
   for (const pg::BlockRef& ref : context.record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm) continue;  // they come by page messages, clamped
@@ -31,7 +41,6 @@ Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
   // A block that was not there starts from zeros, whatever lies below from an earlier life (rule 17).
   HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_hold(ref.rel, ref.blkno, out_));
   const Key key = Key::rel_block(ref.rel, ref.blkno);
-  hot_pages_.expect(key);
   if (is_plain_image(context.record, ref)) {
     // One value per page: the record may hold 32 of them, and a reader wants one.
     redo::RedoContext redo_context;

@@ -273,13 +273,13 @@ Status Timeline::ingest(const pg::WalRecordView& record) {
 
 Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
   for (bool more = true; more;) {
-    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }));
+    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }, decoder.ahead()));
     HELIUM_TRY(freeze_if_due(Clock::now()));
   }
   return {};
 }
 
-Result<bool> Timeline::ingest_batch(const NextRecord& next) {
+Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
   std::lock_guard lock(ingest_mutex_);
   if (!ingest_) return fail(ErrorCode::kInternal, "ingest was not started");
   std::unique_lock progress_lock(progress_mutex_);
@@ -287,6 +287,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next) {
   progress_lock.unlock();
   std::vector<std::pair<Lsn, WalPosition>> taken;
   taken.reserve(kBatchRecords);
+  ingest_->expect(ahead, ingest_->state().last_record_lsn, kBatchRecords);
   const auto take = [&]() -> Result<bool> {
     for (size_t bytes = 0; taken.size() < kBatchRecords && bytes < kBatchBytes;) {
       HELIUM_ASSIGN(const auto record, next());

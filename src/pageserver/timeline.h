@@ -158,7 +158,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn normalized(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
   using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
-  Result<bool> ingest_batch(const NextRecord& next);  // false: `next` has no more
+  // False: `next` has no more. `ahead`: the WAL that its records will come from, if that is at hand.
+  Result<bool> ingest_batch(const NextRecord& next, ByteView ahead = {});
   Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn);
   void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records);
   bool freeze_is_due_locked(Clock::time_point now);

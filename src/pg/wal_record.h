@@ -7,6 +7,7 @@
 #pragma once
 
 #include <array>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -62,6 +63,10 @@ Result<DecodedRecord> decode_record(ByteView record, int pg_version);
 // The same into `out`, which keeps the memory of its blocks: for one record after the other. After an error `out` means
 // nothing.
 Status decode_record(ByteView record, int pg_version, DecodedRecord& out);
+
+// The first blocks of the next `records` records of `wal`, which lies at `at`, between two records. A glance that checks nothing:
+// some are left out, some are wrong. For who wants to have memory ready when they come.
+void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit);
 
 // The page of an image: 8192 bytes, the hole zeroed. Errors: kCorrupt: wrong length, decompression fails.
 Status restore_image(const BlockImage& image, MutableByteView page);

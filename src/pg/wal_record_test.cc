@@ -97,6 +97,25 @@ TEST(WalRecord, TakesApartBlocksDataOriginAndToplevelXid) {
   EXPECT_FALSE(record->block(2)->will_init || record->block(2)->has_data);
 }
 
+TEST(WalRecord, AGlanceFindsTheBlocksOfSmallRecordsAcrossPagesAndSegments) {
+  const RelTag rel{1663, 5, 16384, Fork::kMain};
+  const Lsn start(kWalSegmentSize - 2 * kWalPageSize);
+  Bytes wal;
+  Lsn end = start;
+  for (uint32_t blkno = 0; blkno < 400; ++blkno) {
+    HandMade made;
+    made.block(0, 0x20, std::string(blkno % 90 + 1, 'x'), rel, blkno);
+    const Bytes more = lay_out_record(end, made.record("main"), 1, 15, &end);
+    wal.insert(wal.end(), more.begin(), more.end());
+  }
+  std::set<uint32_t> right;
+  guess_blocks(wal, start, 300, [&](const RelTag& guessed, uint32_t blkno) {
+    if (guessed == rel && blkno < 400) right.insert(blkno);
+  });
+  ASSERT_GE(right.size(), 297u) << "all but those whose header a page cuts";
+  EXPECT_EQ(*right.rbegin(), 299u);
+}
+
 TEST(WalRecord, DecodedIntoAnotherOneNothingOfThatIsLeft) {
   HandMade rich;
   rich.block(0, 0x20, "data", RelTag{1663, 5, 16384, Fork::kMain}, 7);

@@ -287,6 +287,7 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::next() {
   return record;
 }
 void WalStreamDecoder::rewind() { impl_->rewind(); }
+ByteView WalStreamDecoder::ahead() const { return impl_->cursor == impl_->record_end ? impl_->rest() : ByteView(); }
 Lsn WalStreamDecoder::fed_lsn() const { return impl_->cursor + impl_->rest().size(); }
 Lsn WalStreamDecoder::record_end_lsn() const { return impl_->record_end; }
 Lsn WalStreamDecoder::last_record_start() const { return impl_->last_start; }

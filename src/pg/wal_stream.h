@@ -47,6 +47,9 @@ class WalStreamDecoder {
   // Forgets all bytes behind record_end_lsn(): feed from there again.
   void rewind();
 
+  // What was fed behind record_end_lsn(); nothing once a part of it was looked at. Valid until the next call.
+  ByteView ahead() const;
+
   Lsn fed_lsn() const;            // behind the last byte fed
   Lsn record_end_lsn() const;     // end of the last record returned; `start` before the first
   Lsn last_record_start() const;  // start of the last record returned; invalid before the first
