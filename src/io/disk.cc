@@ -94,6 +94,9 @@ class RealDisk : public Disk {
     const iovec all{to.data(), to.size()};
     return file && ::preadv2(file.get(), &all, 1, static_cast<off_t>(offset), RWF_NOWAIT) == static_cast<ssize_t>(to.size());
   }
+  void let_go_of_memory(const fs::path& path) override {
+    if (const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC)); file) ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED);
+  }
 };
 
 Result<fs::directory_iterator> entries_of(const fs::path& path) {

@@ -78,6 +78,8 @@ class Disk {
   virtual bool read_from_memory(const std::filesystem::path& /*path*/, uint64_t /*offset*/, MutableByteView /*to*/) {
     return false;
   }
+  // The kernel may use the memory of this file's synced bytes for something else.
+  virtual void let_go_of_memory(const std::filesystem::path& /*path*/) {}
   virtual Result<Bytes> read_all(const std::filesystem::path& path);
   struct Entry {
     std::string name;

@@ -18,6 +18,8 @@ constexpr size_t kChunk = 1024 * 1024;
 constexpr uint64_t kLeastRoom = 64 * 1024;  // is taken at once
 // From so much WAL a sync on, zeros ahead of it cost more than they save: each byte would be written twice.
 constexpr uint64_t kBulkBytesPerSync = 128 * 1024;
+// Of a bulk load, for the feed and the offloader: more would push out of the kernel's memory what is read again.
+constexpr uint64_t kSegmentsInMemory = 4;
 // WAL leaves so much of the disk free: votes, and the removal of old WAL, begin with a new control file.
 constexpr uint64_t kFreeForOthers = pg::kWalSegmentSize;
 
@@ -157,6 +159,7 @@ Status WalStorage::open_segment(uint64_t segno) {
   if (segment_number_ == segno) return {};
   if (segment_number_) sync();  // what was written to the one before
   segment_number_.reset();
+  if (is_bulk() && segno > kSegmentsInMemory) disk_->let_go_of_memory(segment_path(folder_, segno - kSegmentsInMemory));
   const std::filesystem::path path = segment_path(folder_, segno);
   auto file = disk_->open_file(path, Disk::Access::kReadWrite);
   if (!file && file.error().code == ErrorCode::kNotFound) {
@@ -308,6 +311,11 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   const uint64_t segno = pg::wal_segment_number(to);
   if (!disk_->exists(segment_path(folder_, segno))) return {};
   HELIUM_TRY(open_segment(segno));
+  if (!dirty_end) {
+    // Zeros that a killed process wrote may not be on the disk yet; and some file systems have taken what is not for a hole.
+    const std::lock_guard lock(sync_mutex_);
+    segment_->sync();
+  }
   const uint64_t from = pg::wal_segment_offset(to);
   uint64_t end = pg::kWalSegmentSize;
   if (dirty_end && *dirty_end < pg::wal_segment_start(segno + 1)) {
@@ -316,10 +324,6 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
     HELIUM_ASSIGN(end, last_nonzero(*segment_, from, pg::kWalSegmentSize));
   }
   if (planted(Bug::kNoTruncation)) return {};
-  if (!dirty_end) {
-    const std::lock_guard lock(sync_mutex_);
-    segment_->sync();  // zeros that a killed process wrote may not be on the disk yet
-  }
   while (from < end) {
     const uint64_t part = std::min<uint64_t>(kChunk, end - from);
     end -= part;
