@@ -11,11 +11,13 @@ namespace {
 // catalog that was rewritten since just starts cold). The big ones that neither touches (pg_proc, pg_depend,
 // pg_description, …) would only take the pageserver's and PostgreSQL's time from the start.
 // Source: PostgreSQL 15 catalog headers; seen with a cold cache after "SELECT 1".
-constexpr uint32_t kHotCatalogs[] = {
+constexpr uint32_t kHotSharedCatalogs[] = {
     1260, 2676, 2677,              // pg_authid
     1261, 2694, 2695,              // pg_auth_members
     1262, 2671, 2672,              // pg_database
     2964, 2965,                    // pg_db_role_setting
+};
+constexpr uint32_t kHotCatalogs[] = {
     1247, 2703, 2704,              // pg_type
     1249, 2658, 2659,              // pg_attribute
     1259, 2662, 2663,              // pg_class
@@ -165,36 +167,29 @@ void PageserverSource::prewarm(const std::vector<uint32_t>& databases) {
   }
   for (const uint32_t database : databases) {
     const uint32_t tablespace = database == 0 ? pg::kGlobalTablespace : pg::kDefaultTablespace;
-    options_.client->send(wire::ListRelsRequest{0, tablespace, database, read_at(Lsn())},
-                          [this](Result<const wire::ServerMessage*> message) {
-                            if (!message) return;  // a warm start is a favour; whoever needs a page asks for it
-                            if (const auto* rels = std::get_if<wire::ListRelsReply>(*message)) prewarm_pages(*rels);
-                          });
+    // One by one: a list of the database would take as long as that is large.
+    for (const uint32_t relnode : database == 0 ? std::span<const uint32_t>(kHotSharedCatalogs) : kHotCatalogs) {
+      const pg::RelTag rel{tablespace, database, relnode, pg::Fork::kMain};
+      ask_rel_info(tablespace, database, relnode, Lsn(), [this, rel](const Result<vfs::ForkSizes>& sizes) {
+        if (sizes) prewarm_pages(rel, *sizes);  // a warm start is a favour; whoever needs a page asks for it
+      });
+    }
   }
 }
 
-void PageserverSource::prewarm_pages(const wire::ListRelsReply& rels) {
-  std::vector<std::pair<pg::RelTag, uint32_t>> wanted;
+void PageserverSource::prewarm_pages(const pg::RelTag& rel, const vfs::ForkSizes& sizes) {
+  std::vector<uint32_t> blknos;
   {
     const std::lock_guard lock(mutex_);
     if (!prewarming_) return;
-    for (const wire::RelSize& size : rels.rels) {
-      prewarmed_sizes_[{size.rel.spcnode, size.rel.dbnode, size.rel.relnode}][static_cast<size_t>(size.rel.forknum)] =
-          size.nblocks;
-      if (size.rel.forknum != pg::Fork::kMain || size.nblocks == 0 || size.nblocks > kPrewarmBlocksMax) continue;
-      if (std::ranges::find(kHotCatalogs, size.rel.relnode) == std::end(kHotCatalogs)) continue;
-      wanted.emplace_back(size.rel, size.nblocks);
-      for (uint32_t blkno = 0; blkno < size.nblocks; ++blkno) prewarmed_.try_emplace({size.rel, blkno});
-    }
+    prewarmed_sizes_[{rel.spcnode, rel.dbnode, rel.relnode}] = sizes;
+    const uint32_t nblocks = sizes[static_cast<size_t>(rel.forknum)].value_or(0);
+    for (uint32_t blkno = 0; blkno < nblocks && nblocks <= kPrewarmBlocksMax; ++blkno) prewarmed_.try_emplace({rel, blknos.emplace_back(blkno)});
   }
-  for (const auto& [rel, nblocks] : wanted) {
-    std::vector<uint32_t> blknos(nblocks);
-    for (uint32_t blkno = 0; blkno < nblocks; ++blkno) blknos[blkno] = blkno;
-    const auto keep = [this, rel = rel](std::span<const vfs::FetchedPage> pages) {
-      for (const vfs::FetchedPage& each : pages) keep_prewarmed(rel, each);
-    };
-    fetch({rel, std::move(blknos), Lsn(), vfs::Priority::kAwaited, keep, {}});
-  }
+  const auto keep = [this, rel](std::span<const vfs::FetchedPage> pages) {
+    for (const vfs::FetchedPage& each : pages) keep_prewarmed(rel, each);
+  };
+  fetch({rel, std::move(blknos), Lsn(), vfs::Priority::kAwaited, keep, {}});
 }
 
 void PageserverSource::keep_prewarmed(const pg::RelTag& rel, const vfs::FetchedPage& fetched) {

@@ -76,7 +76,7 @@ class PageserverSource : public vfs::PageSource {
   void fetch(const Fetch& all);
   void on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply);
   void keep_prewarmed(const pg::RelTag& rel, const vfs::FetchedPage& fetched);
-  void prewarm_pages(const wire::ListRelsReply& rels);
+  void prewarm_pages(const pg::RelTag& rel, const vfs::ForkSizes& sizes);
   // Serves what is prewarmed; the rest of `blknos` stays.
   void serve_prewarmed(const vfs::BlockFile& file, std::vector<uint32_t>& blknos, const PagesDone& done);
 

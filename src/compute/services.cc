@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <set>
 
 #include "base/quantity.h"
 #include "compute/data_directory.h"
@@ -12,22 +13,19 @@
 namespace helium::compute {
 namespace {
 
-constexpr uint32_t kTemplate1 = 1;  // its relations are the catalogs of databases that nobody changed
-
-// The databases whose catalogs a first connection reads: the shared ones, and "postgres". template1 is left out.
+// The databases whose catalogs first connections read: the shared ones; "postgres", for the agent's own; and the oldest of a
+// user, which is a project's.
 std::vector<uint32_t> databases_to_prewarm(const wire::BootstrapReply& bootstrap) {
-  std::vector<uint32_t> databases = {0};
-  for (const std::string& folder : bootstrap.folders) {
-    constexpr std::string_view kBase = "base/";
-    if (!folder.starts_with(kBase)) continue;
-    const uint32_t database = static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10));
-    // initdb makes template1, template0 and postgres, in this order; others are for those who connect to them.
-    if (database > kTemplate1 && database < 16384) databases.push_back(database);
-  }
-  // Of template0 and postgres, postgres has the higher number.
-  if (databases.size() > 2) databases.erase(databases.begin() + 1, std::max_element(databases.begin() + 1, databases.end()));
-  databases.resize(std::min<size_t>(databases.size(), 2));
-  return databases;
+  constexpr std::string_view kBase = "base/";
+  constexpr uint32_t kFirstOfAUser = 16384;  // FirstNormalObjectId
+  std::set<uint32_t> all;
+  for (const std::string& folder : bootstrap.folders)
+    if (folder.starts_with(kBase)) all.insert(static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10)));
+  std::vector<uint32_t> chosen = {0};
+  const auto of_a_user = all.lower_bound(kFirstOfAUser);
+  if (of_a_user != all.begin()) chosen.push_back(*std::prev(of_a_user));  // initdb makes "postgres" last
+  if (of_a_user != all.end()) chosen.push_back(*of_a_user);
+  return chosen;
 }
 
 // HELIUM_PREWARM=off, to measure what the warm start is worth.
