@@ -13,6 +13,7 @@
 #include "compute/wal_fetch.h"
 #include "io/durable_file.h"
 #include "pg/constants.h"
+#include "walclient/pg_socket.h"
 
 namespace helium::compute {
 namespace {
@@ -78,6 +79,20 @@ TEST_F(OldWalTest, NothingIsFetchedOntoADiskWithoutRoom) {
   OldWal wal(options(uint64_t{1} << 60));
   EXPECT_EQ(ask(wal, 5), ENOSPC);
   EXPECT_FALSE(exists(segment(5)));
+}
+
+TEST_F(OldWalTest, ASafekeeperHearsOfALongFetchWhileItLasts) {
+  const Fd listener = tcp_listen({"127.0.0.1", 0}).value();
+  const std::jthread safekeeper([&] {
+    walclient::PgSocket reader(tcp_accept(listener).value());
+    ASSERT_TRUE(reader.receive_startup(std::chrono::seconds(60)) && reader.send(wire::MessageWriter().ready_for_query().view()));
+    for (const Lsn at : {Lsn(8), Lsn(12)}) {  // behind the query, and behind a sign of life
+      ASSERT_TRUE(reader.receive(std::chrono::seconds(20)).value_or(std::nullopt));
+      ASSERT_TRUE(reader.send_copy_data({wire::encode_wal_data_header(at, Lsn(16), 0), as_bytes("some")}));
+    }
+  });
+  const Result<Bytes> fetched = fetch_wal({{"127.0.0.1", local_port(listener)}}, {{}, Lsn(8), Lsn(16), std::chrono::seconds(60), {}});
+  EXPECT_EQ(as_text(fetched.value_or(Bytes())), "somesome");
 }
 
 TEST_F(OldWalTest, AStopIsSeenWhileASafekeeperSaysNothing) {

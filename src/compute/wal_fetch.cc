@@ -47,6 +47,8 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
     const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
     wal.insert(wal.end(), more.begin(), more.end());
     deadline = Clock::now() + fetch.patience;
+    // A safekeeper gives a silent reader up, however well it reads. If it is gone, what it has sent still counts.
+    if (at() < fetch.upto) (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
   }
   return {};
 }
