@@ -14,6 +14,7 @@ constexpr milliseconds kHurried{10}, kStressed{20}, kBusy{100}, kIdle{1000};
 constexpr milliseconds kNotAtAll = std::chrono::hours(24);
 constexpr size_t kUnservedMax = 4096;
 constexpr int kPausePerCount = 100;  // times what counting took
+constexpr int kPausePerFold = 10;
 
 // As pg_locks has it.
 std::string virtual_xid(uint64_t running) { return running == 0 ? "" : fmt::format("{}/{}", running >> 32, running & UINT32_MAX); }
@@ -141,7 +142,11 @@ void CacheKeeper::keep_house(Clock::time_point now) {
     evictor_.count();
     count_at_ = began + kPausePerCount * (Clock::now() - began);
   }
-  if (arena_.percent_used() >= 90) evictor_.fold();  // in a full one nothing comes, so nothing leaves, and it would never be due
+  if (now >= fold_at_ && arena_.percent_used() >= 90) {  // in a full one nothing comes, so nothing leaves, and it would never be due
+    const Clock::time_point began = Clock::now();
+    evictor_.fold();
+    fold_at_ = began + kPausePerFold * (Clock::now() - began);
+  }
   tell_log();
 }
 

@@ -66,7 +66,7 @@ class CacheKeeper {
   std::vector<EntryRef> stored_files_;          // as it said in this epoch:
   uint32_t stored_epoch_ = 0;
   uint32_t arena_warning_percent_ = 75;
-  Clock::time_point asked_at_, waited_at_, house_at_, count_at_;
+  Clock::time_point asked_at_, waited_at_, house_at_, count_at_, fold_at_;
 };
 
 }  // namespace helium::vfs
