@@ -41,7 +41,15 @@ using namespace std::chrono_literals;
 
 class Http : public ::testing::Test {
  protected:
+  // ThreadSanitizer does not see the guards of cpp-httplib's statics: a server whose threads have ended has made them all.
   void SetUp() override {
+    start_server();
+    for (const char* method : {"PUT", "POST"}) ASSERT_TRUE(request(address_, method, "/v1/echo", "{}"));
+    ASSERT_TRUE(request(address_, "GET", "/v1/tenant/a/timeline/b?at=0"));
+    start_server();
+  }
+  void start_server() {
+    server_.reset();
     registry_ = std::make_shared<prometheus::Registry>();
     server_ = std::make_unique<Server>(registry_);
     server_->route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", [](const Request& request) {
