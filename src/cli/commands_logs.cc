@@ -2,6 +2,8 @@
 
 #include <poll.h>
 
+#include <ranges>
+
 #include "base/daemon.h"
 #include "cli/arguments.h"
 #include "cli/colour.h"
@@ -37,13 +39,22 @@ Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, con
   const auto logs = logs_of(cluster);
   std::map<std::string, LogReader> chosen;
   for (const std::string& wanted : names.empty() ? std::vector<std::string>{""} : names) {
-    std::vector<std::string> others;
-    for (const auto& [name, path] : logs) {
-      if (wanted.empty() || name == wanted || name.starts_with(wanted + "/")) chosen.emplace(name, path);
-      else others.push_back(name);
-    }
-    if (others.size() == logs.size())
-      return fail(ErrorCode::kNotFound, fmt::format("there is no log '{}': there are {}", wanted, join_names(others)));
+    const auto choose = [&](const std::string& owner) {
+      bool has_one = false;
+      for (const auto& [name, path] : logs) {
+        if (!owner.empty() && name != owner && !name.starts_with(owner + "/")) continue;
+        chosen.emplace(name, path);
+        has_one = true;
+      }
+      return has_one;
+    };
+    bool is_known = choose(wanted);
+    for (const Endpoint& endpoint : is_known ? std::vector<Endpoint>() : load_endpoints(cluster))
+      if (endpoint.branch_name == wanted || endpoint.branch_id == wanted) is_known |= choose(endpoint.name);
+    if (is_known) continue;
+    const auto known = std::views::keys(logs);
+    return fail(ErrorCode::kNotFound, fmt::format("there is no log '{}', nor an endpoint on such a branch: there are {}", wanted,
+                                                  join_names(std::vector<std::string>(known.begin(), known.end()))));
   }
   return chosen;
 }
@@ -89,7 +100,7 @@ void add_logs_command(CommandLine& line) {
   CLI::App* command =
       add_action(line, line.app, "logs", "the logs of daemons and endpoints, merged by time", [] { return show_logs(options); });
   command->add_option("name", options.names,
-                      "pageserver, safekeeper, safekeeper/2, an endpoint, main/postgres, …; all if not given");
+                      "pageserver, safekeeper, safekeeper/2, an endpoint, main/postgres, a branch, …; all if not given");
   command->add_option("-n,--lines", options.lines, "how many of the last lines")->capture_default_str();
   command->add_flag("-f,--follow", options.follows, "go on with lines as they come");
 }

@@ -23,6 +23,7 @@
 #include "http/client.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
+#include "wire/proxy_link.h"
 
 namespace helium::control {
 
@@ -441,8 +442,11 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
 }
 
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
+  const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
+  std::error_code ignored;
+  if (state == ComputeState::kStopped && !endpoint.service.is_disabled && fs::exists(folder / wire::kRolesCopy, ignored)) return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
-  const Result<std::string> by = read_text_file(cluster.endpoint_files(endpoint.name).folder / kTakerFile);
+  const Result<std::string> by = read_text_file(folder / kTakerFile);
   return by && check_name("endpoint", *by) ? fmt::format("fenced by {}", *by) : std::string(to_string(state));
 }
 

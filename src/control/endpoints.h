@@ -120,7 +120,7 @@ Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
 // Tells the standbys of its branch that run where their feedback goes. What fails is said.
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
 
-// The state, and by whom it was fenced, as far as is known: "fenced by db".
+// The state, and by whom it was fenced, as far as is known: "fenced by db". A stopped one that has fallen asleep is "asleep".
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);
 
 // Its rivals whose agent runs.

@@ -150,7 +150,7 @@ void restore_branch(Call& call) {
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time) {
   if (lsn && time) lsn.reject("excludes a timestamp");
   if (lsn && lsn.text().empty()) lsn.reject("is empty");
-  time.time();
+  time.time();  // refuses what is no RFC 3339
   if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored: try again");
   Catalog catalog = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
   const ClusterConfig& config = call.cluster.config;

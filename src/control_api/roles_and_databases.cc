@@ -168,7 +168,7 @@ std::string without_restrict_key(std::string dump) {
 std::string wake_for_schema(Call& call) {
   const Input lsn = call.query["lsn"], time = call.query["timestamp"];
   if (lsn && time) lsn.reject("excludes a timestamp");
-  time.time();
+  time.time();  // refuses what is no RFC 3339
   if (!lsn.text().empty() || time)
     return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
   const std::string name = call.primary_of(call.branch()).name;
