@@ -43,8 +43,8 @@ class Stock:
             names = ", ".join(f"r{n}" for n in range(self.receivers))
             settings["synchronous_standby_names"] = f"ANY {self.receivers // 2 + 1} ({names})"
         options = [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
-        self.processes.append(subprocess.Popen(as_user([PG_BIN / "postgres", "-D", data, *options]),
-                                               stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL))
+        self.command = as_user([PG_BIN / "postgres", "-D", data, *options])
+        self.launch()
         wait_for_sql(self)  # a receiver gives up when its first connection is refused
         for n in range(self.receivers):
             target = self.folder / f"received{n}"
@@ -59,6 +59,10 @@ class Stock:
             if time.monotonic() > deadline:
                 raise RuntimeError("the synchronous receivers do not connect")
             time.sleep(0.1)
+
+    def launch(self):
+        """Also again, behind stop()."""
+        self.processes = [subprocess.Popen(self.command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL)]
 
     def stop(self):
         for process in reversed(self.processes):
