@@ -8,6 +8,7 @@
 #include "layer/layer_bytes.h"
 #include "layer/model/toy_database.h"
 #include "layer/tenant_store.h"
+#include "layer/version_cache.h"
 
 namespace helium::layer::model {
 namespace {
@@ -44,6 +45,7 @@ class World {
   explicit World(const Schedule& schedule) : schedule_(schedule), fate_{std::mt19937_64(schedule.seed), schedule.bug} {
     has_store_ = schedule.is_calm || !fate_.one_in(6);
     options_.scheduler = nullptr;
+    options_.versions = std::make_shared<VersionCache>(1 << 30);  // the process's has what earlier schedules left
     options_.clock = [this] { return now_; };
     options_.random = [this] { return fate_.random(); };
     options_.extent_bytes = 12 << 10;
