@@ -67,7 +67,8 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
     target.name = words.front();
     words.erase(words.begin());
   }
-  if (const auto option = std::ranges::find(words, "--tenant-id"); words.end() - option >= 2) {  // behind the branch, where the parser has stopped
+  // Behind the branch, where the parser has stopped.
+  if (const auto option = std::ranges::find(words, "--tenant-id"); words.end() - option >= 2) {
     target.tenant_id = option[1];
     words.erase(option, option + 2);
   }

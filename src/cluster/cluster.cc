@@ -114,9 +114,9 @@ Status Cluster::refresh() {
   return {};
 }
 
-Status Cluster::read(bool is_untouched) {
+Status Cluster::read(bool was_untouched) {
+  const bool is_as_stored = was_untouched && !has_earlier_format();  // whose tenants were added to those of state_
   is_untouched_ = false;
-  is_untouched &= !has_earlier_format();  // its tenants were added to those of state_
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
   if (text != file_text_ || text.empty()) {
     Result<ClusterConfig> decoded = decode_config(text);
@@ -129,7 +129,7 @@ Status Cluster::read(bool is_untouched) {
   std::vector<TenantConfig> room = std::move(config.tenants);  // copying into it allocates next to nothing
   config = in_file_;
   config.tenants = std::move(room);
-  HELIUM_TRY(state_->load(config, is_untouched));
+  HELIUM_TRY(state_->load(config, is_as_stored));
   if (has_earlier_format()) import_tenants(in_file_, config);
   for (const TenantConfig& tenant : config.tenants) {
     for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})

@@ -80,7 +80,7 @@ class Cluster {
 
   std::filesystem::path config_file() const { return folder_ / "config.json"; }
   Status open_state(bool may_create);
-  Status read(bool is_untouched);
+  Status read(bool was_untouched);
 
   std::filesystem::path folder_;
   std::string shown_;

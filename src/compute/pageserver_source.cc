@@ -184,7 +184,8 @@ void PageserverSource::prewarm_pages(const pg::RelTag& rel, const vfs::ForkSizes
     if (!prewarming_) return;
     prewarmed_sizes_[{rel.spcnode, rel.dbnode, rel.relnode}] = sizes;
     const uint32_t nblocks = sizes[static_cast<size_t>(rel.forknum)].value_or(0);
-    for (uint32_t blkno = 0; blkno < nblocks && nblocks <= kPrewarmBlocksMax; ++blkno) prewarmed_.try_emplace({rel, blknos.emplace_back(blkno)});
+    if (nblocks > kPrewarmBlocksMax) return;
+    for (uint32_t blkno = 0; blkno < nblocks; ++blkno) prewarmed_.try_emplace({rel, blknos.emplace_back(blkno)});
   }
   const auto keep = [this, rel](std::span<const vfs::FetchedPage> pages) {
     for (const vfs::FetchedPage& each : pages) keep_prewarmed(rel, each);

@@ -444,7 +444,8 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
   const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
   std::error_code ignored;
-  if (state == ComputeState::kStopped && !endpoint.service.is_disabled && fs::exists(folder / wire::kRolesCopy, ignored)) return "asleep";
+  if (state == ComputeState::kStopped && !endpoint.service.is_disabled && fs::exists(folder / wire::kRolesCopy, ignored))
+    return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
   const Result<std::string> by = read_text_file(folder / kTakerFile);
   return by && check_name("endpoint", *by) ? fmt::format("fenced by {}", *by) : std::string(to_string(state));

@@ -75,7 +75,8 @@ Status LayerReader::read_joined(std::span<HeldBlock> blocks) {
   const uint64_t begin = blocks.front().ref.offset;
   HELIUM_ASSIGN(const Bytes bytes, file_.bytes_.read(begin, end_of(blocks.back().ref) - begin, [](Bytes&) { return Status(); }));
   for (HeldBlock& block : blocks) {
-    HELIUM_ASSIGN(Bytes raw, LayerFile::open_data_block(ByteView(bytes).subspan(block.ref.offset - begin, block.ref.size), block.ref.offset));
+    const ByteView sealed = ByteView(bytes).subspan(block.ref.offset - begin, block.ref.size);
+    HELIUM_ASSIGN(Bytes raw, LayerFile::open_data_block(sealed, block.ref.offset));
     block.bytes = std::make_shared<const Bytes>(std::move(raw));
     if (caching_ == Caching::kKeep || &block == &blocks_.back()) file_.cache_->insert(file_.file_id_, block.ref.offset, block.bytes);
   }

@@ -70,7 +70,8 @@ Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery
     keys.emplace_back(block.key, block.after).found.reserve(4);
   }
   const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_scanned) ? Caching::kPassBy : Caching::kKeep;
-  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, std::ranges::all_of(blocks, &BlockQuery::asks_cache), caching));
+  const bool asks_cache = std::ranges::all_of(blocks, &BlockQuery::asks_cache);
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, asks_cache, caching));
   std::vector<BlockHistory> histories;
   histories.reserve(keys.size());
   for (KeyRead& key : keys) {

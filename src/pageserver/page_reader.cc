@@ -115,8 +115,10 @@ Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, cons
   if (size.has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(rel, blknos, reading.at, floors));
   std::vector<layer::BlockQuery> queries;
   queries.reserve(blknos.size());
-  for (size_t i = 0; i < blknos.size(); ++i)
-    if (blknos[i] < size.nblocks) queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache, reading.is_scan});
+  for (size_t i = 0; i < blknos.size(); ++i) {
+    if (blknos[i] >= size.nblocks) continue;
+    queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache, reading.is_scan});
+  }
   HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
 
   Pages pages;

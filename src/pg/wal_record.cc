@@ -191,7 +191,8 @@ void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void
     if (offset + kWalRecordHeader + kBlockHeaderSize > wal.size()) return;
     const std::byte* block = &wal[offset + kWalRecordHeader];
     if (load<uint8_t>(block) <= kBlockIdMax && (load<uint8_t>(block + 1) & kHasImage) == 0) {
-      visit({load<uint32_t>(block + 4), load<uint32_t>(block + 8), load<uint32_t>(block + 12), Fork::kMain}, load<uint32_t>(block + 16));
+      const RelTag rel{load<uint32_t>(block + 4), load<uint32_t>(block + 8), load<uint32_t>(block + 12), Fork::kMain};
+      visit(rel, load<uint32_t>(block + 16));
     }
     const uint64_t length = (uint64_t{load<uint32_t>(&wal[offset])} + 7) & ~uint64_t{7};
     const uint64_t left_on_page = kWalPageSize - wal_page_offset(at + offset);
