@@ -321,6 +321,22 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
   EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
 }
 
+// Found by the long storm: a promotion attaches anew while the other timelines go on removing what they no longer name.
+TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(6);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(tenant_->reopen(branch(2)->timeline_id(), std::nullopt)));
+  int asked = 0;
+  objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
+    return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile") : Status();
+  };
+  EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  objects_->before = nullptr;
+  EXPECT_GE(asked, 1);
+}
+
 TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithItsName) {
   options_.scheduler = nullptr;
   start();

@@ -9,6 +9,20 @@
 #include "layer/unfinished_folder.h"
 
 namespace helium::layer {
+namespace {
+
+// Behind an upload that was cut short, a folder may list a name that is not durable; it makes all so when it is asked for one.
+// A timeline that is not attached anew may have removed some since the listing.
+Status make_names_durable(RemoteTenant& remote, const TimelineId& id, const RemoteObjects& there) {
+  for (const auto& [name, size] : there.layers) {
+    const Result<uint64_t> asked = remote.store()->size(remote.layer_prefix(id) + name);
+    if (asked) break;
+    if (asked.error().code != ErrorCode::kNotFound) return fail(asked.error());
+  }
+  return {};
+}
+
+}  // namespace
 
 Status TenantStore::check_attached() const {
   if (!options_.remote) return {};
@@ -28,9 +42,7 @@ Status TenantStore::attach(Take take) {
   for (const Member& member : members()) {
     if (!member.store) continue;
     const RemoteObjects& there = listing[member.id];
-    // An upload was cut short: a folder may list a name that is not durable, and makes all so when it is asked for one.
-    if (there.newest() != member.loaded && !there.layers.empty())
-      HELIUM_TRY(remote.store()->size(remote.layer_prefix(member.id) + there.layers.begin()->first));
+    if (there.newest() != member.loaded) HELIUM_TRY(make_names_durable(remote, member.id, there));
     member.store->begin_uploads(there, remove_from_);
     // Before anybody uses it: a tombstone of the earlier owner's may still be on its way.
     const Status owned = remove_from_ != 0 && !there.indexes.empty() ? member.store->upload() : Status();
