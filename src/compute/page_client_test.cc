@@ -287,8 +287,8 @@ FakePageserver::Serve page_server(Asked& asked) {
           asked.pages.push_back(*request);
         }
         answer_pages(socket, *request);
-      } else if (const auto* list = std::get_if<wire::ListRelsRequest>(&*message)) {
-        FakePageserver::reply(socket, wire::ListRelsReply{list->request_id, {{{1663, 5, 1259, pg::Fork::kMain}, 10}}});
+      } else if (const auto* info = std::get_if<wire::RelInfoRequest>(&*message)) {
+        FakePageserver::reply(socket, wire::RelInfoReply{info->request_id, {info->relnode == 1259 ? 10u : 0u}});
       }
     }
   };
