@@ -263,7 +263,7 @@ def run_fuzzer(program, seconds):
             command.append(str(corpus))
         try:
             result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                                    errors="replace", timeout=seconds + UNIT_TIMEOUT_S, cwd=folder)  # redo's first replay recorded WAL
+                                    errors="replace", timeout=seconds + 60, cwd=folder)
         except subprocess.TimeoutExpired:
             return False, "the fuzzer did not end"
         return result.returncode == 0, result.stdout

@@ -106,8 +106,8 @@ def test_commands_and_the_api_see_one_state(api, main):
     api("POST", f"{typed.endpoint}/suspend")
     status = cluster.status()
     assert status["api"] == f"http://127.0.0.1:{cluster.api_port}/api/v2" and {each["status"] for each in status["daemons"]} == {"running"}
-    (shown,) = [each for each in status["endpoints"] if each["name"] == "typed"]
-    assert shown["branch_name"] == "retyped" and shown["status"] in ("asleep", "stopped")  # if it was busy
+    state = "asleep" if "goes to sleep" in cluster.helium("logs", "typed/agent", "-n", "1000") else "stopped"  # a busy one is stopped
+    assert [(each["branch_name"], each["status"]) for each in status["endpoints"] if each["name"] == "typed"] == [("retyped", state)]
     assert "retyped" in cluster.helium("status")
     cluster.helium("timeline", "reset", "retyped", *tenant)
     assert typed.sql("TABLE t") == 1 and typed.get()["name"] == "retyped"
