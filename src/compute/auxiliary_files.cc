@@ -12,6 +12,7 @@
 #include "pg/constants.h"
 #include "pg/origin_file.h"
 #include "pg/wal_build.h"
+#include "pg/wal_position.h"
 
 namespace helium::compute {
 namespace {
@@ -92,7 +93,7 @@ Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_ve
   std::byte length[sizeof(uint32_t)];
   LocalWal wal(pgdata / "pg_wal");
   HELIUM_TRY(wal.read(prev, length));
-  if (record_end_of(prev, load<uint32_t>(length)) != end_of_wal)
+  if (pg::record_end_of(prev, load<uint32_t>(length)) != end_of_wal)
     return fail(ErrorCode::kCorrupt, fmt::format("WAL ends at {}, but not with the shutdown checkpoint at {}",
                                                  to_string(end_of_wal), to_string(prev)));
 

@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "pg/constants.h"
+#include "pg/wal_position.h"
 
 namespace helium::compute {
 namespace {
@@ -22,27 +23,6 @@ bool must_be_complete(Lsn record_end, Lsn written_upto) {
 }
 
 }  // namespace
-
-Lsn record_end_of(Lsn record_start, uint32_t total_len) {
-  Lsn at = record_start;
-  uint64_t left = total_len;
-  const uint64_t on_first_page = pg::kWalPageSize - pg::wal_page_offset(at);
-  if (left > on_first_page) {
-    at = at + on_first_page;
-    left -= on_first_page;
-    while (true) {
-      const uint32_t header = pg::wal_page_header_size(at);
-      const uint64_t room = pg::kWalPageSize - header;
-      if (left <= room) {
-        at = at + header;
-        break;
-      }
-      left -= room;
-      at = at + pg::kWalPageSize;
-    }
-  }
-  return Lsn((at.bytes() + left + 7) & ~uint64_t{7});
-}
 
 WalShipper::WalShipper(Options options)
     : options_(std::move(options)),
@@ -74,7 +54,7 @@ Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upt
     }
     return NextRecord{Kind::kNone, record_start, {}};
   }
-  const Lsn end = record_end_of(record_start, total_len);
+  const Lsn end = pg::record_end_of(record_start, total_len);
   return NextRecord{end > written_upto ? Kind::kRunsOn : Kind::kWhole, record_start, end};
 }
 

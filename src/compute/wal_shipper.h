@@ -121,7 +121,4 @@ class WalShipper {
   std::deque<Waiting> waiting_;  // guarded by mutex_; ascending in both
 };
 
-// Where a record of `total_len` bytes that starts at `record_start` ends (aligned), page headers counted in.
-Lsn record_end_of(Lsn record_start, uint32_t total_len);
-
 }  // namespace helium::compute

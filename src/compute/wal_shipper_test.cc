@@ -17,6 +17,7 @@
 #include "io/durable_file.h"
 #include "pg/constants.h"
 #include "pg/wal_build.h"
+#include "pg/wal_position.h"
 
 namespace helium::compute {
 namespace {
@@ -361,7 +362,7 @@ TEST(RecordEnd, CountsThePageHeadersThatTheLayoutHas) {
       const Bytes record = pg::build_record(0, 0x20, 0, Lsn(8), Bytes(size));
       Lsn end;
       pg::lay_out_record(start, record, kSystemId, kVersion, &end);
-      ASSERT_EQ(record_end_of(start, static_cast<uint32_t>(record.size())), end) << to_string(start) << " " << size;
+      ASSERT_EQ(pg::record_end_of(start, static_cast<uint32_t>(record.size())), end) << to_string(start) << " " << size;
     }
   }
 }

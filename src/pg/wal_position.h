@@ -16,4 +16,26 @@ constexpr Lsn as_record_end(Lsn lsn) {
   return wal_page_offset(lsn) == wal_page_header_size(lsn) ? Lsn(lsn.bytes() - wal_page_header_size(lsn)) : lsn;
 }
 
+// Where a record of `total_len` bytes that starts at `record_start` ends (aligned), page headers counted in.
+constexpr Lsn record_end_of(Lsn record_start, uint32_t total_len) {
+  Lsn at = record_start;
+  uint64_t left = total_len;
+  const uint64_t on_first_page = kWalPageSize - wal_page_offset(at);
+  if (left > on_first_page) {
+    at = at + on_first_page;
+    left -= on_first_page;
+    while (true) {
+      const uint32_t header = wal_page_header_size(at);
+      const uint64_t room = kWalPageSize - header;
+      if (left <= room) {
+        at = at + header;
+        break;
+      }
+      left -= room;
+      at = at + kWalPageSize;
+    }
+  }
+  return Lsn((at.bytes() + left + 7) & ~uint64_t{7});
+}
+
 }  // namespace helium::pg

@@ -8,7 +8,7 @@
 
 #include "base/check.h"
 #include "pg/pglz.h"
-#include "pg/wal_page.h"
+#include "pg/wal_position.h"
 
 namespace helium::pg {
 namespace {
@@ -186,18 +186,18 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
 
 void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
   constexpr size_t kBlockHeaderSize = 20;  // without an image: id, flags, length, relation, block
-  for (uint64_t offset = 0; records > 0; --records) {
-    if (wal_page_offset(at + offset) == 0) offset += wal_page_header_size(at + offset);
+  for (Lsn end = at; records > 0; --records) {
+    const Lsn start = wal_record_start_after(end);
+    const uint64_t offset = start - at;
     if (offset + kWalRecordHeader + kBlockHeaderSize > wal.size()) return;
     const std::byte* block = &wal[offset + kWalRecordHeader];
     if (load<uint8_t>(block) <= kBlockIdMax && (load<uint8_t>(block + 1) & kHasImage) == 0) {
       const RelTag rel{load<uint32_t>(block + 4), load<uint32_t>(block + 8), load<uint32_t>(block + 12), Fork::kMain};
       visit(rel, load<uint32_t>(block + 16));
     }
-    const uint64_t length = (uint64_t{load<uint32_t>(&wal[offset])} + 7) & ~uint64_t{7};
-    const uint64_t left_on_page = kWalPageSize - wal_page_offset(at + offset);
+    const auto length = load<uint32_t>(&wal[offset]);
     if (length < kWalRecordHeader || length > kWalPageSize / 2) return;  // a long one has time enough
-    offset += length + (length > left_on_page ? wal_page_header_size(at + offset + left_on_page) : 0);
+    end = record_end_of(start, length);
   }
 }
 
