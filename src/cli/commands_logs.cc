@@ -21,13 +21,13 @@ struct LogsOptions {
 };
 
 // "safekeeper/1", "main/postgres".
-std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster) {
+std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   std::map<std::string, std::filesystem::path> logs;
   for (Daemon& daemon : all_daemons(cluster)) {
     std::ranges::replace(daemon.name, ' ', '/');
     logs[daemon.name] = daemon.files.log_file;
   }
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
+  for (const Endpoint& endpoint : endpoints) {
     const DaemonFiles files = cluster.endpoint_files(endpoint.name);
     logs[endpoint.name + "/agent"] = files.log_file;
     logs[endpoint.name + "/postgres"] = files.folder / "postgres.log";
@@ -36,7 +36,8 @@ std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster) {
 }
 
 Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, const std::vector<std::string>& names) {
-  const auto logs = logs_of(cluster);
+  const std::vector<Endpoint> endpoints = load_endpoints(cluster);
+  const auto logs = logs_of(cluster, endpoints);
   std::map<std::string, LogReader> chosen;
   for (const std::string& wanted : names.empty() ? std::vector<std::string>{""} : names) {
     const auto choose = [&](const std::string& owner) {
@@ -48,8 +49,9 @@ Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, con
       }
       return has_one;
     };
-    bool is_known = choose(wanted);
-    for (const Endpoint& endpoint : is_known ? std::vector<Endpoint>() : load_endpoints(cluster))
+    if (choose(wanted)) continue;
+    bool is_known = false;
+    for (const Endpoint& endpoint : endpoints)
       if (endpoint.branch_name == wanted || endpoint.branch_id == wanted) is_known |= choose(endpoint.name);
     if (is_known) continue;
     const auto known = std::views::keys(logs);

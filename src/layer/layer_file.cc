@@ -167,6 +167,7 @@ Status LayerFile::verify() const {
   uint64_t entry_count = 0;
   uint64_t key_count = 0;
   Position last;
+  LayerReader reader(*this);
   for (bool more = true; more;) {
     const IndexPage page(*place.page);
     const BlockRef ref = page.block(place.slot);
@@ -187,7 +188,7 @@ Status LayerFile::verify() const {
       if (entry_count > 0 && !(last < entry.position)) return corrupt("data blocks are not sorted");
       if (entry_count == 0 || entry.position.key != last.key) {
         ++key_count;
-        HELIUM_ASSIGN(const bool in_filter, LayerReader(*this).may_contain(entry.position.key.hash()));
+        HELIUM_ASSIGN(const bool in_filter, reader.may_contain(entry.position.key.hash()));
         if (!in_filter) return corrupt("a key that the filter lacks");
       }
       HELIUM_TRY(value_of(header, block, entry));
