@@ -36,7 +36,7 @@ class OpenFile {
   virtual Status read_at(uint64_t offset, MutableByteView to) const = 0;
   virtual Status write_at(uint64_t offset, ByteView bytes) = 0;  // inside its size
   virtual void sync() = 0;                                       // content is durable afterwards (fdatasync)
-  // From this offset on there are only holes: reading them would cost memory and time, and give zeros. Any number where that
+  // From this offset on there are only holes: reading them would cost memory and time, and give zeros. UINT64_MAX where that
   // is not known.
   virtual uint64_t data_end() const { return UINT64_MAX; }
 };
