@@ -145,7 +145,7 @@ void Node::lose_disk() {
   disk_.lose_everything();
   safekeeper_.reset();
   unanswered_.clear();
-  lost_ = true;
+  lost_ = is_blank_ = true;
   deleted_ = false;  // the tombstone is gone, too: it may join as a newcomer
 }
 
@@ -166,6 +166,11 @@ void Node::check_recovered(const Status& opened) {
   if (damaged_) return world_.truth.violated(fmt::format("node {} opens a damaged timeline", id_));
   if (planted(Bug::kAmnesia) && lost_) lost_ = false;
   if (!created_ || planted(Bug::kAmnesia)) return;
+  if (is_blank_) {
+    // Power went while it was made a newcomer. What it said with its former disk binds it no more, so it must not count yet.
+    if (!view.filling) world_.truth.violated(fmt::format("node {} has lost its disk, and counts without being filled", id_));
+    return;
+  }
   const bool keeps_wal = std::pair(view.log_term, view.flush_lsn) >= std::pair(said_.log_term, said_.flush_lsn) ||
                          (may_cut_to_ && view.flush_lsn >= *may_cut_to_);
   if (view.term < said_.term || view.membership.generation < said_.membership.generation || !keeps_wal) {
@@ -201,6 +206,7 @@ void Node::check_said() {
   const auto first_term = [](const TermHistory& history) { return history.empty() ? 0 : history.front().term; };
   if (first_term(said_.history) != 0 && first_term(view.history) > first_term(said_.history)) ++world_.figures.forgotten;
   said_ = std::move(view);
+  is_blank_ = false;
 }
 
 Bytes Node::wal(Lsn end) const {

@@ -95,6 +95,7 @@ class Node {
   bool created_ = false;
   bool may_be_deleted_ = false, deleted_ = false;
   bool lost_ = false;
+  bool is_blank_ = false;  // it has said nothing since its disk was lost
   bool damaged_ = false;
   safekeeper::Timeline::View said_;
   std::optional<Lsn> may_cut_to_;  // a truncation was under way
