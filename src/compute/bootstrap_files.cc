@@ -55,6 +55,7 @@ Status BootstrapFiles::add(const wire::BootstrapPiece& piece) {
   HELIUM_TRY(check_auxiliary_path(piece.path, piece.file_size));
   if (piece.path == pg::kArchivePositionFile) needs_.archive_lsn = ByteReader(piece.content).lsn();
   if (piece.path == pg::kOwnSubscriptionsFile) needs_.owns_subscriptions = true;
+  if (piece.path == pg::kAdminPasswordFile) needs_.admin_has_password = true;
   if (piece.path == pg::kCacheTokenFile) needs_.cache_token = ByteReader(piece.content).u64();
   if (piece.path == pg::kHotBlocksFile) needs_.hot_blocks = piece.content;
   bool keep = kind != pg::AuxiliaryKind::kNote;

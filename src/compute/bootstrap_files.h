@@ -25,6 +25,7 @@ struct FileNeeds {
   bool logical = false;         // one of them is
   std::optional<Lsn> archive_lsn;  // the agent's notes: pg/auxiliary_file.h
   bool owns_subscriptions = false;
+  bool admin_has_password = false;
   uint64_t cache_token = 0;
   Bytes hot_blocks;
 };

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "auth/identity.h"
 #include "base/log.h"
 #include "compute/admin_password.h"
 #include "compute/subscriptions.h"
@@ -58,7 +59,7 @@ Status StateKeeper::start(PageClient& client, Lsn start_lsn) {
   if (inherits_subscriptions_) {
     HELIUM_ASSIGN(holds_subscriptions_, hold_subscriptions(kPgdata, client, start_lsn));
   }
-  ready_ = !holds_subscriptions_ && news().empty() && !admin_may_lack_password(spec_);
+  ready_ = !holds_subscriptions_ && news().empty() && !may_lack_password();
   return {};
 }
 
@@ -84,11 +85,11 @@ void StateKeeper::run(const std::stop_token& stop) {
   std::unique_lock lock(mutex);
   auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
-    if (password_tries > 0 && admin_may_lack_password(spec_)) {
-      note("cloud_admin's password", give_admin_password(spec_));
-      if (--password_tries == 0) log::warn("cloud_admin may have no password: 'helium psql' needs none");
-    } else {
-      password_tries = 0;
+    if (password_tries > 0 && may_lack_password()) {
+      const Status given = give_admin_password(spec_.pg_address);
+      note("cloud_admin's password", given);
+      has_password_ = given.has_value();
+      if (!given && --password_tries == 0) log::warn("cloud_admin may have no password: 'helium psql' needs none");
     }
     note("files", tell(news(), stop));
     ready_ = true;
@@ -105,8 +106,11 @@ void StateKeeper::run(const std::stop_token& stop) {
   } while (!pause.wait_for(lock, stop, kNewsInterval, [&] { return stop.stop_requested(); }));
 }
 
+bool StateKeeper::may_lack_password() const { return auth::is_on() && !has_password_; }
+
 FileChanges StateKeeper::news() const {
   FileChanges changes;
+  if (has_password_ && !told_password_) changes[pg::kAdminPasswordFile] = Bytes();
   if (inherits_subscriptions_ && !holds_subscriptions_) changes[pg::kOwnSubscriptionsFile] = Bytes();
   if (!files_.settings().archives) {
     if (told_archive_lsn_) changes[pg::kArchivePositionFile] = std::nullopt;
@@ -134,6 +138,7 @@ Status StateKeeper::tell(const FileChanges& changes, const std::stop_token& stop
   summaries_.note_told(changes);
   for (const auto& [path, content] : changes) {
     if (path == pg::kHotBlocksFile) told_hot_blocks_ = *content;
+    if (path == pg::kAdminPasswordFile) told_password_ = true;
     if (path == pg::kOwnSubscriptionsFile) inherits_subscriptions_ = false;
     if (path == pg::kArchivePositionFile) told_archive_lsn_ = content ? std::optional(ByteReader(*content).lsn()) : std::nullopt;
     if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kStatistics) told_statistics_.insert(path);

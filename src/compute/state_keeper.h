@@ -1,6 +1,7 @@
 // StateKeeper: puts into a primary's WAL what PostgreSQL neither logs nor promises to anybody (docs/kept_state.md):
 //
-//   within a second       how far the archiver is, WAL summaries, that a branch's subscriptions are its own
+//   within a second       how far the archiver is, WAL summaries, that a branch's subscriptions are its own, that cloud_admin has
+//                         a password
 //   each ten minutes      which blocks are hot
 //   each quarter hour     statistics, free space maps
 //   at a clean stop       what is left of all these, and the token of the cache's seal
@@ -38,6 +39,7 @@ class StateKeeper {
 
  private:
   void run(const std::stop_token& stop);
+  bool may_lack_password() const;
   FileChanges news() const;
   FileChanges hot_blocks() const;
   Status tell(const FileChanges& changes, const std::stop_token& stop);
@@ -51,6 +53,8 @@ class StateKeeper {
 
   bool holds_subscriptions_ = false;
   bool inherits_subscriptions_ = false;  // as far as WAL says
+  bool told_password_ = files_.needs().admin_has_password;  // then no start needs a session to look
+  bool has_password_ = told_password_;
   std::optional<Lsn> told_archive_lsn_;
   std::set<std::string> told_statistics_;
   WalSummaries summaries_{kPgdata};

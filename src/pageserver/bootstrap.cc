@@ -107,11 +107,12 @@ struct Collector {
   }
 };
 
-// A branch inherits statistics and hot blocks alone: see ingest_auxiliary.cc.
+// A branch inherits statistics, hot blocks and what is known of the password alone: see ingest_auxiliary.cc.
 Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
-  const bool is_inherited = kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile;
+  const bool is_inherited =
+      kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile || value.path == pg::kAdminPasswordFile;
   const Lsn valid_from = is_inherited ? Lsn() : timeline.birth_lsn();
   if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
   const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();

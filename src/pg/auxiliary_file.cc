@@ -49,7 +49,7 @@ bool is_good_piece(const AuxiliaryMessage& message) {
 AuxiliaryKind auxiliary_kind(std::string_view path) {
   if (take(path, "pg_replslot/"))
     return take(path, is_name, 63) && path == "/state" ? AuxiliaryKind::kSlot : AuxiliaryKind::kNone;
-  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile) return AuxiliaryKind::kNote;
+  if (path == kArchivePositionFile || path == kOwnSubscriptionsFile || path == kAdminPasswordFile) return AuxiliaryKind::kNote;
   if (path == kCacheTokenFile || path == kHotBlocksFile) return AuxiliaryKind::kNote;
   if (take(path, "pg_wal/summaries/"))
     return path.size() == 48 && take(path, is_upper_hex, 40) && path == ".summary" ? AuxiliaryKind::kSummary : AuxiliaryKind::kNone;

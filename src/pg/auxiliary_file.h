@@ -44,6 +44,7 @@ enum class AuxiliaryKind : uint8_t {
 };
 inline constexpr const char* kArchivePositionFile = "helium/archive_position";    // u64: WAL from here on is not archived
 inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";  // empty: inherited ones are detached
+inline constexpr const char* kAdminPasswordFile = "helium/admin_has_password";    // empty: cloud_admin was seen to have one
 AuxiliaryKind auxiliary_kind(std::string_view path);
 // The most bytes that such a file may have to be carried: PostgreSQL's own size of a slot, no limit for the others.
 uint64_t auxiliary_size_max(AuxiliaryKind kind);

@@ -5,6 +5,6 @@
 namespace helium::pg {
 
 inline constexpr const char* kCacheTokenFile = "helium/cache_token";  // u64
-inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";    // the one note that branches inherit
+inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";    // branches inherit it
 
 }  // namespace helium::pg

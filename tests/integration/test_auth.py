@@ -22,7 +22,7 @@ import psycopg
 import pytest
 
 from by_hand import PageService, Push, Refused, Speaker, WalService, http_status, text
-from harness import PASSWORD, ROOT, Cluster, pid_alive, wait_until
+from harness import PASSWORD, ROOT, Cluster, http, pid_alive, wait_until
 
 TERMS_PER_START = 1 << 24
 
@@ -226,11 +226,12 @@ def test_a_superuser_gets_nothing_from_root_by_the_files_in_its_folder(shared):
 
 
 def test_slow_and_odd_requests_get_nowhere_and_delay_nobody(shared, main):
-    slow = [Speaker(port) for port in (shared.pageserver_http, shared.pageserver_port, shared.safekeeper_port) for _ in range(30)]
+    http_ports = (shared.pageserver_http, shared.safekeeper_http, shared.broker_http, main.http_port)
+    slow = [Speaker(port) for port in (*http_ports, shared.pageserver_port, shared.safekeeper_port) for _ in range(30)]
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        served = pool.submit(opened_by, shared, shared.token())
+        served = pool.submit(lambda: [http("GET", port, "/metrics") for port in http_ports] and opened_by(shared, shared.token()))
         while True:
-            for each in slow[:30]:
+            for each in slow[:30 * len(http_ports)]:
                 with contextlib.suppress(OSError):
                     each.socket.send(b"G")
             if concurrent.futures.wait([served], 0.2).done:
@@ -300,19 +301,29 @@ def test_no_secret_is_in_a_log_a_statistic_or_a_process_list(shared, main):
 def test_an_open_cluster_is_closed_and_stays_so_without_its_keys(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 42 AS x")
+    cluster.branch("own")
+    own = cluster.endpoint("own")
+    own.sql("ALTER ROLE cloud_admin PASSWORD 'set before'")
     assert "auth enable" in cluster.helium("auth", "status") and "auth enable" in cluster.refused("auth", "rotate")
     assert {"push", "pageserver"} <= opened_by(cluster, "")
-    agent = main.agent_pid
+    agent, without_password = main.agent_pid, main.lsn()
     os.chown(main.folder / "endpoint.json", main.folder.stat().st_uid, -1)  # as earlier releases left it
     assert cluster.run("auth", "enable", check=False, env={"HELIUM_CLI_DIES_AT_STEP": "1"}).returncode == -signal.SIGKILL
     assert not pid_alive(agent)
     cluster.start()
     cluster.helium("auth", "enable", "--no-pgpass")
     assert main.value("SELECT x FROM t") == 42 and opened_by(cluster, "") == set()
+    psycopg.connect(own.dsn(), password="set before").close()
+    own.stop(destroy=True)
+    for name, lsn, looks in [("before", without_password, True), ("after", None, False)]:
+        cluster.branch(name, lsn=lsn)
+        branch = cluster.endpoint(name, settings={"log_connections": "on"})
+        assert branch.value("SELECT x FROM t") == 42
+        assert ("application_name=compute_ctl" in (branch.folder / "postgres.log").read_text()) == looks
+        branch.stop(destroy=True)
     assert "already" in cluster.helium("auth", "enable") and cluster.helium("auth", "password") == PASSWORD + "\n"
 
     main.sql("ALTER ROLE cloud_admin PASSWORD 'my own'")
-    (main.folder / "admin_has_password").unlink()
     (cluster.repo / "keys").rename(cluster.folder / "lost")
     assert opened_by(cluster, "") == set()
     cluster.helium("storage_broker", "stop")
