@@ -30,7 +30,6 @@ constexpr milliseconds kFastStopPatience{30000};
 constexpr milliseconds kImmediateStopPatience{2000};
 constexpr milliseconds kRestartBackoffMax{10000};
 constexpr milliseconds kStableLife{30000};  // a life that lasted this long starts the backoff again
-constexpr milliseconds kPrewarmUse{5000};   // what the first connections did not ask for by then is dropped
 constexpr size_t kLogLinesShown = 8;
 constexpr int kRefusalsBelieved = 2;
 
@@ -271,10 +270,10 @@ Compute::Outcome Compute::run_life() {
     prepare_done_ = true;
     wake();
   });
-  Outcome outcome = wait_prepared(preparing, prepared);
+  HeldPostgres postgres;
+  Outcome outcome = wait_prepared(preparing, prepared, postgres);
   if (prepared && stop_.load() == StopMode::kNone && !life->fenced()) {
-    const Result<pid_t> pid =
-        spawn_postgres(life->command(options_.spec.pg_bin_dir + "/postgres", options_.library.get(), options_.log.get()));
+    const Result<pid_t> pid = postgres.release(life->command(bare_command()));
     if (pid) {
       {
         const std::lock_guard lock(mutex_);
@@ -294,11 +293,18 @@ Compute::Outcome Compute::run_life() {
   return outcome;
 }
 
+PostgresCommand Compute::bare_command() const {
+  return {.program = options_.spec.pg_bin_dir + "/postgres", .arguments = {}, .environment = {}, .inherited_fds = {},
+          .library_fd = options_.library.get(), .log_fd = options_.log.get()};
+}
+
 // What the life comes to if postgres cannot be spawned.
-Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared) {
+Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres) {
   bool canceled = false;
+  std::optional<PostgresCommand> foreseen;
   while (!prepare_done_) {
     wait_for_event(kIdlePoll);
+    if (!foreseen && (foreseen = life()->foreseen_command(bare_command()))) postgres.hold(*foreseen);
     watch_storage();
     if (stop_.load() != StopMode::kNone && !std::exchange(canceled, true)) life()->cancel();
   }
@@ -393,7 +399,6 @@ void Compute::drive_stop(pid_t pid) {
 
 Compute::Outcome Compute::supervise(pid_t pid) {
   const std::shared_ptr<ComputeLife> present = life();
-  bool prewarm_dropped = false;
   while (true) {
     drive_stop(pid);
     watch_storage();
@@ -416,10 +421,6 @@ Compute::Outcome Compute::supervise(pid_t pid) {
       return Outcome::kCrashed;
     }
     if (!ready_ && stop_sent_ == StopMode::kNone) look_for_readiness();
-    if (ready_ && !prewarm_dropped && Clock::now() - life_started_ > kPrewarmUse) {
-      present->source()->drop_prewarmed();
-      prewarm_dropped = true;
-    }
     milliseconds patience = kIdlePoll;
     if (!ready_) patience = kReadinessPoll;
     if (stop_sent_ != StopMode::kNone || present->fenced()) patience = milliseconds(20);

@@ -73,7 +73,8 @@ class Compute {
   enum class Outcome : uint8_t { kStopped, kFenced, kCrashed, kFailed };
 
   Outcome run_life();
-  Outcome wait_prepared(std::thread& preparing, const Status& prepared);
+  Outcome wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres);
+  PostgresCommand bare_command() const;
   Outcome supervise(pid_t pid);
   bool wait_for_event(std::chrono::milliseconds timeout);  // handles signals; true when something happened
   std::optional<int> reap(pid_t pid);                      // the postmaster's wait status once it has ended

@@ -51,6 +51,9 @@ Status ComputeLife::prepare() {
   // What may fail here comes first: an election ends the compute that has the timeline now.
   HELIUM_TRY(make_empty_folders("."));
   HELIUM_TRY(services_.make_cache());
+  HELIUM_TRY(files_.begin());
+  has_begun_ = true;
+  wake_();
   HELIUM_TRY(role_->claim());
   phases_.elected_ms = since();
 

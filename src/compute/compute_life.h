@@ -49,10 +49,12 @@ class ComputeLife {
   void set_pageservers(const std::vector<HostPort>& pageservers) { services_.set_pageservers(pageservers); }
   HostPort pageserver() const { return services_.pageserver(); }
 
-  // After prepare().
-  PostgresCommand command(const std::string& program, int library_fd, int log_fd) const {
-    return files_.command(program, services_.cache(), library_fd, log_fd);
+  // As LocalFiles has them. The first is there early in prepare(), which rings the bell then; from any thread.
+  std::optional<PostgresCommand> foreseen_command(const PostgresCommand& bare) const {
+    return has_begun_ ? std::optional(files_.foreseen_command(bare, services_.cache())) : std::nullopt;
   }
+  // After prepare().
+  PostgresCommand command(const PostgresCommand& bare) const { return files_.command(bare, services_.cache()); }
   bool interception_proven() const { return services_.cache().interception_proven(); }
   const KeptSettings& kept_settings() const { return files_.kept_settings(); }
   const std::string& why_cold() const { return warm_.why_cold(); }
@@ -96,6 +98,7 @@ class ComputeLife {
   std::atomic<bool> canceled_{false};
   std::atomic<bool> fenced_{false};
   std::atomic<bool> damaged_{false};
+  std::atomic<bool> has_begun_{false};
   std::atomic<bool> bootstrapping_{false};
   std::atomic<bool> prepared_{false};
   bool ended_ = false;

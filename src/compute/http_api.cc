@@ -71,8 +71,6 @@ class ComputeMetrics : public prometheus::Registry {
     const PageserverSource::Metrics pages = life->source()->metrics();
     counter("helium_compute_pages_fetched_total", "Pages that the pageserver sent", pages.pages_fetched);
     counter("helium_compute_page_errors_total", "Pages that the pageserver could not give", pages.page_errors);
-    counter("helium_compute_prewarm_pages_total", "Pages fetched ahead at the start", pages.prewarm_pages);
-    counter("helium_compute_prewarm_hits_total", "Pages fetched ahead and then asked for", pages.prewarm_hits);
     const PageClient::Metrics client = life->source()->client_metrics();
     counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
     counter("helium_compute_page_retries_total", "Requests sent again after an error", client.retries);

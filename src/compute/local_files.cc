@@ -49,13 +49,27 @@ Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer&
 
 }  // namespace
 
-Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
+SettingsInput LocalFiles::own_settings() const {
   SettingsInput input;
   input.mode = spec_.mode;
   input.user = spec_.settings;
   input.kept = kept_.settings;
   input.pg_version = spec_.pg_version;
   input.pg_address = spec_.pg_address;
+  return input;
+}
+
+Status LocalFiles::begin() {
+  HELIUM_ASSIGN(kept_, load_kept_settings("."));
+  HELIUM_ASSIGN(const PgSettings foreseen, make_settings(own_settings()));
+  foreseen_arguments_ = foreseen.command_line;
+  HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(hba_, write_endpoint_hba(".", spec_.trusts_proxy));
+  return {};
+}
+
+Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
+  SettingsInput input = own_settings();
   HELIUM_ASSIGN(const uint64_t free_bytes, free_disk_bytes("."));
   input.max_wal_bytes = vfs::max_wal_size_for(free_bytes);
   HELIUM_ASSIGN(input.floors.replication_origins, count_replication_origins(bootstrap));
@@ -68,7 +82,6 @@ Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& boo
 Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                          vfs::CacheServer& cache) {
   const int64_t now = static_cast<int64_t>(::time(nullptr));
-  HELIUM_ASSIGN(kept_, load_kept_settings("."));
   HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_));
   HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
   if (recovery) input.floors.of_primary = recovery->limits;
@@ -82,25 +95,20 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   is_branch_ = bootstrap.is_branch;
   message_key_ = auxiliary_key(control, spec_.timeline.timeline);
   if (!recovery) cache.set_auxiliary_key(message_key_);
-  HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
-  HELIUM_ASSIGN(hba_, write_endpoint_hba(".", spec_.trusts_proxy));
   // A killed PostgreSQL has left it, and its pid may be somebody else's by now.
   ::unlink(fmt::format("{}/{}.lock", wire::kSocketFolder, wire::postgres_socket(spec_.pg_address.port)).c_str());
   return {};
 }
 
-PostgresCommand LocalFiles::command(const std::string& program, const vfs::CacheServer& cache, int library_fd, int log_fd) const {
-  PostgresCommand command;
-  command.program = program;
-  command.arguments = settings_.command_line;
+PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector<std::string>& arguments,
+                                      const vfs::CacheServer& cache) const {
+  command.arguments = arguments;
   command.environment = cache.child_environment();
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());
   command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});
-  command.library_fd = library_fd;
   command.pgdata_fd = pgdata_.get();
-  command.log_fd = log_fd;
   return command;
 }
 

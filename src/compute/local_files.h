@@ -1,7 +1,7 @@
 // LocalFiles: the data directory and the settings of one life, made from the timeline as it is where the life starts.
 //
 // Ownership: keeps the descriptors open that PostgreSQL is given. Errors: those of data_directory.h, settings.h and the pageserver.
-// Threads: write() on one; afterwards the rest from any.
+// Threads: begin() and write() on one; afterwards the rest from any.
 
 #pragma once
 
@@ -23,11 +23,19 @@ class LocalFiles {
  public:
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
+  // What needs no storage. Afterwards there is a foreseen_command(), from any thread: it is right unless the timeline asks for more.
+  Status begin();
   // Fills pgdata, which is empty, and tells the cache which folders and SLRU segments there are.
   Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                vfs::CacheServer& cache);
 
-  PostgresCommand command(const std::string& program, const vfs::CacheServer& cache, int library_fd, int log_fd) const;
+  // `command` has the program, the library and the log; they add the rest.
+  PostgresCommand foreseen_command(PostgresCommand command, const vfs::CacheServer& cache) const {
+    return completed(std::move(command), foreseen_arguments_, cache);
+  }
+  PostgresCommand command(PostgresCommand command, const vfs::CacheServer& cache) const {
+    return completed(std::move(command), settings_.command_line, cache);
+  }
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
   const pg::ServerLimits& limits() const { return settings_.limits; }
   const FileNeeds& needs() const { return needs_; }
@@ -38,10 +46,13 @@ class LocalFiles {
   const KeptSettings& kept_settings() const { return kept_; }
 
  private:
+  SettingsInput own_settings() const;
   Result<SettingsInput> settings_input(const wire::BootstrapReply& bootstrap) const;
+  PostgresCommand completed(PostgresCommand command, const std::vector<std::string>& arguments, const vfs::CacheServer& cache) const;
 
   const EndpointSpec& spec_;
   KeptSettings kept_;
+  std::vector<std::string> foreseen_arguments_;
   FileNeeds needs_;
   PgSettings settings_;
   pg::SyntheticCheckpoint checkpoint_;

@@ -374,28 +374,5 @@ TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
   EXPECT_EQ(asked.pages.size(), 3u);
 }
 
-TEST(PageserverSource, PrewarmedBlocksAreServedOnceAndOnlyForReadsThatNeedNothingNewer) {
-  Asked asked;
-  FakePageserver server(page_server(asked));
-  PageClient client(options_for(server));
-  PageserverSource source({&client, Lsn(800), [] { return Lsn(800); }});
-  source.prewarm({5});
-  for (int i = 0; i < 500 && source.metrics().prewarm_pages < 10; ++i) std::this_thread::sleep_for(milliseconds(10));
-  ASSERT_EQ(source.metrics().prewarm_pages, 10u);
-  const pg::RelTag pg_class{1663, 5, 1259, pg::Fork::kMain};
-  EXPECT_EQ(fetch(source, pg_class, {3, 4}, Lsn()), (std::map<uint32_t, std::byte>{{3, std::byte{3}}, {4, std::byte{4}}}));
-  EXPECT_EQ(source.metrics().prewarm_hits, 2u);
-  EXPECT_EQ(fetch(source, pg_class, {3}, Lsn()).size(), 1u) << "asked again: from the pageserver";
-  EXPECT_EQ(fetch(source, pg_class, {5}, Lsn(1600)).size(), 1u) << "changed since: from the pageserver";
-  EXPECT_EQ(source.metrics().prewarm_hits, 2u);
-  const Result<vfs::ForkSizes> sizes = source.rel_info(1663, 5, 1259, Lsn());
-  ASSERT_TRUE(sizes);
-  EXPECT_EQ((*sizes)[0], 10u);
-  source.drop_prewarmed();
-  EXPECT_EQ(fetch(source, pg_class, {7}, Lsn()).size(), 1u);
-  EXPECT_EQ(source.metrics().prewarm_hits, 2u);
-  client.stop();
-}
-
 }  // namespace
 }  // namespace helium::compute

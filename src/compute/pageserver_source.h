@@ -1,12 +1,8 @@
-// PageserverSource: the cache's way to the pageserver (vfs::PageSource), with a warm start.
+// PageserverSource: the cache's way to the pageserver (vfs::PageSource).
 //
 // Every read names two LSNs. read_lsn is this compute's own highest shipped position, never "the newest", which could
 // be a successor's page. not_modified_since is what the cache knows about the blocks, but never below the position X
 // that the compute started at: a pageserver that has just restarted may have fallen behind X again.
-//
-// Prewarm: the first connection of a fresh PostgreSQL reads the same catalogs each time, one block after the other.
-// prewarm() asks for all of them at once while PostgreSQL is still starting; an answer is kept until the block is asked
-// for, at most once, and only for reads that need nothing newer than X. What is left is dropped by drop_prewarmed().
 //
 // Ownership: the clients outlive it. Errors: as vfs::PageSource. Threads: any.
 
@@ -15,8 +11,6 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
-#include <map>
-#include <mutex>
 #include <vector>
 
 #include "base/lsn.h"
@@ -38,8 +32,6 @@ class PageserverSource : public vfs::PageSource {
   struct Metrics {
     uint64_t pages_fetched = 0;
     uint64_t page_errors = 0;
-    uint64_t prewarm_pages = 0;  // fetched ahead
-    uint64_t prewarm_hits = 0;   // of those, asked for
   };
 
   explicit PageserverSource(Options options) : options_(std::move(options)) {}
@@ -50,20 +42,10 @@ class PageserverSource : public vfs::PageSource {
                  PagesDone done) override;
   bool serves(Lsn lsn) override;
 
-  // Starts fetching sizes and pages of the catalogs of these databases (0: the shared ones). Returns at once.
-  void prewarm(const std::vector<uint32_t>& databases);
-  void drop_prewarmed();
-
   Metrics metrics() const;
   PageClient::Metrics client_metrics() const;  // of both connections
 
  private:
-  using BlockKey = std::pair<vfs::BlockFile, uint32_t>;
-  struct RelKey {
-    uint32_t spcnode, dbnode, relnode;
-    auto operator<=>(const RelKey&) const = default;
-  };
-
   wire::ReadAt read_at(Lsn not_modified_since) const;
   struct Fetch {
     vfs::BlockFile file;
@@ -75,26 +57,10 @@ class PageserverSource : public vfs::PageSource {
   };
   void fetch(const Fetch& all);
   void on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply);
-  void keep_prewarmed(const pg::RelTag& rel, const vfs::FetchedPage& fetched);
-  void prewarm_pages(const pg::RelTag& rel, const vfs::ForkSizes& sizes);
-  // Serves what is prewarmed; the rest of `blknos` stays.
-  void serve_prewarmed(const vfs::BlockFile& file, std::vector<uint32_t>& blknos, const PagesDone& done);
 
   const Options options_;
   std::atomic<uint64_t> pages_fetched_{0};
   std::atomic<uint64_t> page_errors_{0};
-  std::atomic<uint64_t> prewarm_pages_{0};
-  std::atomic<uint64_t> prewarm_hits_{0};
-
-  mutable std::mutex mutex_;
-  // Guarded by mutex_. Blocks on their way have an empty value; whoever asks meanwhile waits with it.
-  struct Prewarmed {
-    Bytes page;  // empty: on its way
-    PagesDone waiter;
-  };
-  bool prewarming_ = false;
-  std::map<BlockKey, Prewarmed> prewarmed_;
-  std::map<RelKey, vfs::ForkSizes> prewarmed_sizes_;
 };
 
 }  // namespace helium::compute

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
+#include <sys/eventfd.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -106,6 +107,25 @@ Result<pid_t> spawn_postgres(const PostgresCommand& command) {
   if (pid < 0) return fail_errno("start a process for postgres", errno);
   if (pid == 0) become_postgres(command, argv.data(), envp.data(), agent);
   return pid;
+}
+
+void HeldPostgres::hold(const PostgresCommand& foreseen) {
+  gate_ = Fd(::eventfd(0, EFD_CLOEXEC));
+  if (!gate_) return;
+  PostgresCommand gated = foreseen_ = foreseen;
+  gated.inherited_fds.push_back(gate_.get());
+  gated.environment.push_back(fmt::format("HELIUM_VFS_GATE_FD={}", gate_.get()));
+  pid_ = spawn_postgres(gated).value_or(0);
+}
+
+Result<pid_t> HeldPostgres::release(const PostgresCommand& command) {
+  const pid_t held = std::exchange(pid_, 0);
+  const Fd gate = std::move(gate_);
+  if (held != 0 && ::waitpid(held, nullptr, WNOHANG) == 0) {
+    if (command == foreseen_ && ::eventfd_write(gate.get(), 1) == 0) return held;
+    ::kill(held, SIGKILL);
+  }
+  return spawn_postgres(command);
 }
 
 std::string postmaster_status(std::string_view lock_file) {

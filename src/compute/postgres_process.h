@@ -1,5 +1,7 @@
 // PostgresProcess: one running postmaster, spawned directly (no pg_ctl), with the file layer loaded into it.
 //
+// Loading and linking postgres takes as long as an election and a bootstrap together, so it is done beside them: the file layer
+// holds the process at a gate, before main() and before it has looked at any file.
 // The postmaster and all its children die with compute_ctl: the spawning thread is the one whose end sends the
 // parent-death signal, so spawn() belongs to the main thread. compute_ctl is a subreaper: what a postmaster leaves
 // behind becomes its child, and end_descendants() ends that too.
@@ -17,6 +19,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "io/fd.h"
 
 namespace helium::compute {
 
@@ -28,10 +31,25 @@ struct PostgresCommand {
   int library_fd = -1;                   // libhelium_vfs.so
   int pgdata_fd = -1;                    // the data directory
   int log_fd = -1;                       // stdout and stderr
+  friend bool operator==(const PostgresCommand&, const PostgresCommand&) = default;
 };
 
 // Starts it. Errors come from making the process only; a failed exec shows as exit status 127 and a line in the log.
 Result<pid_t> spawn_postgres(const PostgresCommand& command);
+
+// A process that waits at the gate. One that is never released stays until end_descendants().
+class HeldPostgres {
+ public:
+  // Once. It is a favour: if it cannot be done, release() makes up for it.
+  void hold(const PostgresCommand& foreseen);
+  // As spawn_postgres(): by opening the gate, if the process is still there and was foreseen rightly; by a new one if not.
+  Result<pid_t> release(const PostgresCommand& command);
+
+ private:
+  PostgresCommand foreseen_;
+  Fd gate_;  // an eventfd
+  pid_t pid_ = 0;
+};
 
 // What the environment of PostgreSQL is made from: ours, without what would change how it runs.
 std::vector<std::string> clean_environment();

@@ -4,31 +4,16 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <set>
 
 #include "base/quantity.h"
 #include "compute/data_directory.h"
+#include "compute/first_catalogs.h"
 #include "compute/page_compare.h"
 
 namespace helium::compute {
 namespace {
 
-// The databases whose catalogs first connections read: the shared ones; "postgres", for the agent's own; and the oldest of a
-// user, which is a project's.
-std::vector<uint32_t> databases_to_prewarm(const wire::BootstrapReply& bootstrap) {
-  constexpr std::string_view kBase = "base/";
-  constexpr uint32_t kFirstOfAUser = 16384;  // FirstNormalObjectId
-  std::set<uint32_t> all;
-  for (const std::string& folder : bootstrap.folders)
-    if (folder.starts_with(kBase)) all.insert(static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10)));
-  std::vector<uint32_t> chosen = {0};
-  const auto of_a_user = all.lower_bound(kFirstOfAUser);
-  if (of_a_user != all.begin()) chosen.push_back(*std::prev(of_a_user));  // initdb makes "postgres" last
-  if (of_a_user != all.end()) chosen.push_back(*of_a_user);
-  return chosen;
-}
-
-// HELIUM_PREWARM=off, to measure what the warm start is worth.
+// HELIUM_PREWARM=off, to measure what fetching the first catalogs ahead is worth.
 bool prewarm_wanted() {
   const char* value = std::getenv("HELIUM_PREWARM");
   return value == nullptr || std::string_view(value) != "off";
@@ -90,8 +75,9 @@ Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& rol
       .writes_are_stored = [&role] { return role.writes_are_stored(); },
       .ahead_client = ahead_client_.get(),
   });
-  if (prewarm_wanted()) source_->prewarm(databases_to_prewarm(bootstrap));
-  return cache_->start(source_.get());
+  HELIUM_TRY(cache_->start(source_.get()));
+  if (prewarm_wanted()) cache_->fetch_whole(first_catalogs(bootstrap));
+  return {};
 }
 
 std::vector<StorageWait> Services::waits() const {

@@ -159,6 +159,7 @@ class Server final : public CacheServer {
     return choose_hot_blocks(timeline, relations, most_bytes);
   }
   void prewarm(HotBlocks hot) override { prewarmer_.start(source_, std::move(hot)); }
+  void fetch_whole(std::vector<RelationId> relations) override { prewarmer_.start_whole(source_, std::move(relations)); }
 
   // --- the end ---
 

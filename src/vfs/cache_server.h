@@ -113,7 +113,9 @@ class CacheServer {
   // After a clean shutdown of PostgreSQL and stop(). `folder` is on the cache's file system.
   virtual Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
   virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t most_bytes) const = 0;
-  virtual void prewarm(HotBlocks hot) = 0;  // once, from the thread that calls stop(); in the background
+  // Each of these once, behind start() and not beside stop(); in the background, as vfs/prewarmer.h says.
+  virtual void prewarm(HotBlocks hot) = 0;
+  virtual void fetch_whole(std::vector<RelationId> relations) = 0;
 
   // --- the end ---
   virtual void fence() = 0;      // every PostgreSQL process kills itself at its next call into the file layer

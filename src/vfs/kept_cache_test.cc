@@ -106,6 +106,22 @@ TEST_F(WarmCache, PrewarmOverwritesNothingAndKeepsToTheBudget) {
   EXPECT_EQ(cache_->metrics().blocks_wanted + cache_->metrics().blocks_evicted, 0u);
 }
 
+TEST_F(WarmCache, SmallRelationsAreFetchedWholeAndOverwriteNothing) {
+  put_remote("base/5/100", 70, 'a');
+  put_remote("base/5/101", 300, 'a');
+  start();
+  gate_.close();
+  cache_->fetch_whole({{5, 1663, 99}, {5, 1663, 100}, {5, 1663, 101}});
+  gate_.wait_for_somebody();
+  EXPECT_EQ(once("write", "100", "1 70"), "8192");
+  gate_.open();
+  while (cache_->metrics().present_bytes < 70 * kBlockSize) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  EXPECT_EQ(once("read", "100", "0 3"), "24576 97 70 99");
+  EXPECT_EQ(cache_->metrics().blocks_wanted, 0u);
+  once("read", "101", "0");
+  EXPECT_EQ(cache_->metrics().blocks_wanted, 1u) << "it is too large";
+}
+
 enum class WarmBug { kNone, kSealIgnored, kManifestCountsTwice, kBlocksNotSynced };
 
 // Storage hears of a life at its end, and not of all: it lacks tails of zeros, and has its own idea of written maps.

@@ -1,24 +1,12 @@
 #include "vfs/page_source.h"
 
-#include <future>
 #include <memory>
 #include <mutex>
 
 namespace helium::vfs {
-namespace {
-
-template <typename Answer, typename Ask>
-Answer wait_for_answer(Ask ask) {
-  const auto promise = std::make_shared<std::promise<Answer>>();
-  std::future<Answer> future = promise->get_future();
-  ask([promise](Answer answer) { promise->set_value(std::move(answer)); });
-  return future.get();
-}
-
-}  // namespace
 
 Result<ForkSizes> PageSource::rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since) {
-  return wait_for_answer<Result<ForkSizes>>([&](auto done) { ask_rel_info(spcnode, dbnode, relnode, not_modified_since, done); });
+  return future_answer<Result<ForkSizes>>([&](auto done) { ask_rel_info(spcnode, dbnode, relnode, not_modified_since, done); }).get();
 }
 
 void PageSource::get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
@@ -48,7 +36,7 @@ void collect_pages(PageSource& source, const BlockFile& file, const std::vector<
 
 PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
                             Lsn not_modified_since, Priority priority) {
-  return wait_for_answer<PagesByBlock>([&](auto done) { collect_pages(source, file, blknos, not_modified_since, priority, done); });
+  return future_answer<PagesByBlock>([&](auto done) { collect_pages(source, file, blknos, not_modified_since, priority, done); }).get();
 }
 
 }  // namespace helium::vfs

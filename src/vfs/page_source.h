@@ -14,6 +14,7 @@
 #include <array>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <map>
 #include <optional>
 #include <span>
@@ -77,6 +78,15 @@ class PageSource {
   // asked again.
   virtual bool serves(Lsn lsn) = 0;
 };
+
+// `ask` is given what to call with the answer.
+template <typename Answer, typename Ask>
+std::future<Answer> future_answer(Ask ask) {
+  const auto promise = std::make_shared<std::promise<Answer>>();
+  std::future<Answer> future = promise->get_future();
+  ask([promise](Answer answer) { promise->set_value(std::move(answer)); });
+  return future;
+}
 
 // Copies of the pages, when all are there.
 using PagesByBlock = std::map<uint32_t, Result<Bytes>>;

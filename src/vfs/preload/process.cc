@@ -172,8 +172,19 @@ int environment_fd(const char* name) {
   return fd;
 }
 
+// The agent starts us before the data directory is written: compute/postgres_process.h.
+void wait_at_gate() {
+  const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
+  if (gate_fd < 0) return;
+  for (uint64_t opened = 0; REAL(read)(gate_fd, &opened, sizeof opened) < 0;)
+    if (errno != EINTR) refuse("cannot wait for compute_ctl", strerror(errno));
+  REAL(close)(gate_fd);
+  unsetenv("HELIUM_VFS_GATE_FD");
+}
+
 __attribute__((constructor)) void start_process() {
   real::look_up_all();
+  wait_at_gate();
   const int arena_fd = environment_fd("HELIUM_VFS_FD");
   if (arena_fd < 0) return;
   g_process.cache_fd = environment_fd("HELIUM_VFS_CACHE_FD");
