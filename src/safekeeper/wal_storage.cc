@@ -311,16 +311,14 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   const uint64_t segno = pg::wal_segment_number(to);
   if (!disk_->exists(segment_path(folder_, segno))) return {};
   HELIUM_TRY(open_segment(segno));
-  if (!dirty_end) {
-    // Zeros that a killed process wrote may not be on the disk yet; and some file systems have taken what is not for a hole.
-    const std::lock_guard lock(sync_mutex_);
-    segment_->sync();
-  }
   const uint64_t from = pg::wal_segment_offset(to);
   uint64_t end = pg::kWalSegmentSize;
   if (dirty_end && *dirty_end < pg::wal_segment_start(segno + 1)) {
     end = std::max<uint64_t>(from, *dirty_end < to ? 0 : pg::wal_segment_offset(*dirty_end));
   } else {
+    // Zeros that a killed process wrote may not be on the disk yet; and some file systems have taken what is not for a hole.
+    const std::lock_guard lock(sync_mutex_);
+    segment_->sync();
     HELIUM_ASSIGN(end, last_nonzero(*segment_, from, pg::kWalSegmentSize));
   }
   if (planted(Bug::kNoTruncation)) return {};
