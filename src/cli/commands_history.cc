@@ -31,6 +31,7 @@ Status for_branches(const BranchName& which,
 // Everything acknowledged is in layer files afterwards; up to where.
 Result<Lsn> flush_branch(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) {
   HELIUM_TRY(wait_until_current(config, id.tenant, timeline));
+  const Notice notice(fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
   HELIUM_ASSIGN(const json flushed, call_pageserver(config, "PUT", timeline_path(id) + "/checkpoint"));
   return lsn_field(flushed, "disk_consistent_lsn");
 }

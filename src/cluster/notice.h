@@ -1,4 +1,5 @@
 // Says "Waiting for … ..." once, if what follows takes longer than a second. Lives as long as the wait.
+// It is silent within another one of its thread, which knows better what is going on; and in a daemon, which nobody watches.
 
 #pragma once
 

@@ -7,6 +7,7 @@
 #include <set>
 #include <thread>
 
+#include "cluster/notice.h"
 #include "storage_client/storage_api.h"
 #include "wire/quorum.h"
 
@@ -81,6 +82,7 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
   const TenantTimelineId id{tenant, timeline.id};
   if (!timeline.has_wal()) return timeline.start_lsn;  // nobody ever wrote to it
 
+  const Notice notice(fmt::format("the safekeepers to agree on the end of branch '{}'", timeline.branch_name));
   const Clock::time_point begin = Clock::now();
   std::optional<NowTarget> aim;
   Clock::time_point last_order = begin;

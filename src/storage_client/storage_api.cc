@@ -9,8 +9,10 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "base/thread.h"
 #include "cluster/failpoint.h"
 #include "cluster/names.h"
+#include "cluster/notice.h"
 #include "http/client.h"
 #include "storage_client/broken.h"
 #include "storage_client/pageserver_call.h"
@@ -133,15 +135,18 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
     std::vector<Answer> answers;
     size_t finished = 0;
   };
+  const Notice notice("a majority of the safekeepers to answer");
   const auto round = std::make_shared<Round>();
   for (const uint64_t member : members) {
-    std::thread([round, member, ask] {
+    const auto hear = [round, member, ask] {
       Result<Answer> answer = ask(member);
       const std::lock_guard lock(round->mutex);
       if (answer) round->answers.push_back(std::move(*answer));
       ++round->finished;
       round->changed.notify_all();
-    }).detach();
+    };
+    if (Result<std::thread> thread = start_thread(hear)) thread->detach();
+    else hear();
   }
   std::unique_lock lock(round->mutex);
   const auto all_finished = [&] { return round->finished == members.size(); };
@@ -156,6 +161,7 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
 Result<json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
                              const json& body, Timeout timeout) {
   HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  const Notice notice(config.pageserver_name(pageserver_id) + " to answer");
   return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout, kStartRemedy);
 }
@@ -223,6 +229,7 @@ UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& 
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {
   HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
+  const Notice notice(config.pageserver_name(pageserver_id) + " to answer");
   ClusterIdentity its;
   HELIUM_TRY(call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
                   kQuickTimeout, kStartRemedy, &its));
@@ -289,6 +296,7 @@ Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& 
 }
 
 Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
+  const Notice notice("the pageserver to check that all the WAL can be read");
   HELIUM_ASSIGN([[maybe_unused]] const json answer,
                 call_pageserver(config, "POST", timeline_path(id) + "/rebuild", json::parse(body), kBulkTimeout));
   return {};

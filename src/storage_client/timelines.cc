@@ -84,6 +84,7 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
     timeline.members = cluster.config.active_safekeepers();
     HELIUM_TRY(cluster.store());
   }
+  const Notice notice(fmt::format("the safekeepers to take branch '{}'", timeline.branch_name));
   const ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> asked;
   for (const uint64_t id : timeline.members) {

@@ -5,7 +5,9 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -64,6 +66,35 @@ def test_a_taken_endpoint_port_is_passed_over_or_named(cluster):
         assert str(endpoint.pg_port) in message and str(os.getpid()) in message and "endpoint set" in message, message
     endpoint.start()
     assert endpoint.value("SELECT 1") == 1
+
+
+def test_a_port_that_an_outgoing_connection_has_is_waited_for(make_cluster):
+    cluster = make_cluster(start=False, init_options=["--num-safekeepers", "1"])
+    cluster.init()
+    with socket.create_server(("127.0.0.1", 0)) as elsewhere:
+        outgoing = socket.create_connection(elsewhere.getsockname(), source_address=("127.0.0.1", cluster.pageserver_port))
+        with subprocess.Popen([cluster.bin / "helium", "start", "--no-endpoints"], cwd=cluster.folder, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as start:
+            said = next(line for line in start.stdout if "outgoing connection" in line)
+            outgoing.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            outgoing.close()
+            rest = start.stdout.read()
+    assert str(cluster.pageserver_port) in said and str(os.getpid()) in said and start.returncode == 0, said + rest
+
+
+def test_a_command_that_waits_says_for_whom(cluster):
+    cluster.endpoint().sql("CREATE TABLE t ()")
+    for daemons, command, words in [(["pageserver"], ["timeline", "size"], "the pageserver to answer"),
+                                    (["sk1", "sk2"], ["timeline", "branch", "--branch-name", "b"], "the safekeepers to agree")]:
+        for daemon in daemons:
+            os.kill(cluster.pid(daemon), signal.SIGSTOP)
+        with subprocess.Popen([cluster.bin / "helium", *command], cwd=cluster.folder, text=True, stdout=subprocess.DEVNULL,
+                              stderr=subprocess.PIPE) as waiting:
+            said = waiting.stderr.readline()
+            for daemon in daemons:
+                os.kill(cluster.pid(daemon), signal.SIGCONT)
+            waiting.stderr.read()
+        assert said.startswith("Waiting for " + words), said
 
 
 def test_a_port_that_speaks_something_else(cluster):
