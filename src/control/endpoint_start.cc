@@ -89,6 +89,7 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
           endpoint.name);
     }
   }
+  if (!holders.empty()) forget_roles_of_rivals(cluster, endpoint);  // one may have fallen asleep meanwhile
 }
 
 // It has the branch, unless it was stopped meanwhile; it may have been changed, too.

@@ -15,6 +15,7 @@
 
 #include "cluster/failpoint.h"
 #include "cluster/names.h"
+#include "cluster/notice.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
 #include "cluster/suggest.h"
@@ -300,6 +301,7 @@ Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const Cl
 Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, {}));
   HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
+  const Notice notice("PostgreSQL to try the settings");
   HELIUM_ASSIGN(const ProgramResult tried, run_program({program.string(), "--check-spec"}, content));
   if (tried.status == 0) return {};
   std::string reason = tried.error.substr(0, tried.error.find('\n'));
@@ -443,8 +445,8 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
 
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
   const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
-  std::error_code ignored;
-  if (state == ComputeState::kStopped && !endpoint.service.is_disabled && fs::exists(folder / wire::kRolesCopy, ignored))
+  if (state == ComputeState::kStopped && !endpoint.service.is_disabled &&
+      wire::find_in_roles_copy(read_text_file(folder / wire::kRolesCopy).value_or(""), to_string(endpoint.timeline), ""))
     return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
   const Result<std::string> by = read_text_file(folder / kTakerFile);
@@ -463,6 +465,13 @@ std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoi
     if (state != ComputeState::kStopped && state != ComputeState::kFenced) holders.push_back({std::move(other), state});
   }
   return holders;
+}
+
+void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint) {
+  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    const fs::path folder = cluster.endpoint_files(other.name).folder;
+    if (other.is_rival_of(endpoint) && ::unlink((folder / wire::kRolesCopy).c_str()) == 0) (void)sync_folder(folder);
+  }
 }
 
 void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by) {
@@ -495,6 +504,7 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   launched.log_from = fs::file_size(files.log_file, error);
   if (error) launched.log_from = 0;
   for (const char* of_an_earlier_run : {kTakerFile, kElectedFile}) fs::remove(files.folder / of_an_earlier_run, error);
+  forget_roles_of_rivals(cluster, endpoint);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
   HELIUM_TRY(admit_compute(cluster, endpoint, argv));

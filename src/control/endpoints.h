@@ -131,6 +131,8 @@ struct Holder {
   bool serves() const;
 };
 std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint);
+// What they left for the proxy when they fell asleep does not know what this one changes.
+void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint);
 // Once `holder` is fenced, `by` is whom describe_state() names. Best effort.
 void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by);
 
