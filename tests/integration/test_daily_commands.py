@@ -5,6 +5,7 @@ import os
 import pty
 import shutil
 import socket
+import re
 import subprocess
 import tempfile
 
@@ -31,6 +32,17 @@ def served():
         finally:
             service.kill()
             cluster.destroy()
+
+
+def test_a_container_that_was_killed_at_its_first_start_gets_its_tenant_at_the_next(make_cluster):
+    cluster = make_cluster(start=False, init_options=["--num-safekeepers", "1"])
+    cluster.init()
+    environment = os.environ | {"PATH": f"{BIN}:{os.environ['PATH']}", "HELIUM_REPO_DIR": str(cluster.repo)}
+    with subprocess.Popen([ROOT / "scripts" / "container_start"], env=environment, stdout=subprocess.PIPE, text=True) as service:
+        try:
+            assert "Helium runs\n" in service.stdout and len(json.loads(cluster.helium("tenant", "list", "--json"))) == 1
+        finally:
+            service.terminate()
 
 
 def test_psql_and_the_connection_string_bring_an_endpoint_up(served):
@@ -83,6 +95,7 @@ def test_bash_completes_commands_options_and_names(served):
     assert completions("helium psql ma") == completions("helium endpoint create x --branch-name m") == ["main"]
     assert completions("helium branch x --from m") == ["main"]
     assert completions("helium init --pg-distrib-dir ") == []
+    assert re.match(r"helium \d+\.\d+", served.helium("--version"))
 
 
 def test_another_users_cluster_is_refused_with_a_sentence(folder):
