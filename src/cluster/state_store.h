@@ -51,6 +51,7 @@ class StateStore {
   // The newest first, from below a number on.
   Result<std::vector<Document>> list(const std::string& kind, const std::string& owner, int64_t limit = -1,
                                      int64_t below = std::numeric_limits<int64_t>::max());
+  Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
   Status put(const std::vector<Document>& documents);
   // Those whose body has a number below `least` in this field.
   Status remove_below(const std::string& kind, const std::string& field, int64_t least);

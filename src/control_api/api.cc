@@ -40,8 +40,8 @@ net::HttpResponse or_refusal(const std::function<net::HttpResponse()>& serve) {
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   std::vector<std::pair<std::vector<std::string>, Route>> all;
-  for (const auto part :
-       {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes, snapshot_routes, consumption_routes}) {
+  for (const auto part : {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes, snapshot_routes,
+                          schedule_routes, consumption_routes, jwks_routes, log_routes}) {
     for (const Route& route : part()) {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");

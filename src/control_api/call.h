@@ -57,7 +57,10 @@ Routes branch_routes();
 Routes endpoint_routes();
 Routes catalog_routes();
 Routes snapshot_routes();
+Routes schedule_routes();
 Routes consumption_routes();
+Routes jwks_routes();
+Routes log_routes();
 
 // Where a new timeline leaves a branch: at an LSN, a time, or else now. Asks storage, so it comes before submit().
 struct Source {
@@ -67,6 +70,8 @@ struct Source {
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time);
 // Within submit(), for the timeline that an order has just added: the quota, and its roles.
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced = std::nullopt);
+// Within submit(): of the branch that the path names.
+TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& source);
 // Within submit(). What `wanted` leaves out is as the project has it.
 void order_endpoint(Call& call, Operation& operation, const TimelineConfig& timeline, const Input& wanted);
 // A setting of PostgreSQL that names no file, library or command, and holds no secret. The API neither takes nor shows others.

@@ -13,6 +13,7 @@
 #include "control/routes.h"
 #include "control_api/api.h"
 #include "control_api/input.h"
+#include "control_api/schedules.h"
 #include "control_api/storage_meter.h"
 #include "http/server.h"
 #include "io/durable_file.h"
@@ -87,6 +88,10 @@ void keep_house(Engine& engine, ControlMetrics& metrics) {
   }
 }
 
+void keep_schedules(Engine& engine) {
+  for (Scheduler scheduler(engine);; std::this_thread::sleep_for(5s)) (void)scheduler.tick();  // housekeeping tells what is wrong
+}
+
 void meter_storage(Engine& engine, prometheus::Registry& registry) {
   for (StorageMeter meter(registry);; std::this_thread::sleep_for(5s)) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
@@ -132,6 +137,7 @@ Status serve_cluster() {
   const net::HttpServer api(std::move(api_listener), handler("api", serve_api));
   const net::HttpServer wakes(std::move(proxy_listener), handler("wake", serve_proxy));
   std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
+  std::thread(keep_schedules, std::ref(engine)).detach();
   std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
   log::info("control started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 

@@ -14,7 +14,8 @@ TimelineConfig& snapshot_of(Call& call, const std::string& id) {
 
 json snapshot_view(const TimelineConfig& timeline) {
   const Branch& branch = timeline.branch;
-  json view{{"id", branch.id}, {"name", branch.label}, {"source_branch_id", branch.meant_to_replace}, {"manual", true},
+  json view{{"id", branch.id}, {"name", branch.label}, {"source_branch_id", branch.meant_to_replace},
+            {"manual", branch.annotation.empty()},
             {"lsn", to_string(timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn)},
             {"created_at", rfc3339(branch.created_at)}};
   if (branch.expires_at != 0) view["expires_at"] = rfc3339(branch.expires_at);
@@ -39,10 +40,7 @@ void read_snapshot_options(Call& call, TimelineConfig& timeline, const Input& wa
 void create_snapshot(Call& call) {
   const Source source = choose_source(call, call.branch(), call.query["lsn"], call.query["timestamp"]);
   call.submit([&](Operation& operation, Instant now) {
-    must(order_branch(call.project(), operation, source.offshoot, /*as_snapshot=*/true));
-    TimelineConfig& timeline = admit_timeline(call, source);
-    timeline.branch.meant_to_replace = call.path["branch"];
-    read_snapshot_options(call, timeline, call.query, now);
+    read_snapshot_options(call, order_snapshot(call, operation, source), call.query, now);
   });
 }
 
@@ -103,6 +101,13 @@ json changed_snapshot_answer(Call& call) {
 json operations_answer(Call& call) { return {{"operations", json::array({operation_view(call.operation)})}}; }
 
 }  // namespace
+
+TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& source) {
+  must(order_branch(call.project(), operation, source.offshoot, /*as_snapshot=*/true));
+  TimelineConfig& timeline = admit_timeline(call, source);
+  timeline.branch.meant_to_replace = call.path["branch"];
+  return timeline;
+}
 
 Routes snapshot_routes() {
   return {

@@ -5,6 +5,7 @@ import contextlib
 import datetime
 import json
 import socket
+import sqlite3
 import urllib.parse
 
 import psycopg
@@ -106,8 +107,7 @@ def test_commands_and_the_api_see_one_state(api, main):
     api("POST", f"{typed.endpoint}/suspend")
     status = cluster.status()
     assert status["api"] == f"http://127.0.0.1:{cluster.api_port}/api/v2" and {each["status"] for each in status["daemons"]} == {"running"}
-    state = "asleep" if "goes to sleep" in cluster.helium("logs", "typed/agent", "-n", "1000") else "stopped"  # a busy one is stopped
-    assert [(each["branch_name"], each["status"]) for each in status["endpoints"] if each["name"] == "typed"] == [("retyped", state)]
+    assert [each["branch_name"] for each in status["endpoints"] if each["name"] == "typed"] == ["retyped"]
     assert "retyped" in cluster.helium("status")
     cluster.helium("timeline", "reset", "retyped", *tenant)
     assert typed.sql("TABLE t") == 1 and typed.get()["name"] == "retyped"
@@ -116,6 +116,30 @@ def test_commands_and_the_api_see_one_state(api, main):
     api.refused(404, "GET", typed.endpoint)
     api("PATCH", main.project, {"project": {"history_retention_seconds": 7200}})
     assert json.loads(cluster.helium("tenant", "config", "--json", *tenant))["pitr_interval_seconds"] == 7200
+
+
+def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_right(api, main):
+    cluster, dev = api.cluster, main.child()
+
+    def state():
+        return next(each["status"] for each in cluster.status()["endpoints"] if each["id"] == dev.endpoint_id)
+
+    def is_suspended_asleep():  # one that is still busy with its last client is stopped, and tried again
+        api("POST", f"{dev.endpoint}/start")
+        api("POST", f"{dev.endpoint}/suspend")
+        return state() == "asleep"
+
+    wait_until(is_suspended_asleep, 90, "a sleep")
+    assert is_refused(dev, password="wrong") and state() == "asleep"
+    cluster.helium("endpoint", "create", "rival", "--branch-name", dev.id, "--tenant-id", dev.project_id)
+    cluster.helium("endpoint", "start", "rival")
+    cluster.helium("psql", dev.id, "--tenant-id", dev.project_id, "-Xc", "ALTER ROLE neondb_owner PASSWORD 'new'")
+    cluster.helium("endpoint", "stop", "rival", "--destroy")
+    assert state() == "stopped" and dev.sql("TABLE t", password="new") == 1
+    wait_until(is_suspended_asleep, 90, "a sleep")
+    api("POST", f"{dev.path}/restore", {"source_branch_id": main.id})
+    assert state() == "stopped"
+    api("DELETE", dev.path)
 
 
 def test_endpoints(api, main):
@@ -206,6 +230,82 @@ def test_a_snapshot_is_looked_at_and_then_takes_the_branchs_place(api, main):
         api("DELETE", each.path)
 
 
+def test_a_schedule_takes_one_snapshot_for_all_that_it_missed(api, main):
+    dev = main.child()
+    path = f"{dev.path}/backup_schedule"
+    dev.sql("UPDATE t SET x = 2")
+    assert api("GET", path) == {"schedule": []}
+    for item in ({}, {"frequency": "often"}, {"frequency": "weekly", "day": 8}, {"frequency": "daily", "retention_seconds": 1}):
+        api.refused(400, "PUT", path, {"schedule": [item]})
+    hour = (datetime.datetime.now(datetime.timezone.utc).hour + 12) % 24
+    schedule = {"schedule": [{"frequency": "daily", "hour": hour, "retention_seconds": 3600},
+                             {"frequency": "weekly", "hour": hour, "day": 7, "retention_seconds": 86400}]}
+    api("PUT", path, schedule)
+    assert api("GET", path) == schedule
+
+    def snapshots():
+        return [each for each in api("GET", f"{dev.project}/snapshots")["snapshots"] if each["source_branch_id"] == dev.id]
+
+    def served_at(change=None):
+        with contextlib.closing(sqlite3.connect(api.cluster.repo / "control.db", 60, isolation_level=None)) as state:
+            if change is not None:
+                state.execute("UPDATE documents SET body = json_set(body, '$.served_at', ?) WHERE kind = 'schedule'", [change])
+            return state.execute("SELECT json_extract(body, '$.served_at') FROM documents WHERE kind = 'schedule'").fetchone()
+
+    (began,) = served_at()
+    served_at(began - 30 * 86400_000)
+    (snapshot,) = wait_until(snapshots, 60, "the snapshot", 0.2)
+    assert not snapshot["manual"] and snapshot["name"].startswith("weekly ") and served_at()[0] > began
+    assert in_seconds(86400 - 600) < snapshot["expires_at"] < in_seconds(86400 + 1)
+    wait_until(lambda: not api.cluster.status()["operations"])
+    restored = Branch(api, api("POST", f"{dev.project}/snapshots/{snapshot['id']}/restore"))
+    assert restored.sql("TABLE t") == 2
+    api("PUT", path, {"schedule": []})
+    assert served_at() is None
+    for each in (restored.path, f"{dev.project}/snapshots/{snapshot['id']}", dev.path):
+        api("DELETE", each)
+
+
+def test_jwks_are_kept_and_name_no_address(api, main):
+    path, order = f"{main.project}/jwks", {"jwks_url": "https://auth.example.com:8443/keys?v=1", "provider_name": "ours"}
+    for url in ("http://auth.example.com/", "https://169.254.169.254/", "https://[fe80::1]/", "https://2852039166/", "https://0xa9.0xfe/",
+                "https://localhost/", "https://a.localhost/", "https://a.com@10.0.0.1/", "https://a.com/\r\nHost: b", "https://a.com/" + "x" * 2000):
+        api.refused(400, "POST", path, order | {"jwks_url": url})
+    api.refused(404, "POST", path, order | {"branch_id": "br-no-such-one"})
+    made = api("POST", path, order | {"branch_id": main.id, "jwt_audience": "app"})["jwks"]
+    assert made["jwks_url"] == order["jwks_url"] and api("GET", path)["jwks"] == [made]
+    api.refused(404, "DELETE", f"/projects/{'0' * 31}1/jwks/{made['id']}")
+    assert api("DELETE", f"{path}/{made['id']}") == made and api("GET", path)["jwks"] == []
+
+
+def test_the_logs_of_a_branch_are_searched_and_paged(api, main):
+    dev = main.child()
+    path = f"{dev.path}/logs/query"
+    dev.sql("DO $$ BEGIN FOR n IN 1..5 LOOP RAISE WARNING 'mark %', n; END LOOP; END $$")
+    with contextlib.suppress(psycopg.Error):
+        dev.sql("SELECT mark\nFROM t")
+    api("POST", f"{dev.endpoint}/suspend")
+
+    def messages(**filters):
+        page = api("POST", path, {"body_contains": "mark", "limit": 2} | filters)
+        later = messages(**filters | {"cursor": page["next_cursor"]}) if page["is_truncated"] else []
+        return [each["message"] for each in page["logs"]] + later
+
+    marks = [f"mark {n}" for n in range(1, 6)]
+    assert [each.split("\n")[0] for each in messages(severity_text="WARNING", sort_order="asc")] == marks
+    assert [each.split("\n")[0] for each in messages(since="30m")[1:]] == marks[::-1]
+    (error,) = messages(minimum_severity="error")
+    assert error.endswith("STATEMENT:  SELECT mark\nFROM t")
+    assert not messages(end_time=in_seconds(-3600)) and not messages(source="function")
+    assert not api("POST", f"{main.path}/logs/query", {"body_contains": "mark"})["logs"]
+    assert {"ERROR", "LOG", "WARNING"} <= set(api("GET", f"{dev.path}/logs/fields/severity_text/values")["values"])
+    for wrong in ({"since": "8d"}, {"since": "1h", "start_time": in_seconds(-1)}, {"logql": "{a=1}"}, {"limit": 0}):
+        api.refused(400, "POST", path, wrong)
+    api.refused(400, "GET", f"{dev.path}/logs/fields/message/values")
+    api.cluster.key("logs", "--read-only").refused(403, "POST", path, {})
+    api("DELETE", dev.path)
+
+
 def test_orders_at_once_pages_and_idempotency_keys(api, main):
     branches = f"{main.project}/branches"
 
@@ -293,7 +393,8 @@ def test_quotas_expiry_and_purges(make_cluster_of):
     cluster.expect_log(".")
     api = cluster.api
     cluster.configure(projects_max=1, branches_max=2, endpoints_max=1)
-    main = api.project(store_passwords=False, branch={"database_name": "shop"})
+    main = api.project(store_passwords=False, branch={"database_name": "shop"},
+                       default_endpoint_settings={"autoscaling_limit_min_cu": 2, "autoscaling_limit_max_cu": 2})
     assert main.sql("SELECT user") == "shop_owner"
     api.refused(412, "GET", f"{main.path}/roles/shop_owner/reveal_password")
     assert "1 projects" in api.refused(422, "POST", "/projects", {"project": {}})
@@ -304,7 +405,7 @@ def test_quotas_expiry_and_purges(make_cluster_of):
     wait_until(lambda: api.send("GET", brief.path)[0] == 404, 60, "the expiry")
     assert len(main.timelines()) == 2
 
-    for quota in ("active_time_seconds", "logical_size_bytes"):
+    for quota in ("active_time_seconds", "compute_time_seconds", "logical_size_bytes"):
         api("PATCH", main.project, {"project": {"settings": {"quota": {quota: 1}}}})
         wait_until(lambda: main.state() == "idle" and not cluster.status()["operations"], 90, "the suspension", 0.3)
         assert quota in is_refused(main)

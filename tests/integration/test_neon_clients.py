@@ -87,6 +87,8 @@ def test_the_calls_of_branchbench(api):
     api("DELETE", child.path)
     api("POST", f"{root.path}/restore", {"source_branch_id": root.id, "source_lsn": commit, "preserve_under_name": "backup"})
     assert root.sql("TABLE t") == 1 and root.get()["logical_size"] > 0
+    window = "from=2020-01-01T00:00:00Z&to=2020-01-02T00:00:00Z&granularity=hourly&metrics=root_branch_bytes_month"
+    assert api("GET", f"/consumption_history/v2/projects?project_ids={root.project_id}&{window}")["projects"]
     assert root.project_id in [each["id"] for each in api("GET", "/projects?limit=100")["projects"]]
     api("DELETE", root.project)
 
@@ -152,6 +154,11 @@ def test_the_commands_of_neon_6(node, main, folder):
     neon("snapshots finalize look")
     assert dev.sql("TABLE t") == 1
     neon("snapshots delete better")
+    neon("snapshots schedule set --branch main --frequency weekly --day 3 --hour 4")
+    assert "weekly" in str(neon("snapshots schedule get --branch main"))
+    assert "ready to accept" in str(neon("logs query --branch main --since 30m --source pg_endpoint --limit 1000"))
+    assert "LOG" in neon(f"logs field-values {neon('logs fields')['fields'][2]}")["values"]
+    assert "public" in str(neon("inspect db table-sizes --branch main"))
     neon(f"api-keys revoke {neon('api-keys create --name brief')['id']}")
     assert names(neon("api-keys list")) == ["tests"]
     assert neon("api /regions")["regions"]

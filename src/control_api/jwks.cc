@@ -1,0 +1,72 @@
+// The JWKS that a project trusts: a list, for whoever checks tokens in front of its databases. Helium itself fetches none of them.
+#include <regex>
+
+#include "control_api/views.h"
+
+namespace helium::control_api {
+namespace {
+
+constexpr const char* kJwksKind = "jwks";  // by the id of the operation that made it; the body is what the API shows
+constexpr size_t kJwksMax = 20;
+
+std::string read_short_text(const Input& wanted) {
+  std::string text = wanted.required().text();
+  if (text.empty() || text.size() > 1024) wanted.reject("must have 1 to 1024 bytes");
+  return text;
+}
+
+// Whoever fetches it is not sent to an address, such as that of a cloud's metadata, nor to its own machine.
+std::string read_jwks_url(const Input& wanted) {
+  static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
+  std::string url = read_short_text(wanted);
+  if (!std::regex_match(url, kNamed)) wanted.reject("must be like https://auth.example.com/jwks.json: a host's name, no address");
+  return url;
+}
+
+json jwks_of(Call& call, const std::string& id) {
+  const Result<Document> found = call.cluster.state().find(kJwksKind, id);
+  if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
+  if (!found || found->owner != to_string(call.project().id)) refuse(ErrorCode::kNotFound, "JWKS not found");
+  return json::parse(found->body);
+}
+
+json list_jwks(Call& call) {
+  json views = json::array();
+  for (const Document& each : must(call.cluster.state().list(kJwksKind, to_string(call.project().id))))
+    views.push_back(json::parse(each.body));
+  return {{"jwks", views}};
+}
+
+void add_jwks(Call& call) {
+  call.body["role_names"].unsupported();
+  call.submit([&](Operation& operation, Instant now) {
+    if (list_jwks(call)["jwks"].size() >= kJwksMax) refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
+    json view{{"id", operation.id},
+              {"project_id", to_string(operation.tenant)},
+              {"jwks_url", read_jwks_url(call.body["jwks_url"])},
+              {"provider_name", read_short_text(call.body["provider_name"])},
+              {"created_at", rfc3339(now.at)},
+              {"updated_at", rfc3339(now.at)}};
+    if (const Input branch = call.body["branch_id"]) view["branch_id"] = call.branch(branch.text()).branch.id;
+    if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
+    call.cluster.stage({kJwksKind, operation.id, to_string(operation.tenant), json_text(view)});
+  });
+}
+
+json delete_jwks(Call& call) {
+  json view = jwks_of(call, call.path["jwks"]);
+  must(call.cluster.state().put({{kJwksKind, call.path["jwks"]}}));
+  return view;
+}
+
+}  // namespace
+
+Routes jwks_routes() {
+  return {
+      {"GET", "P/jwks", list_jwks},
+      {"POST", "P/jwks", [](Call& call) { return with_operation(call, "jwks", jwks_of(call, call.operation.id)); }, add_jwks, 201},
+      {"DELETE", "P/jwks/:jwks", delete_jwks},
+  };
+}
+
+}  // namespace helium::control_api
