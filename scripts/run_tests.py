@@ -47,7 +47,8 @@ SANITIZER_ENV = {
 # Searches and bulk work in one thread, many times slower under a sanitizer: every day in the release build, under ASan in --long.
 LONG_UNDER_ASAN = {
     "layer_test": ["StoreCrash.APowerCut*"],
-    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*"],  # without them, as computes run, it stays
+    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",  # without them, as computes run, it stays
+                        "PageService.ATwoPhaseFileLarger*"],
     "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of 15; those of 18 stay
     "safekeeper_test": ["MembershipChange.CompetingChangers*"],
     "vfs_test": ["ArenaModel.WhoeverComesLate*", "BlockState.EveryInterleaving*"],
@@ -63,7 +64,7 @@ NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
     "compute_test": "RecordEnd.*",
     "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*",
-    "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*",
+    "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*:ForkSizes.*:PageService.ATwoPhaseFileLarger*",
     "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",
     "vfs_test": "BlockState.*:ArenaModel.*",
 }

@@ -122,6 +122,21 @@ class PageService : public TestTimeline {
   std::unique_ptr<PageServiceServer> server_;
 };
 
+TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
+  Bytes state(wire::kMaxFrameLength + 8);  // as of 17 million subtransactions
+  store<uint32_t>(state.data() + 8, 1002);  // its xid
+  const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kXact, 0x10, 1002).main(state));
+  Client client(server_->port(), id_, 0);
+  client.expect<wire::HelloAck>();
+  client.send(encode(wire::BootstrapFilesRequest{1, lsn, {}}));
+  wire::ReplyAssembler assembler;
+  std::optional<ServerMessage> whole;
+  while (!whole) whole = assembler.add(client.receive().value()).value();
+  const wire::BootstrapPiece& file = std::get<wire::BootstrapFilesReply>(*whole).pieces.at(0);
+  EXPECT_EQ(file.path, "pg_twophase/000003EA");
+  EXPECT_EQ(file.content.size(), state.size() + 4);  // and its CRC
+}
+
 TEST_F(PageService, GivesSizesPagesAndABootstrap) {
   Client client(server_->port(), id_, 0);
   EXPECT_EQ(client.expect<wire::HelloAck>(), (wire::HelloAck{15, at_}));

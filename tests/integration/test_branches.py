@@ -170,19 +170,17 @@ def test_branching_when_the_compute_is_gone(cluster):
 def test_branching_is_as_quick_whatever_the_size(cluster):
     """The figure is in bench/; here a branch of a database is compared with branches of one a thousand times smaller."""
     main = cluster.endpoint()
-
-    def median_time(prefix):
-        times = []
-        for n in range(5):
-            begin = time.monotonic()
-            cluster.branch(f"{prefix}{n}")
-            times.append(time.monotonic() - begin)
-        return sorted(times)[2]
-
-    empty = median_time("empty")
+    cluster.branch("small")
+    cluster.endpoint("small").sql("CREATE TABLE t ()")
     main.pgbench_init(10)
-    full = median_time("full")
-    assert full < 5 * empty, (empty, full)
+
+    def seconds(parent, number):
+        begin = time.monotonic()
+        cluster.branch(f"{parent}{number}", parent)
+        return time.monotonic() - begin
+
+    ratios = sorted(seconds("main", n) / seconds("small", n) for n in range(7))  # in turn, so that both meet the same load
+    assert ratios[3] < 5, ratios
 
 
 def test_branches_run_side_by_side(cluster):

@@ -114,6 +114,35 @@ def test_control_dies_resetting(api, main, dev, size):
         assert dev.sql("UPDATE t SET x = x + 1 RETURNING x") == 2 and len(main.timelines() - before) == 1
 
 
+@pytest.mark.long
+@WHEN
+def test_control_dies_in_the_other_orders(api, main, dev, when):
+    seconds = 7200 + len(when)
+    interrupt(api, f"{when} configure", "PATCH", main.project, {"project": {"history_retention_seconds": seconds}})
+    assert json.loads(api.cluster.helium("tenant", "config", "--json", "--tenant-id", main.project_id))["pitr_interval_seconds"] == seconds
+
+    snapshot = api("POST", f"{dev.path}/snapshot")["snapshot"]["id"]
+    dev.sql("UPDATE t SET x = 3")
+    look = Branch(api, api("POST", f"{dev.project}/snapshots/{snapshot}/restore"))
+    interrupt(api, f"{when} swap", "POST", f"{look.path}/finalize_restore")
+    assert dev.sql("TABLE t") == 2
+
+    spare = main.child()
+    api("DELETE", spare.path)
+    interrupt(api, f"{when} put_endpoint", "POST", f"{spare.path}/recover")
+    assert spare.sql("TABLE t") == 1
+    pid = spare.agent_pid()
+    interrupt(api, f"{when} remove_endpoint", "DELETE", spare.endpoint)
+    assert not pid_alive(pid) and not spare.folder.exists()
+
+
+@pytest.mark.long
+def test_a_suspension_ends_an_agent_that_does_not_stop(api, dev):
+    os.kill(pid := dev.agent_pid(), signal.SIGSTOP)
+    api("POST", f"{dev.endpoint}/suspend")
+    assert not pid_alive(pid) and dev.state() == "idle" and dev.sql("TABLE t") == 2
+
+
 def test_control_dies_changing_a_password(api, dev):
     for when in ("before", "after"):
         password = interrupt(api, f"{when} change_catalog", "POST", f"{dev.path}/roles/neondb_owner/reset_password")["role"]["password"]

@@ -106,6 +106,10 @@ def test_pg_cron(start):
     wait_until(lambda: endpoint.value(lives) == 1, 180, "the job", interval=1)
     endpoint.lose()
     wait_until(lambda: endpoint.value(lives) == 2, 180, "the job on the new compute", interval=1)
+    endpoint.cluster.branch("cron", endpoint.branch)
+    branch = endpoint.cluster.endpoint("cron", settings={"shared_preload_libraries": "pg_cron"})
+    wait_until(lambda: branch.value(lives) == 3, 180, "the job on a branch, not on its parent", interval=1)
+    branch.stop(destroy=True)
     endpoint.sql("SELECT cron.unschedule('job')")
 
 

@@ -10,6 +10,8 @@ import random
 import re
 import resource
 import signal
+import socket
+import statistics
 import struct
 import subprocess
 import time
@@ -245,6 +247,43 @@ def test_who_has_no_valid_password_is_told_the_same_and_wakes_nothing(api, main)
     assert len(errors) == 1 and starts(main) == before
 
 
+def test_the_time_to_a_challenge_does_not_tell_whether_a_role_exists(api, main):
+    def seconds(role):
+        began = time.monotonic()
+        greeted(main, role).socket.close()
+        return time.monotonic() - began
+
+    for prepare in (lambda: main.sql("SELECT 1"), lambda: let_sleep(main)):
+        prepare()
+        ratio = statistics.median(seconds(OWNER) / seconds("nobody") for _ in range(60))
+        assert 2 / 3 < ratio < 3 / 2, ratio
+
+
+def test_a_client_from_elsewhere_needs_tls(api, main):
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        if probe.connect_ex(("192.0.2.1", 9)) != 0:  # nothing is sent
+            pytest.skip("this machine has no address but its loopback")
+        own = probe.getsockname()[0]
+    with pytest.raises(Refused, match="TLS is required"):
+        greeted(main, source=own)
+    assert Client(api.cluster.proxy_port, own).tls().greet(f"{OWNER}@{main.endpoint_id}").prove(main.password).ready()
+
+
+def test_a_rotation_of_keys_leaves_the_api_and_a_sleeping_endpoint_working(api, main):
+    let_sleep(main)
+    api.cluster.helium("auth", "rotate")
+    child = main.child()
+    assert main.sql("TABLE t") == child.sql("TABLE t") == 1
+    api("DELETE", child.path)
+
+
+def test_a_replication_connection_comes_through(api, main):
+    as_admin(main, "CREATE USER copier REPLICATION PASSWORD 'pw'")
+    let_sleep(main)
+    with main.connect(user="copier", password="pw", replication="true") as connection:
+        assert connection.pgconn.exec_(b"IDENTIFY_SYSTEM").ntuples == 1
+
+
 def test_a_change_of_a_role_counts_at_once_even_inside_a_login(api, main):
     main.sql("SELECT 1")
     as_admin(main, """CREATE USER "a""';%I\\é" PASSWORD 'Ⅸ'; CREATE USER ann PASSWORD 'one'; CREATE USER bob PASSWORD 'bob'""")
@@ -276,8 +315,14 @@ def test_only_allowed_addresses_come_in(api, main):
             greeted(main)
         with pytest.raises(Refused, match="allowed_ips"):
             Client(api.cluster.proxy_port).greet(f"{OWNER}@{main.id}", options="neon_lsn:0/1")
+        api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": ["127.0.1.0/24"], "protected_branches_only": True}}}})
+        greeted(main).prove(main.password).ready()
+        api("PATCH", main.path, {"branch": {"protected": True}})
+        with pytest.raises(Refused, match="allowed_ips"):
+            greeted(main)
     finally:
-        api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": []}}}})
+        api("PATCH", main.path, {"branch": {"protected": False}})
+        api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": [], "protected_branches_only": False}}}})
 
 
 def test_a_point_in_time_is_read_with_the_password_of_today(api, main):
@@ -357,6 +402,13 @@ def test_restarts_drop_nobody_and_only_the_right_key_cancels(api, main):
             cluster.helium("proxy", word)
         wait_until(lambda: not pid_alive(draining), what="the end of the draining proxy")
 
+    with proxy_with(cluster, drain_seconds=1):
+        lingering, draining = greeted(main).prove(main.password).ready(), cluster.pid("proxy")
+        cluster.helium("proxy", "restart")
+        wait_until(lambda: not pid_alive(draining), what="the end of its patience")
+        with pytest.raises((Refused, ConnectionError)):
+            lingering.query("TABLE t").value()
+
 
 def test_without_control_clients_come_endpoints_sleep_and_waiters_wait(api, main):
     main.sql("SELECT 1")
@@ -431,7 +483,10 @@ def test_usage_is_metered_the_dashboard_asks_for_what_exists_and_no_password_sho
     for query in dashboard_queries():
         for name in re.findall(r"\b(?:helium|pageserver|safekeeper)_\w+", query):
             assert re.search(rf"^{name}\b", pages, re.M), name
-    assert main.password not in pages + "".join(path.read_text(errors="replace") for path in cluster.log_files())
+    processes = [pathlib.Path(f"/proc/{cluster.pid(daemon)}/{name}")
+                 for daemon in ("control", "proxy", "storage_broker") for name in ("cmdline", "environ")]
+    said = pages + "".join(path.read_text(errors="replace") for path in cluster.log_files() + processes)
+    assert not [secret for secret in (main.password, api.key, "helium1_") if secret in said]
 
 
 def pages_of_metrics(branch):

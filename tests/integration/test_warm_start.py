@@ -89,7 +89,7 @@ def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, ve
     endpoint.restart()  # this life asks for none of them
     present = endpoint.metric("cache_present_bytes")
     endpoint.stop()
-    assert sum(path.stat().st_blocks * 512 for path in (endpoint.folder / "kept_cache").rglob("*")) < present + MEGABYTE
+    assert sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*")) < present + MEGABYTE
     endpoint.start()
     assert why_cold(endpoint) == "" and prewarmed(endpoint) == "none" and reads_locally(endpoint)
     assert unlogged_lsn(endpoint) >= first_lsn + 2000

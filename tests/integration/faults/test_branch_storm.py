@@ -4,7 +4,7 @@ Method: a storm (branch_storm.py) of random steps, one at a time: writes, DDL, v
 pageserver's disk, branches now and at remembered positions, jobs and cutoffs, deaths of every daemon, computes and the
 pageserver's disk lost. After each step the
 branch concerned is compared, now and then with a compute that begins from storage; at the end all of them, with amcheck.
-HELIUM_FAULT_SEED replays it, HELIUM_STORM_STEPS makes it longer.
+HELIUM_FAULT_SEED replays it, HELIUM_STORM_SECONDS says after how many it begins no more steps.
 """
 
 import os
@@ -16,18 +16,15 @@ import pytest
 from branch_storm import Storm
 from system import fault_seed
 
-STEPS = int(os.environ.get("HELIUM_STORM_STEPS", 40))
-LONG_STEPS = int(os.environ.get("HELIUM_STORM_STEPS", 1500))
-SECONDS = 60  # the short one begins no step after that
 
-
-def storm_over(cluster, steps, seconds=None):
+def storm_over(cluster, usual_seconds):
+    seconds = int(os.environ.get("HELIUM_STORM_SECONDS", usual_seconds))
     cluster.expect_log(".")  # whoever loses somebody says so
     rng = random.Random(fault_seed())
     storm = Storm(cluster, rng)
     began = time.monotonic()
     done = 0
-    while done < steps and (seconds is None or time.monotonic() - began < seconds):
+    while time.monotonic() - began < seconds:
         done += 1
         told, branch = storm.step()
         print(f"step {done}: {told}", flush=True)
@@ -40,9 +37,9 @@ def storm_over(cluster, steps, seconds=None):
 
 
 def test_a_storm_over_a_tree_of_branches_loses_nothing(cluster):
-    storm_over(cluster, STEPS, SECONDS)
+    storm_over(cluster, 100)
 
 
 @pytest.mark.long
 def test_a_long_storm_over_a_tree_of_branches_loses_nothing(cluster):
-    storm_over(cluster, LONG_STEPS)
+    storm_over(cluster, 2 * 3600)

@@ -1,0 +1,76 @@
+// Goal: no WAL that a compute can write ends the pageserver or holds it up, and a record that is refused leaves no trace.
+// Method: a new timeline for each input takes recorded records with some bytes changed; then a compute starts from it.
+// Input, for each record: u16 which one; u8 how many changes; each of them: u16 where, u8 value.
+
+#include <stdlib.h>
+
+#include "base/log.h"
+#include "pageserver/bootstrap.h"
+#include "pageserver/hand_made.h"
+#include "redo/oracle.h"
+#include "redo/recorded_wal.h"
+
+using namespace helium;
+using namespace helium::pageserver;
+
+namespace {
+
+constexpr size_t kXidAt = 4, kPrevAt = 8;
+
+// A few of each type; and, by hand, what the workload does not do.
+std::vector<Bytes> sample_records() {
+  std::vector<Bytes> samples;
+  std::map<std::string, int> seen;
+  redo::OracleOptions options;
+  options.pg_version = 15;
+  options.on_record_without_block = [&](const std::string& type, ByteView record) {
+    if (++seen[type] <= 2) samples.emplace_back(record.begin(), record.end());
+  };
+  options.on_redo = [&](const std::string& type, const pg::BlockRef&, const auto&, ByteView record) {
+    options.on_record_without_block(type, record);
+  };
+  redo::Oracle oracle(options);
+  CHECK(redo::replay_wal(oracle, redo::testing::recorded_wal("workload_15")).has_value());
+  using enum pg::Rmgr;
+  for (const pg::Rmgr rmgr : {kXlog, kXact, kSmgr, kClog, kDbase, kTblspc, kMultixact, kRelmap, kCommitTs, kReplOrigin}) {
+    for (const uint8_t info : {0x00, 0x10, 0x20, 0x30}) {
+      for (const Bytes& data : {words({5, 1663}), words({6, 1663, 5, 1663}), words({1, 1663, 5, 16384, 7, 0, 0})})
+        samples.push_back(RecordBuilder(rmgr, info, 1000).main(data).build(Lsn()));
+    }
+  }
+  return samples;
+}
+
+void ingest_all(Timeline& timeline, ByteReader input) {
+  static const std::vector<Bytes> samples = sample_records();
+  Lsn last_start(kTestStart.bytes() - 0x78), start = kTestStart;
+  while (input.remaining() >= 3) {
+    Bytes record = samples[input.u16() % samples.size()];
+    for (int changes = input.u8() % 8; changes > 0 && input.remaining() >= 3; --changes) {
+      const size_t where = kXidAt + input.u16() % (record.size() - kXidAt);
+      record[where] = static_cast<std::byte>(input.u8());
+    }
+    store(record.data() + kPrevAt, last_start.bytes());
+    const Lsn end = start + ((record.size() + 7) & ~size_t{7});
+    if (timeline.ingest({start, end, record})) last_start = std::exchange(start, end);
+    CHECK(timeline.last_record_lsn() == start);
+  }
+  (void)build_bootstrap(timeline, start, true);
+}
+
+}  // namespace
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  log::set_level(log::Level::kError);
+  char folder[] = "/dev/shm/helium-ingest-XXXXXX";
+  CHECK(::mkdtemp(folder) != nullptr);
+  {
+    const TenantTimelineId id{{{1}}, {{2}}};
+    const auto store = create_test_root(std::filesystem::path(folder) / "root", id.timeline, layer::StoreOptions::defaults());
+    const std::shared_ptr<Timeline> timeline = *Timeline::attach(id, store, nullptr, {});
+    CHECK(timeline->start_ingest().has_value());
+    ingest_all(*timeline, ByteReader(ByteView(reinterpret_cast<const std::byte*>(data), size)));
+  }
+  std::filesystem::remove_all(folder);
+  return 0;
+}
