@@ -1,8 +1,10 @@
 // Goal: no WAL that a compute can write ends the pageserver or holds it up, and a record that is refused leaves no trace.
 // Method: a new timeline for each input takes recorded records with some bytes changed; then a compute starts from it.
-// Input, for each record: u16 which one; u8 how many changes; each of them: u16 where, u8 value.
+// A timeline costs as much as hundreds of records, so the input is only the seed from which they and their changes are drawn.
 
 #include <stdlib.h>
+
+#include <random>
 
 #include "base/log.h"
 #include "pageserver/bootstrap.h"
@@ -41,15 +43,20 @@ std::vector<Bytes> sample_records() {
   return samples;
 }
 
-void ingest_all(Timeline& timeline, ByteReader input) {
+// Near either end: headers are at the front, main data is at the back, pages lie between.
+void change_a_byte(Bytes& record, std::mt19937& random) {
+  constexpr uint8_t kEdges[] = {0, 1, 0x7F, 0x80, 0xFF};
+  const size_t depth = random() % std::min<size_t>(record.size() - kXidAt, 96);
+  record[random() % 3 == 0 ? kXidAt + depth : record.size() - 1 - depth] =
+      static_cast<std::byte>(random() % 2 == 0 ? random() : kEdges[random() % std::size(kEdges)]);
+}
+
+void ingest_all(Timeline& timeline, std::mt19937 random) {
   static const std::vector<Bytes> samples = sample_records();
   Lsn last_start(kTestStart.bytes() - 0x78), start = kTestStart;
-  while (input.remaining() >= 3) {
-    Bytes record = samples[input.u16() % samples.size()];
-    for (int changes = input.u8() % 8; changes > 0 && input.remaining() >= 3; --changes) {
-      const size_t where = kXidAt + input.u16() % (record.size() - kXidAt);
-      record[where] = static_cast<std::byte>(input.u8());
-    }
+  for (int number = 0; number < 400; ++number) {
+    Bytes record = samples[random() % samples.size()];
+    for (size_t changes = random() % 5; changes > 0; --changes) change_a_byte(record, random);
     store(record.data() + kPrevAt, last_start.bytes());
     const Lsn end = start + ((record.size() + 7) & ~size_t{7});
     if (timeline.ingest({start, end, record})) last_start = std::exchange(start, end);
@@ -69,7 +76,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const auto store = create_test_root(std::filesystem::path(folder) / "root", id.timeline, layer::StoreOptions::defaults());
     const std::shared_ptr<Timeline> timeline = *Timeline::attach(id, store, nullptr, {});
     CHECK(timeline->start_ingest().has_value());
-    ingest_all(*timeline, ByteReader(ByteView(reinterpret_cast<const std::byte*>(data), size)));
+    std::seed_seq seed(data, data + size);
+    ingest_all(*timeline, std::mt19937(seed));
   }
   std::filesystem::remove_all(folder);
   return 0;
