@@ -373,7 +373,10 @@ void Compute::look_for_readiness() {
                                                {"prepared_ms", life()->phases().prepared_ms},
                                                {"start_ms", took}});
   stop_cleaner();
-  cleaner_ = std::thread([this] { remove_trash(".", cleaner_stop_); });
+  cleaner_ = std::thread([this] {
+    SharedMemoryFolder::remove_orphans();
+    remove_trash(".", cleaner_stop_);
+  });
 }
 
 void Compute::drive_stop(pid_t pid) {

@@ -108,6 +108,10 @@ PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());
   command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});
+  if (segments_.fd()) {
+    command.inherited_fds.push_back(segments_.fd().get());
+    command.environment.push_back(fmt::format("HELIUM_VFS_SEGMENTS_FD={}", segments_.fd().get()));
+  }
   command.pgdata_fd = pgdata_.get();
   return command;
 }

@@ -15,6 +15,7 @@
 #include "compute/page_client.h"
 #include "compute/postgres_process.h"
 #include "compute/recovery_files.h"
+#include "compute/shared_memory_folder.h"
 #include "vfs/cache_server.h"
 
 namespace helium::compute {
@@ -60,6 +61,7 @@ class LocalFiles {
   bool is_branch_ = false;
   Fd pgdata_;
   Fd hba_;  // the endpoint's pg_hba.conf
+  SharedMemoryFolder segments_;
 };
 
 }  // namespace helium::compute

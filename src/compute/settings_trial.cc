@@ -74,6 +74,13 @@ struct Trial {
   std::string output;
 };
 
+// Killed, it would leave its shared memory behind.
+void let_trial_end(pid_t pid) {
+  ::kill(pid, SIGQUIT);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(kTrialEndSeconds);
+  while (::waitpid(pid, nullptr, WNOHANG) == 0 && std::chrono::steady_clock::now() < deadline) ::poll(nullptr, 0, 1);
+}
+
 // Until it ends, or says in its lock file that it starts up.
 Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   Trial trial;
@@ -95,6 +102,7 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
     if (const auto lock_file = read_text_file(std::filesystem::path(kTrialFolder) / "postmaster.pid");
         lock_file && !postmaster_status(*lock_file).empty()) {
       trial.would_run = true;
+      let_trial_end(pid);
       return trial;
     }
     if (std::chrono::steady_clock::now() > deadline) {

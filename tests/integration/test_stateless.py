@@ -6,6 +6,8 @@ under them, its folder deleted; the next compute must have all of them.
 """
 
 import os
+import pathlib
+import re
 import signal
 import threading
 
@@ -82,6 +84,52 @@ def test_the_agent_is_killed(cluster):
     assert "stopped" in cluster.helium("endpoint", "list")
     endpoint.start()
     writers.check(endpoint)
+
+
+def system_v_segments():
+    """By id: who made it."""
+    return {int(words[1]): int(words[4]) for words in map(str.split, pathlib.Path("/proc/sysvipc/shm").read_text().splitlines()[1:])}
+
+
+def test_a_killed_compute_leaves_no_shared_memory(cluster):
+    cluster.expect_log(".")
+    endpoint = cluster.endpoint()
+    for kill_the_agent in (False, True):
+        postmaster = endpoint.status()["postgres_pid"]
+        files = set(re.findall(r"/dev/shm/\S+", pathlib.Path(f"/proc/{postmaster}/maps").read_text()))
+        assert files and all(map(os.path.exists, files)) and postmaster in system_v_segments().values()
+        if kill_the_agent:
+            endpoint.lose()
+        else:
+            os.kill(postmaster, signal.SIGKILL)
+        wait_until(lambda: not any(map(os.path.exists, files)) and postmaster not in system_v_segments().values(), what="their removal")
+        endpoint.wait_for_sql()
+        wait_until(lambda: endpoint.status()["status"] == "running")
+
+    before = system_v_segments().keys()
+    cluster.helium("endpoint", "set", "main", "-c", "shared_memory_type=sysv", "-c", "shared_buffers=4321")
+    sizes = [int(line.split()[3]) for line in pathlib.Path("/proc/sysvipc/shm").read_text().splitlines()[1:] if int(line.split()[1]) not in before]
+    assert not [size for size in sizes if size > 4321 * 8192], "of the trial of these settings"
+    endpoint.restart()
+    assert endpoint.value("SHOW shared_memory_type") == "sysv"
+
+
+def test_postgres_is_linked_beside_the_election_and_finds_its_first_catalogs_in_the_cache(cluster):
+    cluster.expect_log(".")
+    endpoint = cluster.endpoint()
+    first = endpoint.status()["postgres_pid"]
+    for daemon in ("sk1", "sk2"):
+        os.kill(cluster.pid(daemon), signal.SIGSTOP)
+    try:
+        old = set(endpoint.postgres_pids())
+        os.kill(first, signal.SIGKILL)
+        (held,) = wait_until(lambda: (pids := endpoint.postgres_pids()) and not old & set(pids) and pids)
+    finally:
+        for daemon in ("sk1", "sk2"):
+            os.kill(cluster.pid(daemon), signal.SIGCONT)
+    wait_until(lambda: endpoint.status()["status"] == "running")
+    assert endpoint.status()["postgres_pid"] == held
+    wait_until(lambda: endpoint.metric("cache_present_bytes") > 200 * 8192, what="the catalogs, for which no session has asked")
 
 
 def test_a_fast_stop_keeps_everything_and_a_new_folder_serves_as_well(cluster):

@@ -63,12 +63,6 @@ uint64_t now_micros() {
   return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
 }
 
-bool is_of_postgres(const void* address) {
-  Dl_info here, postgres;
-  return address != nullptr && dladdr(address, &here) != 0 &&
-         dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
-}
-
 // PostgreSQL ends the query with its own words (57014, 57P01), if it may at this moment. Comes back if not. Never from within
 // another library's frames, and where a lock is held: there PostgreSQL would do nothing, or only half of it.
 void leave_by_interrupt(const void* caller) {
@@ -193,9 +187,10 @@ __attribute__((constructor)) void start_process() {
   if (g_process.bell_fd < 0 || g_process.bell_fd >= Process::kFds)
     refuse("HELIUM_VFS_BELL_FD is not set", "use programs and library of one build");
   g_process.fds[g_process.bell_fd] = {FdKind::kBell};
+  g_process.segments_fd = environment_fd("HELIUM_VFS_SEGMENTS_FD");
   learn_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
   for (const char* name : {"HELIUM_VFS_FD", "HELIUM_VFS_BELL_FD", "HELIUM_VFS_CACHE_FD", "HELIUM_VFS_PGDATA",
-                           "HELIUM_VFS_PGDATA_ALIASES", "LD_PRELOAD"})
+                           "HELIUM_VFS_PGDATA_ALIASES", "HELIUM_VFS_SEGMENTS_FD", "LD_PRELOAD"})
     unsetenv(name);
 
   struct stat arena_stat;
@@ -258,6 +253,12 @@ const char* below_proc_fd(const char* path) {
 }
 
 }  // namespace
+
+bool is_of_postgres(const void* address) {
+  Dl_info here, postgres;
+  return address != nullptr && dladdr(address, &here) != 0 &&
+         dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
+}
 
 void die() {
   kill(getpid(), SIGKILL);

@@ -37,6 +37,7 @@ struct Process {
   uint32_t slot = 0;
   int cache_fd = -1;
   int bell_fd = -1;  // of the agent's WAL loop
+  int segments_fd = -1;  // the folder for dynamic shared memory, if there is one
   uint32_t pid = 0;
   OpenFile fds[kFds];
 
@@ -53,6 +54,9 @@ struct Process {
   }
 };
 extern Process g_process;
+
+// Whether this code is PostgreSQL's own, and not a library's.
+bool is_of_postgres(const void* address);
 
 // A function or variable of PostgreSQL; null where the program has none.
 template <typename T>

@@ -12,6 +12,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/shm.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -23,7 +24,7 @@
   X(stat) X(lstat) X(fstatat) X(access) X(faccessat) X(unlink) X(unlinkat) X(rename) X(link) X(symlink)        \
   X(mkdir) X(rmdir) X(opendir) X(readdir) X(closedir) X(rewinddir) X(dup) X(dup2) X(dup3) X(fcntl) X(fork)     \
   X(mmap) X(readlink) X(fopen) X(chmod) X(renameat) X(prctl) X(syscall) X(ioctl) X(fdopen) X(freopen)          \
-  X(fstat) X(statx) X(epoll_wait)                                                                              \
+  X(fstat) X(statx) X(epoll_wait) X(shmget) X(shm_open) X(shm_unlink)                                          \
   X(vdprintf) X(aio_read) X(aio_write) X(aio_fsync) X(lio_listio) X(posix_spawn_file_actions_adddup2) X(sendmsg)
 
 namespace helium::vfs::real {

@@ -1,0 +1,46 @@
+#include "compute/shared_memory_folder.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <filesystem>
+
+namespace helium::compute {
+namespace {
+
+constexpr std::string_view kSegmentsPrefix = "/dev/shm/helium-segments-";
+
+// None if it is another user's, locked, or was removed before we had it.
+Fd lock_segments(const std::string& path) {
+  Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  struct stat status {};
+  if (!folder || ::fstat(folder.get(), &status) != 0 || status.st_uid != ::geteuid()) return {};
+  if (::flock(folder.get(), LOCK_EX | LOCK_NB) != 0 || ::access(path.c_str(), F_OK) != 0) return {};
+  return folder;
+}
+
+}  // namespace
+
+SharedMemoryFolder::SharedMemoryFolder() {
+  for (int tries = 0; tries < 3 && !fd_; ++tries) {  // another agent may take it for an orphan before it is locked
+    path_ = std::string(kSegmentsPrefix) + "XXXXXX";
+    if (::mkdtemp(path_.data()) != nullptr) fd_ = lock_segments(path_);
+  }
+}
+
+SharedMemoryFolder::~SharedMemoryFolder() {
+  if (std::error_code ignored; fd_) std::filesystem::remove_all(path_, ignored);
+}
+
+void SharedMemoryFolder::remove_orphans() {
+  std::error_code error, ignored;
+  for (std::filesystem::directory_iterator entry("/dev/shm", error), end; !error && entry != end; entry.increment(error)) {
+    if (!entry->path().native().starts_with(kSegmentsPrefix)) continue;
+    if (const Fd locked = lock_segments(entry->path())) std::filesystem::remove_all(entry->path(), ignored);
+  }
+}
+
+}  // namespace helium::compute
