@@ -20,6 +20,7 @@
 #include "cluster/ports.h"
 #include "cluster/suggest.h"
 #include "control/endpoint_keys.h"
+#include "control/foreign_file.h"
 #include "control/routes.h"
 #include "http/client.h"
 #include "io/durable_file.h"
@@ -446,11 +447,11 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
   const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
   if (state == ComputeState::kStopped && !endpoint.service.is_disabled &&
-      wire::find_in_roles_copy(read_text_file(folder / wire::kRolesCopy).value_or(""), to_string(endpoint.timeline), ""))
+      wire::find_in_roles_copy(read_foreign_file(folder / wire::kRolesCopy, wire::kRolesCopyBytes), to_string(endpoint.timeline), ""))
     return "asleep";
   if (state != ComputeState::kFenced) return std::string(to_string(state));
-  const Result<std::string> by = read_text_file(folder / kTakerFile);
-  return by && check_name("endpoint", *by) ? fmt::format("fenced by {}", *by) : std::string(to_string(state));
+  const std::string by = read_foreign_file(folder / kTakerFile, 1024);
+  return check_name("endpoint", by) ? fmt::format("fenced by {}", by) : std::string(to_string(state));
 }
 
 bool Holder::serves() const {

@@ -25,9 +25,10 @@ cluster::UnixMillis latest_moment(const ScheduleItem& item, cluster::UnixMillis 
 
 std::optional<ScheduleItem> due_item(const Schedule& schedule, cluster::UnixMillis now) {
   const auto stays = [](const ScheduleItem& item) { return item.retention_seconds == 0 ? INT64_MAX : item.retention_seconds; };
+  const cluster::UnixMillis served_at = schedule.served_at > now + 3'600'000 ? 0 : schedule.served_at;
   std::optional<ScheduleItem> due;
   for (const ScheduleItem& item : schedule.items) {
-    if (latest_moment(item, now) > schedule.served_at && (!due || stays(item) > stays(*due))) due = item;
+    if (latest_moment(item, now) > served_at && (!due || stays(item) > stays(*due))) due = item;
   }
   return due;
 }

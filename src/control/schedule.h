@@ -20,11 +20,15 @@ struct ScheduleItem {
 struct Schedule {
   std::vector<ScheduleItem> items;
   cluster::UnixMillis served_at = 0;  // what came due up to here is done, or came before the schedule
+  // The last snapshot: should its operation fail, served_at is what it was before.
+  std::string operation_id;
+  cluster::UnixMillis served_before = 0;
 };
 
 // The last of its moments that is not after `now`.
 cluster::UnixMillis latest_moment(const ScheduleItem& item, cluster::UnixMillis now);
 // One snapshot serves all items that are due, however often they were missed: the one whose snapshots stay longest.
+// All are due if it was served in what is now the future: that clock was wrong, and must not hold snapshots off until then.
 std::optional<ScheduleItem> due_item(const Schedule& schedule, cluster::UnixMillis now);
 
 }  // namespace helium::control

@@ -6,7 +6,7 @@
 namespace helium::control_api {
 namespace {
 
-constexpr const char* kJwksKind = "jwks";  // by the id of the operation that made it; the body is what the API shows
+constexpr const char* kJwksKind = "jwks";  // the body is what the API shows
 constexpr size_t kJwksMax = 20;
 
 std::string read_short_text(const Input& wanted) {
@@ -15,13 +15,16 @@ std::string read_short_text(const Input& wanted) {
   return text;
 }
 
-// Whoever fetches it is not sent to an address, such as that of a cloud's metadata, nor to its own machine.
+// By its letters alone: where a name leads is known only to whoever fetches it.
 std::string read_jwks_url(const Input& wanted) {
   static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(wanted);
   if (!std::regex_match(url, kNamed)) wanted.reject("must be like https://auth.example.com/jwks.json: a host's name, no address");
   return url;
 }
+
+// An operation's id may come again, once the operation is forgotten.
+std::string jwks_id(const Operation& operation) { return uuid_of(fmt::format("{} {}", operation.id, operation.created_at)); }
 
 json jwks_of(Call& call, const std::string& id) {
   const Result<Document> found = call.cluster.state().find(kJwksKind, id);
@@ -41,7 +44,7 @@ void add_jwks(Call& call) {
   call.body["role_names"].unsupported();
   call.submit([&](Operation& operation, Instant now) {
     if (list_jwks(call)["jwks"].size() >= kJwksMax) refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
-    json view{{"id", operation.id},
+    json view{{"id", jwks_id(operation)},
               {"project_id", to_string(operation.tenant)},
               {"jwks_url", read_jwks_url(call.body["jwks_url"])},
               {"provider_name", read_short_text(call.body["provider_name"])},
@@ -49,9 +52,11 @@ void add_jwks(Call& call) {
               {"updated_at", rfc3339(now.at)}};
     if (const Input branch = call.body["branch_id"]) view["branch_id"] = call.branch(branch.text()).branch.id;
     if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
-    call.cluster.stage({kJwksKind, operation.id, to_string(operation.tenant), json_text(view)});
+    call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), json_text(view)});
   });
 }
+
+json added_jwks_answer(Call& call) { return with_operation(call, "jwks", jwks_of(call, jwks_id(call.operation))); }
 
 json delete_jwks(Call& call) {
   json view = jwks_of(call, call.path["jwks"]);
@@ -64,7 +69,7 @@ json delete_jwks(Call& call) {
 Routes jwks_routes() {
   return {
       {"GET", "P/jwks", list_jwks},
-      {"POST", "P/jwks", [](Call& call) { return with_operation(call, "jwks", jwks_of(call, call.operation.id)); }, add_jwks, 201},
+      {"POST", "P/jwks", added_jwks_answer, add_jwks, 201},
       {"DELETE", "P/jwks/:jwks", delete_jwks},
   };
 }

@@ -1,17 +1,16 @@
 // What PostgreSQL has logged at the endpoints of a branch, read from their files for each request.
-#include <fcntl.h>
-#include <sys/stat.h>
-
 #include "base/log_file.h"
 #include "base/quantity.h"
+#include "control/foreign_file.h"
 #include "control/postgres_log.h"
+#include "control/turn.h"
 #include "control_api/views.h"
-#include "io/durable_file.h"
 
 namespace helium::control_api {
 namespace {
 
 constexpr const char* kLogSource = "pg_endpoint";
+constexpr size_t kLogPageBytes = 256 << 10;  // of messages, before they are escaped
 constexpr UnixMillis kLogWindowMax = 7 * 86'400'000;
 
 struct LogWindow {
@@ -30,26 +29,19 @@ LogWindow read_log_window(const Input& wanted, const char* usual_length) {
   return window;
 }
 
-// The folder is PostgreSQL's user's, who might put a link, a pipe or a terabyte there.
-std::string read_log_file(const std::string& path, UnixMillis unless_older) {
-  const Result<Fd> file = open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
-  struct stat status {};
-  if (!file || ::fstat(file->get(), &status) != 0 || !S_ISREG(status.st_mode) || status.st_mtime + 2 < unless_older / 1000) return "";
-  std::string text(std::min<uint64_t>(status.st_size, 2 * kLogFileBytes), '\0');
-  text.resize(std::max<ssize_t>(0, ::pread(file->get(), text.data(), text.size(), status.st_size - text.size())));
-  return text;
-}
-
 // With a key that sorts by time, and is the same at the next request.
 void visit_logs(Call& call, const Input& wanted, const char* usual_length,
                 const std::function<void(const std::string& key, const Endpoint&, const PostgresRecord&)>& visit) {
   const LogWindow window = read_log_window(wanted, usual_length);
   const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
   if (wanted["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
+  const Turn turn("logs", std::chrono::seconds(1));  // each may take 60 MB, and a processor
+  if (!turn) refuse(kLocked, "other logs are being searched: try again");
   for (const Endpoint& endpoint : endpoints) {
     const std::string path = call.cluster.endpoint_files(endpoint.name).folder / "postgres.log", id = endpoint.id();
     std::string text;
-    for (int age = kLogFiles - 1; age >= 0; --age) text += read_log_file(age == 0 ? path : fmt::format("{}.{}", path, age), window.from);
+    for (int age = kLogFiles - 1; age >= 0; --age)
+      text += read_foreign_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes, window.from / 1000 - 2);
     std::map<UnixMillis, int> seen;
     visit_postgres_log(text, [&](const PostgresRecord& record) {
       if (record.time >= window.from && record.time < window.upto)
@@ -83,9 +75,11 @@ json query_logs(Call& call) {
     page.erase(std::prev(page.end()));
     is_truncated = true;
   });
-  json answer{{"logs", json::array()}, {"is_truncated", is_truncated}};
-  for (const auto& [key, each] : page) answer["logs"].push_back(log_view(each.first, each.second));
-  if (is_truncated) answer["next_cursor"] = page.rbegin()->first;
+  json answer{{"logs", json::array()}, {"is_truncated", false}};
+  auto at = page.begin();
+  for (size_t bytes = 0; at != page.end() && bytes < kLogPageBytes; bytes += at++->second.second.message.size())
+    answer["logs"].push_back(log_view(at->second.first, at->second.second));
+  if (is_truncated || at != page.end()) answer.update({{"is_truncated", true}, {"next_cursor", std::prev(at)->first}});
   return answer;
 }
 
@@ -111,12 +105,12 @@ json list_log_values(Call& call) {
 
 }  // namespace
 
-// A statement that failed may have a password in it.
+// Logs quote the statements and settings of the cluster's owner, with their passwords.
 Routes log_routes() {
   return {
-      {"POST", "B/logs/query", query_logs, nullptr, 200, Needs::kPasswords},
+      {"POST", "B/logs/query", query_logs, nullptr, 200, Needs::kAllProjects},
       {"GET", "B/logs/fields", list_log_fields},
-      {"GET", "B/logs/fields/:field/values", list_log_values},
+      {"GET", "B/logs/fields/:field/values", list_log_values, nullptr, 200, Needs::kAllProjects},
   };
 }
 

@@ -8,7 +8,7 @@
 namespace helium::control {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ScheduleItem, frequency, hour, day, month, retention_seconds)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Schedule, items, served_at)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Schedule, items, served_at, operation_id, served_before)
 
 }  // namespace helium::control
 
@@ -18,7 +18,13 @@ namespace {
 constexpr const char* kScheduleKind = "schedule";  // by the id of its branch
 constexpr size_t kScheduleItemsMax = 10;
 
-Schedule schedule_of(Call& call) { return must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id)); }
+// A snapshot whose making has failed is due again, a minute later.
+Schedule schedule_of(Call& call) {
+  Schedule schedule = must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
+  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
+  if (last && last->has_failed && unix_millis() - last->updated_at > 60'000) schedule.served_at = schedule.served_before;
+  return schedule;
+}
 
 void stage_schedule(Call& call, const Schedule& schedule) {
   call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : json_text(schedule)});
@@ -47,7 +53,9 @@ void put_schedule(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
     call.path["project"] = to_string(operation.tenant);
-    Schedule schedule{.served_at = now.at};
+    Schedule schedule = schedule_of(call);
+    if (!due_item(schedule, now.at)) schedule.served_at = now.at;  // else one waits, and goes on doing so
+    schedule.items.clear();
     for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
       schedule.items.push_back(read_schedule_item(item));
     if (!schedule.items.empty()) must(check_may_have_children(call.branch()));
@@ -61,6 +69,7 @@ void take_if_due(Call& call) {
   const TimelineConfig* timeline = timeline_of(project, call.path["branch"]);
   if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));  // it was purged
   if (project.project.deleted || timeline->branch.deleted || !due_item(schedule_of(call), unix_millis())) return;
+  must(check_may_have_children(*timeline));
   const Source source = choose_source(call, *timeline, call.body, call.body);
   call.submit([&](Operation& operation, Instant now) {
     Schedule schedule = schedule_of(call);
@@ -70,7 +79,8 @@ void take_if_due(Call& call) {
     snapshot.label = fmt::format("{} {}Z", due->frequency, rfc3339(now.at).substr(0, 16));
     snapshot.annotation = json_text({{"schedule", due->frequency}});
     if (due->retention_seconds != 0) snapshot.expires_at = now.at + 1000 * due->retention_seconds;
-    schedule.served_at = now.at;
+    schedule.served_before = std::exchange(schedule.served_at, now.at);
+    schedule.operation_id = operation.id;
     stage_schedule(call, schedule);
   });
 }
@@ -82,13 +92,18 @@ Status Scheduler::tick() {
   HELIUM_ASSIGN(const std::vector<Document> schedules, cluster->state().list_all(kScheduleKind));
   const auto before = std::exchange(complaints_, {});
   for (const Document& each : schedules) {
+    const auto complain = [&](const std::string& why) {
+      if (!before.contains(each.id)) log::warn("a scheduled snapshot waits", {{"branch", each.id}, {"error", why}});
+      complaints_.insert(each.id);
+    };
     try {
       must(cluster->refresh());
       Call call{engine_, *cluster, {}, {{"project", each.owner}, {"branch", each.id}}, {nullptr, ""}, {nullptr, ""}};
       take_if_due(call);
     } catch (const Error& error) {
-      if (!before.contains(each.id)) log::warn("a scheduled snapshot waits", {{"branch", each.id}, {"error", error}});
-      complaints_.insert(each.id);
+      complain(error.message);
+    } catch (const std::exception& surprise) {
+      complain(surprise.what());
     }
   }
   return {};

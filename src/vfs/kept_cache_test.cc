@@ -115,7 +115,8 @@ TEST_F(WarmCache, SmallRelationsAreFetchedWholeAndOverwriteNothing) {
   gate_.wait_for_somebody();
   EXPECT_EQ(once("write", "100", "1 70"), "8192");
   gate_.open();
-  while (cache_->metrics().present_bytes < 70 * kBlockSize) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  for (int waits = 0; waits < 30'000 && cache_->metrics().present_bytes < 70 * kBlockSize; ++waits)
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
   EXPECT_EQ(once("read", "100", "0 3"), "24576 97 70 99");
   EXPECT_EQ(cache_->metrics().blocks_wanted, 0u);
   once("read", "101", "0");

@@ -55,6 +55,7 @@ PrewarmState Prewarmer::run(PageSource& source, const HotBlocks& hot, const std:
 void Prewarmer::run_whole(PageSource& source, const std::vector<RelationId>& relations) {
   constexpr uint32_t kSmallBlocks = 4 * kChunkBlocks;
   const uint64_t evicted = evictor_.evicted();
+  if (is_full(evicted)) return;
   std::vector<std::future<Result<ForkSizes>>> sizes;
   for (const RelationId& id : relations) sizes.push_back(ask_sizes(source, id));
   std::vector<Asked> asked;

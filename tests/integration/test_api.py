@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import datetime
 import json
+import os
 import socket
 import sqlite3
 import urllib.parse
@@ -138,6 +139,9 @@ def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_righ
     assert state() == "stopped" and dev.sql("TABLE t", password="new") == 1
     wait_until(is_suspended_asleep, 90, "a sleep")
     api("POST", f"{dev.path}/restore", {"source_branch_id": main.id})
+    assert state() == "stopped"
+    (dev.folder / "roles").unlink()
+    os.mkfifo(dev.folder / "roles")  # as its superuser could
     assert state() == "stopped"
     api("DELETE", dev.path)
 
@@ -274,7 +278,6 @@ def test_jwks_are_kept_and_name_no_address(api, main):
     api.refused(404, "POST", path, order | {"branch_id": "br-no-such-one"})
     made = api("POST", path, order | {"branch_id": main.id, "jwt_audience": "app"})["jwks"]
     assert made["jwks_url"] == order["jwks_url"] and api("GET", path)["jwks"] == [made]
-    api.refused(404, "DELETE", f"/projects/{'0' * 31}1/jwks/{made['id']}")
     assert api("DELETE", f"{path}/{made['id']}") == made and api("GET", path)["jwks"] == []
 
 
@@ -284,7 +287,10 @@ def test_the_logs_of_a_branch_are_searched_and_paged(api, main):
     dev.sql("DO $$ BEGIN FOR n IN 1..5 LOOP RAISE WARNING 'mark %', n; END LOOP; END $$")
     with contextlib.suppress(psycopg.Error):
         dev.sql("SELECT mark\nFROM t")
+    dev.sql("DO $$ BEGIN FOR n IN 1..40 LOOP RAISE WARNING '%', repeat('big', 9000); END LOOP; END $$")
     api("POST", f"{dev.endpoint}/suspend")
+    page = api("POST", path, {"body_contains": "bigbig", "limit": 1000})
+    assert page["is_truncated"] and {len(each["message"]) for each in page["logs"]} == {16384} and len(page["logs"]) == 16
 
     def messages(**filters):
         page = api("POST", path, {"body_contains": "mark", "limit": 2} | filters)
@@ -343,13 +349,17 @@ def test_a_key_opens_what_it_was_made_for(api, main):
     made = api("POST", "/api_keys", {"key_name": "other", "project_id": cluster.tenant_id})
     other, own = Api(cluster, made["key"]), f"/projects/{cluster.tenant_id}"
     assert [each["id"] for each in other("GET", "/projects")["projects"]] == [cluster.tenant_id]
+    jwks = api("POST", f"{main.project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "ours"})["jwks"]["id"]
     for request in (("GET", main.project), ("DELETE", main.path), ("GET", f"{own}/branches/{main.id}/roles"),
+                    ("DELETE", f"{own}/jwks/{jwks}"), ("PUT", f"{own}/branches/{main.id}/backup_schedule", {"schedule": []}),
                     ("POST", f"{own}/branches", main.order()), ("POST", f"{own}/endpoints/{main.endpoint_id}/suspend"),
                     ("GET", f"{own}/connection_uri?endpoint_id={main.endpoint_id}&role_name=neondb_owner&database_name=neondb"),
                     ("GET", f"{own}/operations/{main.answer['operations'][0]['id']}"), ("GET", f"{own}/endpoints/..%2F..%2Fkeys")):
         other.refused(404, *request)
-    for request in (("POST", "/api_keys", {"key_name": "x"}), ("POST", "/projects", {"project": {}}), ("PATCH", own, {"project": {}})):
+    for request in (("POST", "/api_keys", {"key_name": "x"}), ("POST", "/projects", {"project": {}}), ("PATCH", own, {"project": {}}),
+                    ("POST", f"{own}/branches/any/logs/query", {})):
         other.refused(403, *request)
+    api("DELETE", f"{main.project}/jwks/{jwks}")
     api("DELETE", f"/api_keys/{made['id']}")
     cluster.helium("api-key", "revoke", *(str(key["id"]) for key in json.loads(cluster.helium("api-key", "list", "--json")) if key["read_only"]))
     for revoked in (other, reader):

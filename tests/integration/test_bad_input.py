@@ -90,7 +90,7 @@ def test_a_command_that_waits_says_for_whom(cluster):
             os.kill(cluster.pid(daemon), signal.SIGSTOP)
         with subprocess.Popen([cluster.bin / "helium", *command], cwd=cluster.folder, text=True, stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE) as waiting:
-            said = waiting.stderr.readline()
+            said = next((line for line in waiting.stderr if words in line), "")
             for daemon in daemons:
                 os.kill(cluster.pid(daemon), signal.SIGCONT)
             waiting.stderr.read()

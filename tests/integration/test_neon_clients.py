@@ -15,8 +15,15 @@ def node(api, folder):
     if int(subprocess.run(["node", "-v"], capture_output=True, text=True).stdout[1:].split(".")[0]) < 20:
         pytest.skip("Neon's clients need Node.js 20")
 
+    # As systemd-resolved and macOS do, and glibc alone does not.
+    (folder / "resolver.js").write_text("""for (const dns of [require("dns"), require("dns/promises")]) {
+        const lookup = dns.lookup;
+        dns.lookup = (host, ...rest) => lookup(host.endsWith(".localhost") ? "127.0.0.1" : host, ...rest); }
+        require("module").syncBuiltinESMExports();""")
+
     def run(*arguments, cwd=folder):
-        env = {"PATH": os.environ["PATH"], "HOME": str(folder), "CI": "true", "NEON_API_KEY": api.key,
+        env = {"NODE_OPTIONS": f"--require {folder}/resolver.js",
+               "PATH": os.environ["PATH"], "HOME": str(folder), "CI": "true", "NEON_API_KEY": api.key,
                "NEON_API_HOST": f"http://127.0.0.1:{api.cluster.api_port}/api/v2"}
         result = subprocess.run(["node", *arguments], cwd=cwd, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=180)
         assert result.returncode == 0, (arguments, result.stdout, result.stderr)
