@@ -11,11 +11,12 @@ import pytest
 from harness import BIN, ROOT
 
 
+# Every day the same judge replays recorded WAL of five versions and all index types, and test_oracle.py that of an endpoint.
+@pytest.mark.long
 @pytest.mark.parametrize("options", [
     pytest.param(["--full-page-writes", "off"], id="no full pages"),
-    pytest.param(["--full-page-writes", "on", "--checksums"], id="full pages and checksums", marks=pytest.mark.long),
-    # Every day recorded WAL of all index types is replayed, and test_same_pages.py compares their blocks.
-    pytest.param(["--indexes", "--transactions", "50"], id="every index type", marks=pytest.mark.long),
+    pytest.param(["--full-page-writes", "on", "--checksums"], id="full pages and checksums"),
+    pytest.param(["--indexes", "--transactions", "50"], id="every index type"),
 ])
 def test_redo_of_a_stock_cluster_shows_no_difference(options):
     result = subprocess.run(["/usr/bin/python3", ROOT / "tests" / "redo_oracle" / "run.py", "--oracle", BIN / "redo_oracle",
