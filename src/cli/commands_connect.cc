@@ -29,6 +29,11 @@ Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
     if (Result<Endpoint> named = load_endpoint(cluster, target.name)) return named;
   }
   if (!tenant) return fail(tenant.error());
+  for (const TenantConfig& other : cluster.config.tenants) {
+    if (!target.tenant_id.empty() || (*tenant)->find_branch(target.name) || !other.find_branch(target.name)) continue;
+    return fail(ErrorCode::kNotFound, fmt::format("branch '{}' is not the default tenant's: add --tenant-id {}", target.name,
+                                                  to_string(other.id)));
+  }
   const bool wants_default = target.name.empty() && !(*tenant)->timelines.empty();
   HELIUM_ASSIGN(const TimelineConfig* branch,
                 find_branch(**tenant, wants_default ? default_branch(**tenant).branch_name : target.name));

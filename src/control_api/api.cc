@@ -76,6 +76,7 @@ ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
   const std::string header = header_of(request, "authorization");
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
+  if (!header.empty()) refuse(kNoKey, "this API key is unknown, or was revoked: 'helium api-key create NAME' makes one");
   refuse(kNoKey, "send 'Authorization: Bearer KEY' with a key of 'helium api-key create NAME'");
 }
 

@@ -75,6 +75,12 @@ std::map<std::string, std::string> Input::texts() const {
   return texts;
 }
 
+void Input::has_only(std::initializer_list<std::string_view> fields) const {
+  for (const auto& item : required().value_->items()) {
+    if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only {}", fmt::join(fields, ", ")));
+  }
+}
+
 void Input::unsupported() const {
   if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server: leave it out");
 }

@@ -39,6 +39,8 @@ class Input {
   std::string one_of(std::initializer_list<std::string_view> words) const;
   std::vector<Input> items(size_t count_max) const;
   std::map<std::string, std::string> texts() const;  // an object of them
+  // For an object in which a mistyped field would do harm.
+  void has_only(std::initializer_list<std::string_view> fields) const;
   // What this server cannot do may be asked for only as false, 0 or empty.
   void unsupported() const;
 

@@ -19,7 +19,7 @@ std::string read_short_text(const Input& wanted) {
 std::string read_jwks_url(const Input& wanted) {
   static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(wanted);
-  if (!std::regex_match(url, kNamed)) wanted.reject("must be like https://auth.example.com/jwks.json: a host's name, no address");
+  if (!std::regex_match(url, kNamed)) wanted.reject("must begin with https:// and the name of a host, not an address");
   return url;
 }
 

@@ -43,6 +43,7 @@ json get_schedule(Call& call) {
 }
 
 ScheduleItem read_schedule_item(const Input& wanted) {
+  wanted.has_only({"frequency", "hour", "day", "month", "retention_seconds"});
   const std::string frequency = wanted["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
   return {frequency, static_cast<int>(wanted["hour"].integer(0, 23, 0)),
           static_cast<int>(wanted["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),

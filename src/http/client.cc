@@ -70,7 +70,7 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
     const auto code =
         result.error() == httplib::Error::Read ? ErrorCode::kTimeout : ErrorCode::kUnavailable;
     return fail(code, fmt::format("{} http://{}{}: {}", method, to_string(server), path,
-                                  httplib::to_string(result.error())));
+                                  result.error() == httplib::Error::Connection ? "no connection" : httplib::to_string(result.error())));
   }
   return Response{result->status, result->body, result->get_header_value("Content-Type"),
                   {result->get_header_value(kClusterIdName), decode_folder(result->get_header_value(kClusterFolderName))}};

@@ -23,12 +23,26 @@ bool is_member(const TimelineConfig& timeline, uint64_t safekeeper_id) {
   return std::ranges::find(timeline.members, safekeeper_id) != timeline.members.end();
 }
 
+// As 'helium status' shows them, too: by the name of its project, or the first digits of its id.
+Result<TenantId> tenant_called(const ClusterConfig& config, const std::string& text) {
+  const Result<TenantId> id = parse_tenant_id(text);
+  if (id) return id;
+  std::vector<TenantId> meant;
+  for (const TenantConfig& each : config.tenants) {
+    const bool is_named = each.project.name == text && !each.project.deleted;
+    if (is_named || (text.size() >= 8 && to_string(each.id).starts_with(text))) meant.push_back(each.id);
+  }
+  if (meant.size() == 1) return meant.front();
+  return fail(ErrorCode::kInvalid, meant.empty() ? id.error().message + ", or the name of a project"
+                                                 : fmt::format("{} projects are called '{}': name one by its id", meant.size(), text));
+}
+
 }  // namespace
 
 Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text) {
   std::optional<TenantId> id = config.default_tenant;
   if (!text.empty()) {
-    HELIUM_ASSIGN(id, parse_tenant_id(text));
+    HELIUM_ASSIGN(id, tenant_called(config, text));
   }
   if (!id && config.tenants.empty()) {
     return fail(ErrorCode::kNotFound, "there is no tenant yet: create one with 'helium tenant create --set-default'");
@@ -72,7 +86,7 @@ Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::st
 Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name) {
   HELIUM_TRY(check_name("branch", branch_name));
   if (tenant.find_branch(branch_name) != nullptr) {
-    return fail(ErrorCode::kExists, fmt::format("tenant {} has a branch '{}' already: choose another --branch-name",
+    return fail(ErrorCode::kExists, fmt::format("tenant {} has a branch '{}' already: choose another name",
                                                 to_string(tenant.id), branch_name));
   }
   return {};

@@ -110,6 +110,8 @@ def test_commands_and_the_api_see_one_state(api, main):
     assert status["api"] == f"http://127.0.0.1:{cluster.api_port}/api/v2" and {each["status"] for each in status["daemons"]} == {"running"}
     assert [each["branch_name"] for each in status["endpoints"] if each["name"] == "typed"] == ["retyped"]
     assert "retyped" in cluster.helium("status")
+    for called in ("shared", main.project_id[:8]):
+        assert "retyped" in cluster.helium("timeline", "list", "--tenant-id", called)
     cluster.helium("timeline", "reset", "retyped", *tenant)
     assert typed.sql("TABLE t") == 1 and typed.get()["name"] == "retyped"
     cluster.helium("endpoint", "stop", "typed")
@@ -239,7 +241,8 @@ def test_a_schedule_takes_one_snapshot_for_all_that_it_missed(api, main):
     path = f"{dev.path}/backup_schedule"
     dev.sql("UPDATE t SET x = 2")
     assert api("GET", path) == {"schedule": []}
-    for item in ({}, {"frequency": "often"}, {"frequency": "weekly", "day": 8}, {"frequency": "daily", "retention_seconds": 1}):
+    for item in ({}, {"frequency": "often"}, {"frequency": "weekly", "day": 8}, {"frequency": "daily", "retention_seconds": 1},
+                 {"frequency": "daily", "retention": 3600}):
         api.refused(400, "PUT", path, {"schedule": [item]})
     hour = (datetime.datetime.now(datetime.timezone.utc).hour + 12) % 24
     schedule = {"schedule": [{"frequency": "daily", "hour": hour, "retention_seconds": 3600},
@@ -346,6 +349,9 @@ def test_a_key_opens_what_it_was_made_for(api, main):
         reader.refused(403, *request)
 
     cluster.create_tenant()
+    elsewhere = main.child(False, name="elsewhere")
+    assert f"--tenant-id {main.project_id}" in cluster.refused("psql", "elsewhere")
+    api("DELETE", elsewhere.path)
     made = api("POST", "/api_keys", {"key_name": "other", "project_id": cluster.tenant_id})
     other, own = Api(cluster, made["key"]), f"/projects/{cluster.tenant_id}"
     assert [each["id"] for each in other("GET", "/projects")["projects"]] == [cluster.tenant_id]
