@@ -34,7 +34,6 @@ constexpr uint32_t kFirstCatalogs[] = {
 
 std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap) {
   constexpr std::string_view kBase = "base/";
-  constexpr uint32_t kFirstOfAUser = 16384;  // FirstNormalObjectId
   std::set<uint32_t> databases;
   for (const std::string& folder : bootstrap.folders)
     if (folder.starts_with(kBase)) databases.insert(static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10)));
@@ -43,7 +42,7 @@ std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstra
   const auto add = [&](uint32_t database) {
     for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };
-  const auto of_a_user = databases.lower_bound(kFirstOfAUser);
+  const auto of_a_user = databases.lower_bound(pg::kFirstNormalObjectId);
   if (of_a_user != databases.begin()) add(*std::prev(of_a_user));  // initdb makes "postgres" last
   if (of_a_user != databases.end()) add(*of_a_user);
   return catalogs;

@@ -40,7 +40,6 @@ pg::Rmgr rmgr_of(PageKind kind) {
 constexpr size_t kSequenceDataSize = 17;
 constexpr size_t kTupleHeaderLengthAt = 22;  // t_hoff
 constexpr size_t kLogCountAt = 8;
-constexpr uint32_t kFirstNormalObjectId = 16384;
 
 // Where the sequence's values lie; nothing on a malformed page.
 std::optional<size_t> sequence_data_at(ByteView page) {
@@ -135,7 +134,7 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
 
 // Files are numbered by the counter that numbers databases: what a database was copied with has a number below its own.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote) {
-  if (rel.dbnode < kFirstNormalObjectId || rel.relnode >= rel.dbnode) return false;
+  if (rel.dbnode < pg::kFirstNormalObjectId || rel.relnode >= rel.dbnode) return false;
   if (rel.forknum == pg::Fork::kVm) {
     for (size_t at = pg::kPageHeaderSize; at < pg::kBlockSize; ++at)
       if ((remote[at] & ~local[at]) != std::byte{0}) return false;

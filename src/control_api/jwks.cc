@@ -43,7 +43,8 @@ json list_jwks(Call& call) {
 void add_jwks(Call& call) {
   call.body["role_names"].unsupported();
   call.submit([&](Operation& operation, Instant now) {
-    if (list_jwks(call)["jwks"].size() >= kJwksMax) refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
+    if (list_jwks(call)["jwks"].size() >= kJwksMax)
+      refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
     json view{{"id", jwks_id(operation)},
               {"project_id", to_string(operation.tenant)},
               {"jwks_url", read_jwks_url(call.body["jwks_url"])},

@@ -76,10 +76,16 @@ json query_logs(Call& call) {
     is_truncated = true;
   });
   json answer{{"logs", json::array()}, {"is_truncated", false}};
-  auto at = page.begin();
-  for (size_t bytes = 0; at != page.end() && bytes < kLogPageBytes; bytes += at++->second.second.message.size())
-    answer["logs"].push_back(log_view(at->second.first, at->second.second));
-  if (is_truncated || at != page.end()) answer.update({{"is_truncated", true}, {"next_cursor", std::prev(at)->first}});
+  size_t bytes = 0;
+  for (const auto& [key, each] : page) {
+    answer["logs"].push_back(log_view(each.first, each.second));
+    bytes += each.second.message.size();
+    const bool is_last = key == page.rbegin()->first;
+    if (is_last ? is_truncated : bytes >= kLogPageBytes) {
+      answer.update({{"is_truncated", true}, {"next_cursor", key}});
+      break;
+    }
+  }
   return answer;
 }
 

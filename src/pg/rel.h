@@ -16,6 +16,7 @@ inline constexpr int kForkCount = 4;
 
 inline constexpr uint32_t kDefaultTablespace = 1663;
 inline constexpr uint32_t kGlobalTablespace = 1664;  // its database is 0
+inline constexpr uint32_t kFirstNormalObjectId = 16384;  // what is below was made by initdb (transam.h)
 
 // One fork of one relation.
 struct RelTag {

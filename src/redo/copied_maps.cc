@@ -10,8 +10,6 @@ namespace helium::redo {
 
 namespace {
 
-constexpr uint32_t kFirstNormalObjectId = 16384;  // databases from here on were made by CREATE DATABASE
-
 // Where a map has its content: behind the header, before the special area (which a visibility map has not).
 std::span<std::byte> content(Bytes& page) {
   return std::span(page).subspan(pg::kPageHeaderSize, pg::page_special(page) - pg::kPageHeaderSize);
@@ -52,7 +50,7 @@ void CopiedMaps::note(const pg::DecodedRecord& record, int pg_version, Lsn recor
   context.pg_version = pg_version;
   // What redo refuses decides nothing.
   for (const pg::BlockRef& ref : record.blocks) {
-    if (ref.rel.dbnode < kFirstNormalObjectId) continue;
+    if (ref.rel.dbnode < pg::kFirstNormalObjectId) continue;
     const MapPage page{ref.rel, ref.blkno};
     if (ref.image && ref.image->apply) {
       note_image(page, *ref.image);
@@ -63,7 +61,7 @@ void CopiedMaps::note(const pg::DecodedRecord& record, int pg_version, Lsn recor
     }
   }
   for_each_vm_effect(record, pg_version, [&](const VmPage& vm) {
-    if (vm.rel.dbnode < kFirstNormalObjectId) return;
+    if (vm.rel.dbnode < pg::kFirstNormalObjectId) return;
     context.rel = vm.rel;
     context.blkno = vm.blkno;
     if (Bytes& full = find({vm.rel, vm.blkno}, is_older); !full.empty()) (void)redo_vm_side_effect(record, context, full);
