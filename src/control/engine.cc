@@ -102,19 +102,41 @@ void Engine::retry_due() {
 // `operation` changes only as far as that is stored.
 Status Engine::take_step(Operation& operation) {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, borrow_cluster());
-  const Result<Lsn> outcome = perform_step(*cluster, operation);
-  Operation next = operation;
-  HELIUM_TRY(cluster->update([&](ClusterConfig& config) -> Status {
-    // A commit that was reported as failed may have happened, and a swap must not happen twice.
-    next = load_operation(*cluster, operation.id).value_or(operation);
-    if (next.next_step != operation.next_step || !next.is_open()) return {};
-    HELIUM_ASSIGN(const Instant now, read_clocks(*cluster));
-    conclude_step(config, next, outcome, now);
-    if (config.find_tenant(next.tenant)) stage_operation(*cluster, next);
+  Conclusion mine{operation, perform_step(*cluster, operation)};
+  {
+    const std::lock_guard lock(mutex_);
+    unstored_.push_back(&mine);
+  }
+  if (const std::lock_guard turn(storing_); !mine.stored) store_conclusions(*cluster);
+  HELIUM_TRY(*mine.stored);
+  operation = std::move(mine.operation);
+  return mine.outcome ? Status() : fail(mine.outcome.error());
+}
+
+// One commit for all steps that have ended by the time that the cluster's lock is ours.
+void Engine::store_conclusions(Cluster& cluster) {
+  std::vector<Conclusion*> batch;
+  const auto take_batch = [&] {
+    const std::lock_guard lock(mutex_);
+    batch.swap(unstored_);
+  };
+  const Status stored = cluster.update([&](ClusterConfig& config) -> Status {
+    take_batch();
+    HELIUM_ASSIGN(const Instant now, read_clocks(cluster));
+    for (Conclusion* each : batch) {
+      // A commit that was reported as failed may have happened, and a swap must not happen twice.
+      Operation& next = each->operation;
+      const auto step = next.next_step;
+      next = load_operation(cluster, next.id).value_or(next);
+      if (next.next_step == step && next.is_open()) conclude_step(config, next, each->outcome, now);
+    }
+    for (const Conclusion* each : batch) {
+      if (config.find_tenant(each->operation.tenant)) stage_operation(cluster, each->operation);
+    }
     return {};
-  }));
-  operation = std::move(next);
-  return outcome ? Status() : fail(outcome.error());
+  });
+  if (batch.empty()) take_batch();  // the lock was not to be had
+  for (Conclusion* each : batch) each->stored = stored;
 }
 
 void Engine::run(Operation operation) {

@@ -46,9 +46,18 @@ class Engine {
   };
   void begin(const Operation& operation);
   void run(Operation operation);
+  // Of a step that was taken. Its thread waits for `storing_` while another one may store it.
+  struct Conclusion {
+    Operation operation;
+    Result<Lsn> outcome;
+    std::optional<Status> stored = {};
+  };
   Status take_step(Operation& operation);
+  void store_conclusions(Cluster& cluster);
 
+  std::mutex storing_;
   std::mutex mutex_;
+  std::vector<Conclusion*> unstored_;
   std::vector<std::unique_ptr<Cluster>> idle_clusters_;
   std::map<std::string, Job> jobs_;
   std::multimap<std::chrono::steady_clock::time_point, Operation> paused_;
