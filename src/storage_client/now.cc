@@ -89,8 +89,8 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
   std::vector<uint64_t> ids = timeline.members;
   wire::Membership membership;
   membership.generation = 0;
-  while (true) {
-    const std::vector<SafekeeperTimeline> answers = ask_safekeepers(config, ids, id);
+  for (bool is_first = true;; is_first = false) {  // mostly any majority agrees
+    const std::vector<SafekeeperTimeline> answers = is_first ? ask_first_majority(config, ids, id) : ask_safekeepers(config, ids, id);
     std::vector<MemberPosition> positions;
     for (const SafekeeperTimeline& answer : answers) {
       if (answer.membership.generation > membership.generation) membership = answer.membership;
@@ -105,6 +105,7 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
     }
     const NowDecision decision = decide_now(membership, positions, aim);
     if (decision.kind == NowDecision::Kind::kResolved) return decision.target.lsn;
+    if (is_first) continue;
     if (decision.kind == NowDecision::Kind::kNoMajority) {
       // In the middle of a change of members some are heard of late.
       if (is_changing && Clock::now() - begin < kChangeGrace) {

@@ -107,6 +107,11 @@ Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, co
   return timeline;
 }
 
+Result<SafekeeperTimeline> ask_safekeeper(const ClusterConfig& config, uint64_t member, const TenantTimelineId& id, Timeout timeout) {
+  HELIUM_ASSIGN(const json answer, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, timeout));
+  return decode_safekeeper_timeline(member, answer);
+}
+
 // One that exists already, or that an interrupted command's request is just making, is taken as it is.
 Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const TenantTimelineId& id, const json& order) {
   const auto deadline = std::chrono::steady_clock::now() + kCreateTimeout;
@@ -344,12 +349,21 @@ Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
   return {};
 }
 
+std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
+                                                   const TenantTimelineId& id) {
+  std::vector<SafekeeperTimeline> answers;
+  for (const uint64_t member : std::span(members).first(std::min(members.size(), members.size() / 2 + 1))) {
+    const Result<SafekeeperTimeline> answer = ask_safekeeper(config, member, id, kStragglerGrace);
+    if (!answer) break;
+    answers.push_back(*answer);
+  }
+  return answers;
+}
+
 std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id) {
-  return ask_all<SafekeeperTimeline>(members, [config = safekeepers_of(config), id](uint64_t member) -> Result<SafekeeperTimeline> {
-    HELIUM_ASSIGN(const json answer, call_safekeeper(config, member, "GET", timeline_path(id), nullptr, kQuickTimeout));
-    return decode_safekeeper_timeline(member, answer);
-  });
+  return ask_all<SafekeeperTimeline>(
+      members, [config = safekeepers_of(config), id](uint64_t member) { return ask_safekeeper(config, member, id, kQuickTimeout); });
 }
 
 Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path) {

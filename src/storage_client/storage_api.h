@@ -85,6 +85,9 @@ Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id,
 // Asks all members at once. Silent ones are left out; does not wait long for them once a majority has answered.
 std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id);
+// The same of as few as are a majority, in turn and without a thread; it ends at the first that does not answer at once.
+std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
+                                                   const TenantTimelineId& id);
 // The body of a GET, a JSON text.
 Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
 // Makes a member pull WAL of the donor's log term up to `upto`.
