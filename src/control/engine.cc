@@ -103,11 +103,13 @@ void Engine::retry_due() {
 Status Engine::take_step(Operation& operation) {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, borrow_cluster());
   Conclusion mine{operation, perform_step(*cluster, operation)};
-  {
-    const std::lock_guard lock(mutex_);
-    unstored_.push_back(&mine);
-  }
-  if (const std::lock_guard turn(storing_); !mine.stored) store_conclusions(*cluster);
+  std::unique_lock lock(mutex_);
+  unstored_.push_back(&mine);
+  commit_ended_.wait(lock, [&] { return mine.stored || !is_storing_; });
+  const bool leads = !mine.stored;
+  is_storing_ |= leads;
+  lock.unlock();
+  if (leads) store_conclusions(*cluster);
   HELIUM_TRY(*mine.stored);
   operation = std::move(mine.operation);
   return mine.outcome ? Status() : fail(mine.outcome.error());
@@ -136,7 +138,10 @@ void Engine::store_conclusions(Cluster& cluster) {
     return {};
   });
   if (batch.empty()) take_batch();  // the lock was not to be had
+  const std::lock_guard lock(mutex_);
   for (Conclusion* each : batch) each->stored = stored;
+  is_storing_ = false;
+  commit_ended_.notify_all();
 }
 
 void Engine::run(Operation operation) {

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <condition_variable>
 #include <future>
 
 #include "control/operation_store.h"
@@ -46,7 +47,7 @@ class Engine {
   };
   void begin(const Operation& operation);
   void run(Operation operation);
-  // Of a step that was taken. Its thread waits for `storing_` while another one may store it.
+  // Of a step that was taken. Its thread waits while another one may store it.
   struct Conclusion {
     Operation operation;
     Result<Lsn> outcome;
@@ -55,9 +56,10 @@ class Engine {
   Status take_step(Operation& operation);
   void store_conclusions(Cluster& cluster);
 
-  std::mutex storing_;
   std::mutex mutex_;
+  std::condition_variable commit_ended_;
   std::vector<Conclusion*> unstored_;
+  bool is_storing_ = false;
   std::vector<std::unique_ptr<Cluster>> idle_clusters_;
   std::map<std::string, Job> jobs_;
   std::multimap<std::chrono::steady_clock::time_point, Operation> paused_;
