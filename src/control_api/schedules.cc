@@ -8,7 +8,7 @@
 namespace helium::control {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ScheduleItem, frequency, hour, day, month, retention_seconds)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Schedule, items, served_at, operation_id, served_before)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Schedule, items, served_at, operation_id, served_before)
 
 }  // namespace helium::control
 
@@ -18,12 +18,18 @@ namespace {
 constexpr const char* kScheduleKind = "schedule";  // by the id of its branch
 constexpr size_t kScheduleItemsMax = 10;
 
-// A snapshot whose making has failed is due again, a minute later.
+// A snapshot whose making has failed is due again.
 Schedule schedule_of(Call& call) {
   Schedule schedule = must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
   const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
-  if (last && last->has_failed && unix_millis() - last->updated_at > 60'000) schedule.served_at = schedule.served_before;
+  if (last && last->has_failed) schedule.served_at = schedule.served_before;
   return schedule;
+}
+
+// The last snapshot is being made, or failed less than a minute ago.
+bool rests(const Call& call, const Schedule& schedule) {
+  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
+  return last && (last->is_open() || (last->has_failed && std::abs(unix_millis() - last->updated_at) < 60'000));
 }
 
 void stage_schedule(Call& call, const Schedule& schedule) {
@@ -69,7 +75,8 @@ void take_if_due(Call& call) {
   TenantConfig& project = call.project(true);
   const TimelineConfig* timeline = timeline_of(project, call.path["branch"]);
   if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));  // it was purged
-  if (project.project.deleted || timeline->branch.deleted || !due_item(schedule_of(call), unix_millis())) return;
+  if (project.project.deleted || timeline->branch.deleted) return;
+  if (const Schedule seen = schedule_of(call); !due_item(seen, unix_millis()) || rests(call, seen)) return;
   must(check_may_have_children(*timeline));
   const Source source = choose_source(call, *timeline, call.body, call.body);
   call.submit([&](Operation& operation, Instant now) {
