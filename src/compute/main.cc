@@ -31,6 +31,7 @@
 #include "compute/postgres_process.h"
 #include "compute/settings.h"
 #include "compute/settings_trial.h"
+#include "compute/shared_memory_folder.h"
 #include "io/durable_file.h"
 #include "io/privileges.h"
 
@@ -192,6 +193,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
     HELIUM_TRY(step_down(*user));
   }
   become_subreaper();
+  SharedMemoryFolder::make_room();
   HELIUM_TRY(bring_kept_back("."));
   HELIUM_TRY(check_can_serve(spec, takes_over));
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));

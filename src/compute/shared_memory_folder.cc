@@ -35,6 +35,12 @@ SharedMemoryFolder::~SharedMemoryFolder() {
   if (std::error_code ignored; fd_) std::filesystem::remove_all(path_, ignored);
 }
 
+void SharedMemoryFolder::make_room() {
+  std::error_code error;
+  const std::filesystem::space_info room = std::filesystem::space("/dev/shm", error);
+  if (!error && room.available < room.capacity / 2) remove_orphans();
+}
+
 void SharedMemoryFolder::remove_orphans() {
   std::error_code error, ignored;
   for (std::filesystem::directory_iterator entry("/dev/shm", error), end; !error && entry != end; entry.increment(error)) {

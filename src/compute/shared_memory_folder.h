@@ -25,6 +25,8 @@ class SharedMemoryFolder {
 
   // Those of this user whose agent was killed too. From any thread.
   static void remove_orphans();
+  // The same if /dev/shm is more than half full: they might keep PostgreSQL from starting.
+  static void make_room();
 
  private:
   std::string path_;
