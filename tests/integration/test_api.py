@@ -312,6 +312,7 @@ def test_the_logs_of_a_branch_are_searched_and_paged(api, main):
         api.refused(400, "POST", path, wrong)
     api.refused(400, "GET", f"{dev.path}/logs/fields/message/values")
     api.cluster.key("logs", "--read-only").refused(403, "POST", path, {})
+    api("DELETE", f"/api_keys/{next(key['id'] for key in api('GET', '/api_keys') if key['name'] == 'logs')}")
     api("DELETE", dev.path)
 
 

@@ -95,6 +95,14 @@ void forget_range(unsigned first, unsigned last) {
   for (unsigned fd = first; fd <= last && fd < static_cast<unsigned>(Process::kFds); ++fd) g_process.fds[fd] = {};
 }
 
+// PostgreSQL would raise an error of its own for such a file, with other words.
+int open_or_leave(const char* path, int flags, mode_t mode, const void* caller) {
+  const int fd = open_any(AT_FDCWD, path, flags, mode);
+  if (fd >= 0 || errno != ECANCELED || (flags & O_CREAT) != 0) return fd;
+  leave_by_interrupt(caller);
+  return refuse(ECANCELED);
+}
+
 }  // namespace
 
 // --- open, close, dup ---
@@ -104,11 +112,11 @@ HOOK_AS(int, open, (const char* path, int flags, ...)) {
   va_start(args, flags);
   const mode_t mode = mode_argument(flags, args);
   va_end(args);
-  return open_any(AT_FDCWD, path, flags, mode);
+  return open_or_leave(path, flags, mode, __builtin_return_address(0));
 }
 HOOK_ALIAS(open64, open)
 
-HOOK_AS(int, __open_2, (const char* path, int flags)) { return open_any(AT_FDCWD, path, flags, 0); }
+HOOK_AS(int, __open_2, (const char* path, int flags)) { return open_or_leave(path, flags, 0, __builtin_return_address(0)); }
 HOOK_ALIAS(__open64_2, __open_2)
 
 HOOK_AS(int, openat, (int directory, const char* path, int flags, ...)) {

@@ -63,16 +63,6 @@ uint64_t now_micros() {
   return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
 }
 
-// PostgreSQL ends the query with its own words (57014, 57P01), if it may at this moment. Comes back if not. Never from within
-// another library's frames, and where a lock is held: there PostgreSQL would do nothing, or only half of it.
-void leave_by_interrupt(const void* caller) {
-  if (g_postgres.process_interrupts == nullptr || g_postgres.interrupt_holdoff_count == nullptr ||
-      g_postgres.query_cancel_holdoff_count == nullptr || *g_postgres.interrupt_holdoff_count != 0 ||
-      *g_postgres.query_cancel_holdoff_count != 0 || !is_of_postgres(caller))
-    return;
-  g_postgres.process_interrupts();
-}
-
 void take_slot() {
   ArenaHeader& header = g_process.arena.header();
   for (uint32_t index = 0; index < kProcessSlots; ++index) {
@@ -258,6 +248,14 @@ bool is_of_postgres(const void* address) {
   Dl_info here, postgres;
   return address != nullptr && dladdr(address, &here) != 0 &&
          dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
+}
+
+void leave_by_interrupt(const void* caller) {
+  if (g_postgres.process_interrupts == nullptr || g_postgres.interrupt_holdoff_count == nullptr ||
+      g_postgres.query_cancel_holdoff_count == nullptr || *g_postgres.interrupt_holdoff_count != 0 ||
+      *g_postgres.query_cancel_holdoff_count != 0 || !is_of_postgres(caller))
+    return;
+  g_postgres.process_interrupts();
 }
 
 void die() {

@@ -57,6 +57,9 @@ extern Process g_process;
 
 // Whether this code is PostgreSQL's own, and not a library's.
 bool is_of_postgres(const void* address);
+// PostgreSQL ends the query with its own words (57014, 57P01), if it may at this moment. Comes back if not. Never from within
+// another library's frames, and where a lock is held: there PostgreSQL would do nothing, or only half of it.
+void leave_by_interrupt(const void* caller);
 
 // A function or variable of PostgreSQL; null where the program has none.
 template <typename T>
