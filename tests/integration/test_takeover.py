@@ -169,7 +169,9 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
     agent = first.agent_pid
     with failing(first):
         os.kill(agent, signal.SIGSTOP)  # or else it would be stopped for the second one's sake
+        first.folder.chmod(0o755)  # for the command, which may be the same user's
         second = cluster.endpoint("second", branch="main")
+        first.folder.chmod(0o555)
         os.kill(agent, signal.SIGCONT)
     postgres = second.status()["postgres_pid"]
     second.sql("INSERT INTO t VALUES ('second')")
