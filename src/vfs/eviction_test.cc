@@ -6,6 +6,8 @@
 
 #include <fmt/format.h>
 
+#include <future>
+
 #include "pg/page_residue.h"
 #include "vfs/testing/preload_fixture.h"
 
@@ -107,6 +109,36 @@ TEST_F(WhatLeaves, AWrittenBlockWaitsForTransactionsAndForStorage) {
   EXPECT_EQ(source_->newest_wanted, 8192u) << "what the transaction logged after the write counts, too";
 }
 
+TEST_F(WhatLeaves, AWriteBehindTheVerdictKeepsTheBlockThoughItsWordIsTheSame) {
+  const std::string fd = open("base/5/100");
+  gate_.close();
+  EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
+  gate_.wait_for_somebody();  // it may leave, and storage is asked for the page to compare it with
+  wal_writer("running 5");
+  EXPECT_EQ(p("write " + fd + " 3 71"), "8192");
+  gate_.open();
+  EXPECT_EQ(stay(), 1u);
+  EXPECT_EQ(p("read " + fd + " 3"), "8192 71");
+}
+
+TEST_F(WhatLeaves, TheBackgroundWriterAnswersWhenTheWalWriterDoesNot) {
+  wal_writer("be stuck");
+  Program background_writer = program();
+  background_writer("be background writer");
+  EXPECT_EQ(p("write " + open("base/5/100") + " 3 70"), "8192");
+  EXPECT_EQ(stay(), 0u);
+}
+
+TEST_F(WhatLeaves, ALongTransactionHoldsNoPageOfGinOrGist) {
+  const std::string fd = open("base/5/100");
+  wal_writer("running 5");
+  write(fd, 1, index_page(8, uint64_t{2} << 48));
+  write(fd, 2, index_page(16, uint64_t{0xFF81} << 48));
+  EXPECT_EQ(stay(), 0u);
+  write(fd, 3, index_page(8, uint64_t{0xFFA0} << 48));
+  EXPECT_EQ(stay(), 1u) << "nobody knows what redo loses of an extension's page";
+}
+
 TEST_F(WhatLeaves, APreparedTransactionHoldsNothing) {
   wal_writer("running 5");
   EXPECT_EQ(p("write " + open("base/5/100") + " 3 70"), "8192");
@@ -126,7 +158,7 @@ TEST_F(WhatLeaves, InRecoveryABlockWaitsForTheEndOfTheRecord) {
 
 TEST_F(WhatLeaves, WhatWalDoesNotDescribeStays) {
   uint64_t blocks = 0;
-  for (const char* path : {"base/5/100_vm", "base/5/100_fsm", "pg_xact/0000"}) {
+  for (const char* path : {"base/5/100_vm", "base/5/100_fsm", "pg_xact/0000", "pg_commit_ts/0000"}) {
     EXPECT_EQ(p("write " + open(path) + " 0 70"), "8192");
     EXPECT_EQ(stay(), ++blocks) << path;
   }
@@ -198,6 +230,38 @@ TEST_F(Eviction, AWriteThatFailsLeavesTheBlockAsItWas) {
   EXPECT_EQ(p("size " + fd), "327680");
 }
 
+class PageMessages : public Eviction {
+ protected:
+  static constexpr char kShuttingDown = 3, kInProduction = 6;
+  void SetUp() override {
+    Eviction::SetUp();
+    cache_->set_auxiliary_key({});
+    set_state(kInProduction);
+  }
+  void set_state(char state) {
+    std::ofstream(root_ + "/pgdata/global/pg_control", std::ios::binary) << std::string(16, 'x') << state << std::string(3, 0);
+  }
+};
+
+TEST_F(PageMessages, NoneIsWrittenOnceTheShutdownCheckpointHasBegun) {
+  const Bytes messages[] = {{std::byte{0xAB}}};
+  EXPECT_TRUE(cache_->outbox().deliver(messages, {}));
+  EXPECT_EQ(wal_writer("wal"), "flushed 101 21:ab");
+  set_state(kShuttingDown);
+  EXPECT_FALSE(cache_->outbox().deliver(messages, {}));
+  EXPECT_EQ(wal_writer("wal"), "flushed 101");
+}
+
+TEST_F(PageMessages, NoPageIsCopiedBetweenTheRecordOfATruncationAndItsCut) {
+  wal_writer("truncating 1");
+  auto position = std::async(std::launch::async, [&] { return cache_->outbox().copy_position({}); });
+  position.wait_for(std::chrono::milliseconds(100));
+  wal_writer("lsn 200");
+  wal_writer("truncating 0");
+  EXPECT_NE(position.get().value_or(Lsn()), Lsn(100));
+  EXPECT_EQ(cache_->outbox().copy_position({}).value_or(Lsn()), Lsn(200));
+}
+
 class Budget : public Eviction {
  protected:
   static constexpr uint64_t kBudget = 256 * kBlockSize;
@@ -241,7 +305,10 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   EXPECT_EQ(other("read " + old + " 2"), "8192 99");
   other("cancel 1 0 0");
   EXPECT_EQ(other("write " + old + " 9 1"), "8192") << "it does not wait: PostgreSQL ends the query itself";
+  other("cancel 0 0 0");
   EXPECT_EQ(other("write " + opened(other, "pg_xact/0000") + " 0 1 32"), "262144");
+  other("critical 1");
+  EXPECT_EQ(other("write " + old + " 10 1 30"), "245760");
   source_->served_lsn = UINT64_MAX;
   EXPECT_EQ(backend_->receive(), "2097152");
 }

@@ -414,6 +414,23 @@ TEST_F(Preload, ForkedProcessesShareTheStatesAndKeepTheFiles) {
   EXPECT_EQ(source_->pages, 1);
 }
 
+TEST_F(Preload, EachProcessHasItsOwnDescriptorOfTheBlocksAndMayLoseIt) {
+  Program p = program();
+  const std::string fd = opened(p, "base/5/100");
+  EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
+  std::string blocks;
+  for (const fs::path each : fs::directory_iterator(fmt::format("/proc/{}/fd", p.pid())))
+    if (fs::read_symlink(each).filename() == "blocks") blocks = each.filename();
+  ASSERT_NE(blocks, "");
+  p("forked next " + blocks + " 8192");
+  EXPECT_EQ(p("next " + blocks + " 1"), "1 70") << "the child has moved its parent's position";
+  EXPECT_EQ(p("close " + blocks), "0");
+  ASSERT_EQ(opened(p, "plain", "create"), blocks);
+  EXPECT_EQ(p("write " + fd + " 4 71"), "8192");
+  EXPECT_EQ(p("read " + fd + " 3 2"), "16384 70 71");
+  EXPECT_EQ(p("stat plain"), "0");
+}
+
 TEST_F(Preload, TheAgentSeesWhichBlocksAreHereAndWhoMadeThem) {
   Program p = program();
   const std::string fd = opened(p, "base/5/100");

@@ -82,6 +82,25 @@ def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepar
     verified(endpoint)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("method, key, condition", [("gin", "ARRAY[lpad(i::text, 500, '0')]", "@> ARRAY[lpad('7', 500, '0')]"),
+                                                    ("gist", "point(i, i)", "<@ box '(7,7),(7,7)'")], ids=["gin", "gist"])
+def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(small, method, key, condition):
+    endpoint = small()
+    rest = "WITH (fastupdate = off)" if method == "gin" else "INCLUDE (pad)"
+    endpoint.sql(f"CREATE TABLE t (i int, pad text); CREATE INDEX big ON t USING {method} (({key})) {rest}")
+    with endpoint.connect(autocommit=False) as dump, endpoint.connect() as session:
+        dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t")
+        for first in range(0, 16000, 1000):
+            session.execute(f"INSERT INTO t SELECT i, repeat('x', 450) FROM generate_series({first}, {first + 999}) i")
+        assert dump.execute("SELECT count(*) FROM t").fetchone() == (0,)
+        assert endpoint.value("SELECT pg_relation_size('big')") >= 3 * BUDGET
+        assert largest_size(endpoint) < 2 * BUDGET
+        session.execute("SET enable_seqscan = off")
+        assert session.execute(f"SELECT i FROM t WHERE {key} {condition}").fetchall() == [(7,)]
+    verified(endpoint)
+
+
 @pytest.mark.parametrize("version", EVERY_VERSION)
 def test_the_last_checkpoint_writes_three_times_the_cache(small, version):
     endpoint = small(version, shared_buffers="32MB", bgwriter_lru_maxpages=0)
@@ -159,10 +178,14 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(small):
         pin.execute("DECLARE c CURSOR FOR SELECT i FROM t WHERE i > 120000 ORDER BY i; FETCH c")
         vacuum = threading.Thread(target=endpoint.sql, args=["VACUUM (INDEX_CLEANUP ON) t"])
         vacuum.start()
-        wait_until(lambda: endpoint.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'BufferPin'"), what="VACUUM")
+        [(pid,)] = wait_until(lambda: endpoint.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'BufferPin'"), what="VACUUM")
         session.execute("INSERT INTO t SELECT 10 * i + 1 FROM generate_series(15001, 19000) i")
-        turn_over(endpoint)
-        pin.rollback()
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            pin.rollback()  # now nobody but VACUUM keeps the leaves from being settled
+            turn_over(endpoint)
+        finally:
+            os.kill(pid, signal.SIGCONT)
         vacuum.join()
         session.execute("CREATE EXTENSION pageinspect")
         dangling = session.execute("SELECT count(*) FROM generate_series(1, pg_relation_size('t_i_idx') / 8192 - 1) b, "

@@ -12,7 +12,8 @@
 //   size FD | stat PATH | access PATH | unlink PATH | truncate FD BLOCKS | cut PATH BLOCKS | close FD
 //   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD | copy FROM TO | slurp PATH
 //   advise FD BLKNO | lsn N            the insert position that writes carry from now on
-//   be KIND | running N… | prepared N  "walwriter" does errands between commands; the virtual transactions that they find
+//   be KIND | running N… | prepared N  "walwriter" and "background writer" sleep between commands; the transactions that errands find
+//   truncating N                       so many transactions hold the end of a checkpoint off
 //   replay BEGUN DONE                  is in recovery, with these positions
 //   page FD BLKNO PATH | torn FD BLKNO writes a file's 8 kB; writes from memory that ends too soon
 //   sizes FD PATH                      by fstat, statx and a stream's end
@@ -62,7 +63,7 @@
 namespace {
 uint64_t g_insert_lsn = 100;
 uint64_t g_flushed = 0;
-int g_checkpoints = 0;
+int g_checkpoints = 0, g_truncating = 0;
 std::string g_record;
 std::string g_wal;
 constexpr size_t kBlock = 8192;
@@ -99,6 +100,7 @@ void* GetCurrentVirtualXIDs(uint32_t, bool, bool, int, int* count) {
   *count = static_cast<int>(g_running.size());
   return memcpy(malloc(sizeof(VirtualXid) * (g_running.size() + 1)), g_running.data(), sizeof(VirtualXid) * g_running.size());
 }
+void* GetVirtualXIDsDelayingChkpt(int* count, int) { return *count = g_truncating, malloc(1); }
 void pfree(void* memory) { free(memory); }
 #pragma GCC visibility pop
 
@@ -298,7 +300,8 @@ std::string run(std::istringstream& in) {
     memset(g_buffer, static_cast<int>(byte), static_cast<size_t>(count));
     return std::to_string(or_errno(write(static_cast<int>(fd), g_buffer, static_cast<size_t>(count))));
   }
-  if (verb == "be") return in >> g_kind, ++MyBackendType, "0";
+  if (verb == "be") return std::getline(in >> std::ws, g_kind), ++MyBackendType, "0";
+  if (verb == "truncating") return in >> g_truncating, "0";
   if (verb == "prepared") return in >> g_prepared, "0";
   if (verb == "replay") return in >> g_replay_begun >> g_replayed, "0";
   if (verb == "running") {
@@ -489,7 +492,7 @@ std::string run(std::istringstream& in) {
 
 // As PostgreSQL's processes sleep.
 void wait_for_command() {
-  if (g_kind != "walwriter") return;
+  if (g_kind != "walwriter" && g_kind != "background writer") return;
   epoll_event event{EPOLLIN, {}};
   const int set = epoll_create1(0);
   epoll_ctl(set, EPOLL_CTL_ADD, 0, &event);
