@@ -18,6 +18,12 @@ bool is_tuple(ByteView page, ItemId id) {
   return id.flags == ItemFlags::kNormal && id.length >= kTupleHeaderBytes && item_in_bounds(page, id);
 }
 
+// Outside of a build, pgvector 0.8 changes its pages by generic WAL alone: redo loses nothing.
+bool is_of_pgvector(ByteView page) {
+  constexpr uint16_t kIvfflatId = 0xFF84, kHnswId = 0xFF90;
+  return page_special(page) == kBlockSize - 8 && (page_id(page) == kIvfflatId || page_id(page) == kHnswId);
+}
+
 void set_flag(std::byte* flags, uint16_t flag, bool is_set) {
   store(flags, static_cast<uint16_t>((load<uint16_t>(flags) & ~flag) | (is_set ? flag : 0)));
 }
@@ -61,8 +67,8 @@ std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t ol
     case PageKind::kGin:
     case PageKind::kGist:
     case PageKind::kSpgist: return PageResidue();
-    case PageKind::kSequence:
-    case PageKind::kOther: break;
+    case PageKind::kOther: return is_of_pgvector(page) ? std::optional(PageResidue()) : std::nullopt;
+    case PageKind::kSequence: break;
   }
   return {};
 }

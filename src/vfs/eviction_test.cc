@@ -219,6 +219,7 @@ TEST(PageResidue, PagesOfOneStatementShareOneAndOldTuplesHaveNone) {
   EXPECT_TRUE(pg::residue_of(heap_page({701}, 4, 0x0100), 0, 700)->empty()) << "it has committed, and an older one runs";
   EXPECT_FALSE(pg::residue_of(heap_page({5}, 4), 0, UINT32_MAX)->empty()) << "xids wrap";
   EXPECT_FALSE(pg::residue_of(index_page(8, 0xF093'0001ull << 32), 1, 700)) << "BRIN evacuates it";
+  for (const uint64_t id : {0xFF84, 0xFF90}) EXPECT_EQ(pg::residue_of(index_page(8, id << 48), 1, 700), pg::PageResidue()) << "pgvector";
 }
 
 TEST_F(Eviction, AWriteThatFailsLeavesTheBlockAsItWas) {

@@ -13,6 +13,7 @@ import sys
 import pytest
 
 from harness import BIN, PG_BIN, ROOT, wait_until
+from test_cache import BUDGET, largest_size
 
 sys.path.append(str(ROOT / "tests" / "suites"))
 from suites import copy_with_pgvector  # noqa: E402
@@ -84,13 +85,36 @@ def test_postgis(start, method):
                    "SELECT id, ST_AsText(ST_Transform(x, 3857)) FROM t WHERE x && ST_MakeEnvelope(5, 5, 20, 20, 4326) ORDER BY id")
 
 
-@pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
-def test_pgvector(start, folder, method):
+@pytest.fixture
+def with_pgvector(folder):
+    """Options of `helium init`."""
     programs = copy_with_pgvector(PG_BIN, PGVECTOR, ["-I/usr/include/postgresql/15/server"], folder / "installation")
     (folder / "v15").symlink_to(programs.parent)
-    endpoint = start("vector", {"ivfflat.probes": "20", "maintenance_work_mem": "2MB"}, init_options=["--pg-distrib-dir", str(folder)])
+    return ["--pg-distrib-dir", str(folder)]
+
+
+@pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
+def test_pgvector(start, with_pgvector, method):
+    endpoint = start("vector", {"ivfflat.probes": "20", "maintenance_work_mem": "2MB"}, init_options=with_pgvector)
     exercise_index(endpoint, "vector(3)", "ARRAY[random(), random(), random()]", f"{method} (x vector_l2_ops)",
                    "SELECT id FROM t ORDER BY x <-> '[0.5,0.5,0.5]' LIMIT 20", share_found=0.8)
+
+
+@pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
+def test_a_pgvector_build_of_three_times_the_cache(start, with_pgvector, monkeypatch, method):
+    monkeypatch.setenv("HELIUM_CACHE_PATIENT", "1")
+    endpoint = start("vector", {"shared_buffers": "1MB"}, init_options=with_pgvector)
+    endpoint.cluster.expect_log("beyond its budget")
+    endpoint.cluster.helium("endpoint", "set", "main", "--cache-size", "4MB")
+    endpoint.restart()
+    vector = "(ARRAY[{0} % 40, {0} / 40] || array_fill(1, ARRAY[1098]))::vector(1100)"  # a page for each
+    endpoint.sql(f"CREATE TABLE t AS SELECT id, {vector.format('id')} x FROM generate_series(1, 1700) id")
+    endpoint.sql(f"CREATE INDEX the_index ON t USING {method} (x vector_l2_ops)" + (" WITH (lists = 2)" if method == "ivfflat" else ""))
+    assert endpoint.value("SELECT pg_relation_size('the_index')") >= 3 * BUDGET
+    assert largest_size(endpoint) <= 1.5 * BUDGET
+    endpoint.lose()
+    nearest = f"SELECT (SELECT id FROM t ORDER BY x <-> {vector.format('n')} LIMIT 1) FROM generate_series(1, 1700, 50) n"
+    assert by_index(endpoint, nearest) == [(n,) for n in range(1, 1700, 50)]
 
 
 def test_rum(start):
