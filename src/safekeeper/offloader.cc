@@ -34,6 +34,7 @@ bool Offloader::round(Timeline& timeline, const Silence& silence) {
 bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state) {
   if (!segment_to_offload(known.start_lsn, known.backup_lsn, known.commit_lsn)) {
     state.waiting_since = {};
+    if (!known.has_writers) state.check.reset();  // it may hold the beginning of a long record
     return false;
   }
   const TimePoint now = time_.now();
@@ -48,7 +49,8 @@ bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, co
   const Age stuck_for = std::chrono::duration_cast<Age>(now - state.waiting_since);
   if (!should_offload(options_.safekeeper_id, members, timeline.id().timeline, stuck_for)) return false;
   bool more = false;
-  if (const Status done = offload_segments(timeline, known, more); !done) {
+  if (!state.check) state.check.emplace(known.start_lsn);
+  if (const Status done = offload_segments(timeline, known, *state.check, more); !done) {
     if (done.error().code != ErrorCode::kCanceled) {
       metrics_.count_offload_error();
       failed(timeline, "cannot offload WAL", done.error(), state);
@@ -59,16 +61,16 @@ bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, co
   return more;
 }
 
-Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention& known, bool& more) {
+Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more) {
   WalArchive& archive = *timeline.archive();
-  SegmentCheck check(known.start_lsn);
   WalReader local(timeline.environment().disk, timeline.folder());
-  Bytes segment(pg::kWalSegmentSize);
+  segment_.resize(pg::kWalSegmentSize);
+  const MutableByteView segment = segment_;
   // A member that was away does not bring back what has expired.
   HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
   timeline.note_backup(horizon.kept_from_lsn());
   Lsn backup = std::max(known.backup_lsn, horizon.kept_from_lsn());
-  if (backup > std::max(backup_start(known.start_lsn), horizon.kept_from_lsn())) {
+  if (backup > std::max(backup_start(known.start_lsn), horizon.kept_from_lsn()) && !check.stands_before(pg::wal_segment_number(backup))) {
     // The segment before, so that a record which crosses over is checked as a whole.
     const uint64_t before = pg::wal_segment_number(backup) - 1;
     Status got = local.read(pg::wal_segment_start(before), segment);

@@ -10,6 +10,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <span>
 
 #include "base/ids.h"
@@ -44,9 +45,10 @@ class Offloader {
     TimePoint retry_at{};
     Age pause{0};
     std::string last_error;     // logged already
+    std::optional<SegmentCheck> check;  // goes on from round to round while the timeline is written
   };
   bool offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state);
-  Status offload_segments(Timeline& timeline, const Timeline::Retention& known, bool& more);
+  Status offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more);
   void trim(Timeline& timeline, const Timeline::Retention& known, State& state);
   void sleep_if_idle(Timeline& timeline, const Timeline::Retention& known, State& state);
   void failed(const Timeline& timeline, const char* what, const Error& error, State& state);
@@ -56,6 +58,7 @@ class Offloader {
   const TimeSource& time_;
   Metrics& metrics_;
   std::map<TenantTimelineId, State> states_;
+  Bytes segment_;  // from the first offload on
 };
 
 }  // namespace helium::safekeeper

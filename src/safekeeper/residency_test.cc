@@ -71,7 +71,7 @@ class CutDisk : public Disk {
 // One timeline at one safekeeper, what was written to it, and what it promised.
 class Box {
  public:
-  explicit Box(bool is_newcomer = false) {
+  explicit Box(bool is_newcomer = false, bool has_peer = false) {
     control_.acceptor.filling = is_newcomer;
     control_.safekeeper_id = 1;
     control_.id = {random_id<TenantId>(), random_id<TimelineId>()};
@@ -79,6 +79,7 @@ class Box {
     control_.system_id = test::kSystemId;
     control_.acceptor.membership.generation = 1;
     control_.acceptor.membership.members = {{1, "127.0.0.1", 1, 2}};
+    if (has_peer) control_.acceptor.membership.members.push_back({2, "127.0.0.1", 3, 4});
     control_.acceptor.start_lsn = control_.acceptor.commit_lsn = kStart;
     control_.flushed_lsn = control_.verify_lsn = control_.local_start_lsn = kStart;
     EXPECT_TRUE(Timeline::create({}, folder(), control_));
@@ -223,6 +224,40 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   ASSERT_TRUE(box.write(1000));
   ASSERT_TRUE(box.reopen_after_crash());
   box.check_all_is_there();
+}
+
+// Or under a bulk load each member would offload every segment.
+TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
+  Box box(false, true);
+  ASSERT_TRUE(box.open() && box.elect() && box.write(1000));
+  const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,
+                            .flush_lsn = box.acknowledged, .commit_lsn = box.acknowledged};
+  box.timeline->on_peer(news);
+  ASSERT_TRUE(box.write(100'000));
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, box.acknowledged);
+  box.timeline->on_peer(news);
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn);
+}
+
+TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) {
+  Box box;
+  ASSERT_TRUE(box.open() && box.elect() && box.write(kSegment));
+  const Timeline::Writer writer(*box.timeline);
+  Offloader offloader({.safekeeper_id = 1}, real_time(), box.metrics);
+  offloader.round(*box.timeline, {});
+  const Lsn offloaded = box.timeline->view().backup_lsn;
+  ASSERT_EQ(offloaded, pg::wal_segment_start(pg::wal_segment_number(kStart) + 1));
+  ASSERT_TRUE(box.write(kSegment));
+  const auto file = *real_disk()->open_file(segment_path(box.folder(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
+  std::array<std::byte, pg::kWalLongPageHeader + 1> head;
+  ASSERT_TRUE(file->read_at(0, head));
+  ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "a record continues here";
+  head.back() ^= std::byte{1};
+  ASSERT_TRUE(file->write_at(0, head));
+  offloader.round(*box.timeline, {});
+  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
+  box.rounds();  // another one, which has to read the segment before
+  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
 }
 
 TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) {

@@ -439,8 +439,8 @@ void Timeline::on_peer(const MemberProgress& progress) {
     const bool member = wire::is_member(acceptor_.state().membership, progress.safekeeper_id);
     if (!member || progress.safekeeper_id == control_.safekeeper_id) return;
     peers_[progress.safekeeper_id] = progress;
-    peers_heard_[progress.safekeeper_id] = now();
     rose = acceptor_.on_peers(heard_of_peers());
+    peers_heard_[progress.safekeeper_id] = {now(), acceptor_.commit_lsn()};
     if (rose) measure_commit();
   }
   if (rose) notify();
@@ -507,11 +507,8 @@ wire::MembershipReply Timeline::membership() const {
 std::vector<Timeline::Peer> Timeline::peers() const {
   const std::lock_guard lock(state_mutex_);
   std::vector<Peer> all;
-  for (const auto& [id, progress] : peers_) {
-    const auto heard = peers_heard_.find(id);
-    const auto age = heard == peers_heard_.end() ? TimePoint::duration::zero() : now() - heard->second;
-    all.push_back({progress, std::chrono::duration_cast<std::chrono::milliseconds>(age)});
-  }
+  for (const auto& [id, progress] : peers_)
+    all.push_back({progress, std::chrono::duration_cast<std::chrono::milliseconds>(now() - peers_heard_.at(id).at)});
   return all;
 }
 

@@ -262,7 +262,11 @@ class Timeline {
   uint64_t told_commit_term_ = 0;  // the newest commit_lsn that the proposer told of, perhaps ahead of our flush_lsn
   Lsn told_commit_lsn_;
   std::map<uint64_t, MemberProgress> peers_;
-  std::map<uint64_t, TimePoint> peers_heard_;
+  struct Heard {
+    TimePoint at;
+    Lsn commit_lsn;  // ours, then
+  };
+  std::map<uint64_t, Heard> peers_heard_;  // of each of peers_
   struct Flushed {
     Lsn lsn;
     TimePoint at;

@@ -156,10 +156,12 @@ struct SegmentCheck::State {
 SegmentCheck::SegmentCheck(Lsn timeline_start) : timeline_start_(timeline_start) {}
 SegmentCheck::~SegmentCheck() = default;
 
+bool SegmentCheck::stands_before(uint64_t segno) const { return state_ && state_->decoder.fed_lsn() == pg::wal_segment_start(segno); }
+
 Status SegmentCheck::check(uint64_t segno, ByteView segment) {
   CHECK(segment.size() == pg::kWalSegmentSize);
   const Lsn start = pg::wal_segment_start(segno);
-  if (!state_ || state_->decoder.fed_lsn() != start) {
+  if (!stands_before(segno)) {
     state_.reset();
     Lsn first = timeline_start_;
     if (pg::wal_segment_number(timeline_start_) != segno) {

@@ -75,6 +75,8 @@ class SegmentCheck {
   ~SegmentCheck();
   // kCorrupt: names the place.
   Status check(uint64_t segno, ByteView segment);
+  // The last one that it was given, and found sound, is the one before.
+  bool stands_before(uint64_t segno) const;
 
  private:
   const Lsn timeline_start_;
