@@ -71,7 +71,7 @@ class Forgetting : public testing::Test {
                                .flush_lsn = view.flush_lsn, .commit_lsn = view.commit_lsn});
       }
     }
-    clock_.jump();
+    clock_.pass(std::chrono::minutes(1));
     for (const uint64_t id : here) {
       members_[id]->note_remote_consistent(maker_.end());
       members_[id]->housekeep();
@@ -87,17 +87,9 @@ class Forgetting : public testing::Test {
   std::map<uint64_t, std::shared_ptr<Timeline>> members_;
 
  private:
-  class Clock : public TimeSource {
-   public:
-    TimePoint now() const override { return now_; }
-    void jump() { now_ += std::chrono::minutes(1); }
-
-   private:
-    TimePoint now_ = TimePoint() + std::chrono::hours(1);
-  };
   test::TempFolder folder_;
   Metrics metrics_;
-  Clock clock_;
+  test::JumpingTime clock_;
   uint64_t term_ = 0;
   test::WalMaker maker_{kStart};
   Bytes wal_;

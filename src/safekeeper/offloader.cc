@@ -12,6 +12,7 @@ namespace {
 
 constexpr Age kFirstPause{1000};
 constexpr Age kLongestPause{60'000};
+constexpr Age kCheckKept{60'000};      // it may hold the beginning of a long record
 constexpr int kSegmentsPerRound = 8;  // then the other timelines have their turn
 
 }  // namespace
@@ -32,12 +33,12 @@ bool Offloader::round(Timeline& timeline, const Silence& silence) {
 }
 
 bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state) {
+  const TimePoint now = time_.now();
+  if (now - state.checked_at > kCheckKept) state.check.reset();
   if (!segment_to_offload(known.start_lsn, known.backup_lsn, known.commit_lsn)) {
     state.waiting_since = {};
-    if (!known.has_writers) state.check.reset();  // it may hold the beginning of a long record
     return false;
   }
-  const TimePoint now = time_.now();
   if (state.waiting_since == TimePoint() || known.backup_lsn != state.backup_lsn) state.waiting_since = now;
   state.backup_lsn = known.backup_lsn;
   std::vector<UploaderCandidate> members{{.safekeeper_id = options_.safekeeper_id, .commit_lsn = known.commit_lsn}};
@@ -50,6 +51,7 @@ bool Offloader::offload(Timeline& timeline, const Timeline::Retention& known, co
   if (!should_offload(options_.safekeeper_id, members, timeline.id().timeline, stuck_for)) return false;
   bool more = false;
   if (!state.check) state.check.emplace(known.start_lsn);
+  state.checked_at = now;
   if (const Status done = offload_segments(timeline, known, *state.check, more); !done) {
     if (done.error().code != ErrorCode::kCanceled) {
       metrics_.count_offload_error();

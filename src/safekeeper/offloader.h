@@ -45,7 +45,8 @@ class Offloader {
     TimePoint retry_at{};
     Age pause{0};
     std::string last_error;     // logged already
-    std::optional<SegmentCheck> check;  // goes on from round to round while the timeline is written
+    std::optional<SegmentCheck> check;  // goes on from round to round
+    TimePoint checked_at{};
   };
   bool offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state);
   Status offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more);

@@ -10,16 +10,8 @@
 namespace helium::safekeeper {
 namespace {
 
+using test::JumpingTime;
 using test::kStart;
-
-class JumpingTime : public TimeSource {
- public:
-  TimePoint now() const override { return now_; }
-  void pass(Age time) { now_ += time; }
-
- private:
-  TimePoint now_ = TimePoint() + std::chrono::hours(1);
-};
 
 // Member 3 of 1, 2, 3. The two others wrote in term 5; 1 has all of it, 2 the first record.
 class PeerFollowerTest : public testing::Test {

@@ -86,9 +86,9 @@ class Box {
   }
 
   fs::path folder() const { return temp_.path() / "tl"; }
-  Status open(std::shared_ptr<Disk> disk = real_disk()) {
+  Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
     timeline.reset();
-    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .store = store}, folder(), 1, metrics));
+    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, folder(), 1, metrics));
     return {};
   }
   // As after a crash: what a destructor would write is not written.
@@ -228,13 +228,16 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
 
 // Or under a bulk load each member would offload every segment.
 TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
+  test::JumpingTime time;
   Box box(false, true);
-  ASSERT_TRUE(box.open() && box.elect() && box.write(1000));
+  ASSERT_TRUE(box.open(real_disk(), time) && box.elect() && box.write(1000));
   const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,
                             .flush_lsn = box.acknowledged, .commit_lsn = box.acknowledged};
   box.timeline->on_peer(news);
   ASSERT_TRUE(box.write(100'000));
   EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, box.acknowledged);
+  time.pass(kNewsAreFresh + Age(1));
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn) << "it has left the timeline, perhaps";
   box.timeline->on_peer(news);
   EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn);
 }
@@ -242,7 +245,6 @@ TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
 TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) {
   Box box;
   ASSERT_TRUE(box.open() && box.elect() && box.write(kSegment));
-  const Timeline::Writer writer(*box.timeline);
   Offloader offloader({.safekeeper_id = 1}, real_time(), box.metrics);
   offloader.round(*box.timeline, {});
   const Lsn offloaded = box.timeline->view().backup_lsn;

@@ -33,6 +33,11 @@ std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn co
 // The first position that is not in the store when nothing is: the start of the segment that holds start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
+// Where a peer is by now that told of its commit_lsn so long ago, when ours was `own_then`. News come once a second: under a bulk load
+// every member would take all others for laggards. Older news are of one that has left the timeline, or cannot open it.
+inline constexpr Age kNewsAreFresh{3000};
+Lsn presumed_commit_lsn(Lsn told, Age news_age, Lsn own_then, Lsn own_now);
+
 // What this member knows of one member, itself included.
 struct UploaderCandidate {
   uint64_t safekeeper_id = 0;

@@ -65,6 +65,11 @@ TEST(Retention, ASilentOrLaggingMemberIsNotWaitedFor) {
   }
 }
 
+TEST(Retention, APeerIsTakenToKeepPaceOnlyWhileItsNewsAreFresh) {
+  EXPECT_EQ(presumed_commit_lsn(seg(9), kNewsAreFresh, seg(10), seg(20)), seg(19));
+  EXPECT_EQ(presumed_commit_lsn(seg(9), kNewsAreFresh + Age(1), seg(10), seg(20)), seg(9));
+}
+
 TEST(Retention, WhenNothingGetsDoneTheOthersHelpOneAfterAnother) {
   const TimelineId timeline = random_id<TimelineId>();
   std::vector<UploaderCandidate> members;

@@ -20,6 +20,7 @@
 #include "base/source_dir.h"
 #include "http/client.h"
 #include "io/net.h"
+#include "io/time_source.h"
 #include "pg/constants.h"
 #include "pg/wal_build.h"
 #include "walclient/wal_proposer.h"
@@ -48,6 +49,15 @@ class TempFolder {
 
  private:
   std::filesystem::path path_;
+};
+
+class JumpingTime : public TimeSource {
+ public:
+  TimePoint now() const override { return now_; }
+  void pass(std::chrono::milliseconds time) { now_ += time; }
+
+ private:
+  TimePoint now_ = TimePoint() + std::chrono::hours(1);
 };
 
 // Builds WAL as a compute would: each call gives the bytes of one more record.

@@ -90,9 +90,9 @@ Timeline::Retention Timeline::retention() const {
                  .commit_lsn = acceptor_.commit_lsn(),
                  .is_filling = acceptor_.state().filling};
     for (const auto& [id, peer] : peers_) {
-      // News are up to a second old: under a bulk load every member would take all others for laggards.
-      const uint64_t since_heard = now_known.commit_lsn - std::min(now_known.commit_lsn, peers_heard_.at(id).commit_lsn);
-      now_known.peers.push_back({.safekeeper_id = id, .commit_lsn = peer.commit_lsn + since_heard});
+      const Heard& heard = peers_heard_.at(id);
+      const Lsn presumed = presumed_commit_lsn(peer.commit_lsn, age(now() - heard.at), heard.commit_lsn, now_known.commit_lsn);
+      now_known.peers.push_back({.safekeeper_id = id, .commit_lsn = presumed});
       now_known.wanted_from.push_back(peer.flush_lsn);
     }
   }
