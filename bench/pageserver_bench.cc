@@ -53,21 +53,32 @@ void write_durably(const Rig& rig, ByteView bytes) {
   must(file->sync());
 }
 
+// MB/s. The better of two: the first may get memory that the kernel, or its host, has to find first.
+double sequential_write_rate(const Rig& rig, const MadeUpWal& wal) {
+  double best = 0;
+  for (int i = 0; i < 2; ++i) {
+    best = std::max(best, wal.megabytes() / cost_of([&] { write_durably(rig, wal.bytes()); }).elapsed);
+    must(rig.disk->remove_file(rig.folder / "sequential"));
+  }
+  return best;
+}
+
 void bench_ingest(const char* what, const MadeUpWal& wal, double aim) {
   std::vector<double> written, elapsed, per_core, alone;
-  for (int round = 0; round < 3; ++round) {
-    Rig rig({});
-    written.push_back(wal.megabytes() / cost_of([&] { write_durably(rig, wal.bytes()); }).elapsed);
+  Rig rig({});  // one for all rounds: a pageserver that runs keeps the memory of flushed layers for the next
+  for (int round = 0; round < 5; ++round) {
+    written.push_back(sequential_write_rate(rig, wal));
+    const std::shared_ptr<Timeline> timeline = rig.branch(*rig.ours);
     const Cost cost = cost_of([&] {
-      alone.push_back(wal.megabytes() / cost_of([&] { wal.feed(*rig.ours); }).own);
-      must(rig.ours->checkpoint());
+      alone.push_back(wal.megabytes() / cost_of([&] { wal.feed(*timeline); }).own);
+      must(timeline->checkpoint());
     });
     elapsed.push_back(wal.megabytes() / cost.elapsed);
     per_core.push_back(wal.megabytes() / cost.processor);
   }
-  fmt::print("ingest and flush, {}: {:.0f} MB/s elapsed, {:.0f} per core (the ingest thread alone {:.0f}); sequential write {:.0f}: "
-             "{:.2f} (aim: {})\n", what, quantile(elapsed, 0.5), quantile(per_core, 0.5), quantile(alone, 0.5), quantile(written, 0.5),
-             quantile(per_core, 0.5) / quantile(written, 0.5), aim);
+  const double write = quantile(written, 0.5), ingest = quantile(alone, 0.5), with_flush = quantile(per_core, 0.5);
+  fmt::print("{}, MB/s per core and as a part of a sequential write of {:.0f} (aim: {}): ingest {:.0f}, {:.2f}; with its flush {:.0f}, "
+             "{:.2f}; elapsed {:.0f}\n", what, write, aim, ingest, ingest / write, with_flush, with_flush / write, quantile(elapsed, 0.5));
 }
 
 // --- reads

@@ -47,21 +47,20 @@ Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
 
 }  // namespace
 
-Bytes seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec) {
-  CHECK(raw.size() <= kRawBlockSizeMax);
-  Bytes sealed(kBlockHeaderSize + raw.size());
-  size_t stored_size = compress_block(codec, raw, MutableByteView(sealed).subspan(kBlockHeaderSize, raw.size() - raw.size() / 16));
+size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView room) {
+  CHECK(raw.size() <= kRawBlockSizeMax && room.size() >= kBlockHeaderSize + raw.size());
+  size_t stored_size = compress_block(codec, raw, room.subspan(kBlockHeaderSize, raw.size() - raw.size() / 16));
   if (stored_size == 0) {
     codec = BlockCodec::kNone;
     stored_size = raw.size();
-    std::memcpy(sealed.data() + kBlockHeaderSize, raw.data(), raw.size());
+    std::memcpy(room.data() + kBlockHeaderSize, raw.data(), raw.size());
   }
-  sealed.resize(kBlockHeaderSize + stored_size);
+  const MutableByteView sealed = room.first(kBlockHeaderSize + stored_size);
   store(&sealed[0], static_cast<uint32_t>(stored_size));
   store(&sealed[4], static_cast<uint32_t>(raw.size()));
   store(&sealed[8], static_cast<uint32_t>(codec));
-  store(&sealed[12], block_checksum(file_offset, sealed, ByteView(sealed).subspan(kBlockHeaderSize)));
-  return sealed;
+  store(&sealed[12], block_checksum(file_offset, sealed, sealed.subspan(kBlockHeaderSize)));
+  return sealed.size();
 }
 
 Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
@@ -126,11 +125,11 @@ void DataBlockBuilder::append(ByteView bytes) {
   if (!bytes.empty()) std::memcpy(extend(bytes.size()), bytes.data(), bytes.size());
 }
 
-Bytes DataBlockBuilder::finish() {
+ByteView DataBlockBuilder::finish() {
   append(std::as_bytes(std::span(offsets_)));
   store(buffer_.data(), static_cast<uint32_t>(offsets_.size()));
   offsets_.clear();
-  return Bytes(buffer_.data(), buffer_.data() + std::exchange(size_, sizeof(uint32_t)));
+  return {buffer_.data(), std::exchange(size_, sizeof(uint32_t))};
 }
 
 Status DataBlock::validate(ByteView raw, uint64_t file_offset) {

@@ -74,8 +74,9 @@ struct EntryView {
   uint32_t value_offset = 0;  // of `value` in the raw block
 };
 
-// What `codec` does not shrink is stored as it is.
-Bytes seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec = BlockCodec::kLz4);
+// Into `room`, which has kBlockHeaderSize bytes more than `raw`; returns how much of it the block takes. What `codec` does not shrink is
+// stored as it is.
+size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView room);
 
 // The raw bytes of a sealed block. Errors: kTruncated: fewer bytes than its header promises; kCorrupt.
 Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset);
@@ -88,7 +89,7 @@ class DataBlockBuilder {
 
   bool empty() const { return offsets_.empty(); }
   size_t raw_size() const { return size_ + offsets_.size() * sizeof(uint32_t); }
-  Bytes finish();  // the raw block; the builder is empty again
+  ByteView finish();  // the raw block, until the next is begun; the builder is empty again
 
  private:
   void header(const Position& position, ValueKind kind, uint8_t flags, uint32_t value_size);

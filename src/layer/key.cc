@@ -6,13 +6,6 @@
 
 namespace helium::layer {
 
-// In the words in which it is hashed and compared: a load that spans several fresh stores has to wait for them.
-Key::Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e) {
-  store(&bytes_[0], __builtin_bswap64(static_cast<uint64_t>(kind) << 56 | uint64_t{a} << 24 | b >> 8));
-  store(&bytes_[8], __builtin_bswap64(uint64_t{b} << 56 | uint64_t{c} << 24 | uint64_t{d} << 16 | e >> 16));
-  store(&bytes_[16], __builtin_bswap16(static_cast<uint16_t>(e)));
-}
-
 Key Key::from_bytes(ByteView bytes) {
   CHECK(bytes.size() == kKeySize);
   Key key;
@@ -50,9 +43,6 @@ Key Key::slru_size(const pg::SlruSegment& segment) {
 }
 Key Key::slru_block(const pg::SlruSegment& segment, uint32_t page) {
   return {KeyKind::kSlruBlock, static_cast<uint32_t>(segment.kind), segment.segno, 0, 0, page};
-}
-Key Key::rel_block(const pg::RelTag& rel, uint32_t blkno) {
-  return {KeyKind::kRelBlock, rel.spcnode, rel.dbnode, rel.relnode, static_cast<uint8_t>(rel.forknum), blkno};
 }
 
 pg::RelTag Key::rel() const {

@@ -67,7 +67,9 @@ class Key {
   static Key rel_zero_range(const pg::RelTag& rel, uint32_t first_blkno = 0);
   static Key slru_size(const pg::SlruSegment& segment);
   static Key slru_block(const pg::SlruSegment& segment, uint32_t page);
-  static Key rel_block(const pg::RelTag& rel, uint32_t blkno);
+  static Key rel_block(const pg::RelTag& rel, uint32_t blkno) {
+    return {KeyKind::kRelBlock, rel.spcnode, rel.dbnode, rel.relnode, static_cast<uint8_t>(rel.forknum), blkno};
+  }
 
   KeyKind kind() const { return static_cast<KeyKind>(bytes_[0]); }
   bool is_block() const { return kind() == KeyKind::kRelBlock || kind() == KeyKind::kSlruBlock; }
@@ -94,7 +96,12 @@ class Key {
   }
 
  private:
-  Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e);
+  // In the words in which it is hashed and compared: a load that spans several fresh stores has to wait for them.
+  Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e) {
+    store(&bytes_[0], __builtin_bswap64(static_cast<uint64_t>(kind) << 56 | uint64_t{a} << 24 | b >> 8));
+    store(&bytes_[8], __builtin_bswap64(uint64_t{b} << 56 | uint64_t{c} << 24 | uint64_t{d} << 16 | e >> 16));
+    store(&bytes_[16], __builtin_bswap16(static_cast<uint16_t>(e)));
+  }
   uint32_t field(size_t offset) const { return __builtin_bswap32(load<uint32_t>(bytes_.data() + offset)); }
   uint64_t word(size_t offset) const { return load<uint64_t>(bytes_.data() + offset); }
   uint16_t tail() const { return load<uint16_t>(bytes_.data() + 16); }

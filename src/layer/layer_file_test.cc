@@ -255,7 +255,7 @@ TEST(LayerFile, TheWorkedExampleOfTheDocument) {
   DataBlockBuilder builder;
   builder.add({key, Lsn(0x1800)}, ValueKind::kData, true, bytes_of_hex("0200 0000"));
   builder.add({key, Lsn(0x2000)}, ValueKind::kData, true, bytes_of_hex("0300 0000"));
-  EXPECT_EQ(*unseal_block(sealed, 128), builder.finish());
+  EXPECT_TRUE(std::ranges::equal(*unseal_block(sealed, 128), builder.finish()));
   const LeafEntry leaf{{key, Lsn(0x1800)}, {128, 68}};
   const BuiltIndex index = build_index({&leaf, 1});
   const Bytes expected = bytes_of_hex("1b34 4924 0000 0000 0100 0000 0000 0000 1200 0006 7f00 0000 0500 0040 0000 0000"

@@ -48,7 +48,11 @@ Status LayerReader::choose_blocks(std::span<const Position> positions) {
   }
   std::ranges::sort(blocks_, {}, [](const HeldBlock& block) { return block.ref.offset; });
   blocks_.erase(std::ranges::unique(blocks_, {}, &HeldBlock::ref).begin(), blocks_.end());
-  for (HeldBlock& block : blocks_) block.bytes = file_.cache_->find(file_.file_id_, block.ref.offset);
+  for (HeldBlock& block : blocks_) {
+    block.bytes = file_.cache_->find(file_.file_id_, block.ref.offset);
+    // A scan has left one block. Where the next is not there, hardly another is.
+    if (caching_ == Caching::kPassBy && !block.bytes && &block != blocks_.data()) break;
+  }
   return {};
 }
 

@@ -60,22 +60,29 @@ Status LayerWriter::add(const Position& position, ValueKind kind, bool will_init
 }
 
 Status LayerWriter::close_block() {
-  const Bytes sealed = seal_block(block_.finish(), file_offset_, packing_.codec);
-  leaves_.push_back({block_first_, {file_offset_, static_cast<uint32_t>(sealed.size())}});
-  return put(sealed);
+  const ByteView raw = block_.finish();
+  const size_t size = seal_block(raw, file_offset_, packing_.codec, room(kBlockHeaderSize + raw.size()));
+  leaves_.push_back({block_first_, {file_offset_, static_cast<uint32_t>(size)}});
+  return advance(size);
 }
 
 Status LayerWriter::put(ByteView bytes) {
-  buffer_.insert(buffer_.end(), bytes.begin(), bytes.end());
-  file_offset_ += bytes.size();
-  return buffer_.size() >= kWriteSize ? write_out() : Status();
+  std::copy(bytes.begin(), bytes.end(), room(bytes.size()).begin());
+  return advance(bytes.size());
 }
 
-Status LayerWriter::write_out() {
-  HELIUM_TRY(file_->append(buffer_));
-  buffer_.clear();
-  return {};
+MutableByteView LayerWriter::room(size_t size) {
+  if (buffer_.size() < buffered_ + size) buffer_.resize(buffered_ + size);
+  return MutableByteView(buffer_).subspan(buffered_, size);
 }
+
+Status LayerWriter::advance(size_t size) {
+  buffered_ += size;
+  file_offset_ += size;
+  return buffered_ >= kWriteSize ? write_out() : Status();
+}
+
+Status LayerWriter::write_out() { return file_->append(ByteView(buffer_).first(std::exchange(buffered_, 0))); }
 
 Result<LayerHeader> LayerWriter::finish() {
   CHECK(header_.entry_count > 0 && !finished_);

@@ -51,7 +51,10 @@ class LayerWriter {
   };
   LayerWriter(std::shared_ptr<Disk> disk, std::filesystem::path path, std::unique_ptr<WritableFile> file);
   Status close_block();
-  Status put(ByteView bytes);  // at file_offset_
+  // At file_offset_: bytes, or so many of those that were written into room().
+  Status put(ByteView bytes);
+  MutableByteView room(size_t size);
+  Status advance(size_t size);
   Status write_out();
 
   const std::shared_ptr<Disk> disk_;
@@ -60,7 +63,8 @@ class LayerWriter {
   Packing packing_ = kPackedFast;
   LayerHeader header_;
   bool finished_ = false;
-  Bytes buffer_;             // not yet handed to file_
+  Bytes buffer_;
+  size_t buffered_ = 0;       // of it: not yet handed to file_
   uint64_t file_offset_ = 0;  // behind everything put; the open block will lie here
   DataBlockBuilder block_;
   Position block_first_;

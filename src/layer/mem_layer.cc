@@ -4,6 +4,7 @@
 #include <map>
 
 #include "base/check.h"
+#include "layer/touch.h"
 
 namespace helium::layer {
 
@@ -99,9 +100,22 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
   return node;
 }
 
+// A flush goes by key. If small versions lay in the order of their coming, each would cost it a walk through the page tables.
+std::byte* MemLayer::allocate_near(const Key& key, size_t size) {
+  constexpr size_t kLanes = 64, kLaneBlocks = 256, kPieceBytes = 16 << 10;
+  if (size > kPieceBytes / 16 || entries_.bytes() < 4 * kLanes * kPieceBytes) return entries_.allocate(size);
+  lanes_.resize(kLanes);
+  MutableByteView& lane = lanes_[key.blkno() / kLaneBlocks % kLanes];
+  if (lane.size() < size) lane = {entries_.allocate(kPieceBytes), kPieceBytes};
+  std::byte* taken = lane.data();
+  lane = lane.subspan((size + 7) & ~size_t{7});
+  for (const size_t ahead : {64, 128}) __builtin_prefetch(lane.data() + std::min(ahead, lane.size()), 1);
+  return taken;
+}
+
 // One stored copy for all puts whose bytes are the same memory. Batches are small; large ones get a map.
 MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
-  auto* entries = reinterpret_cast<Entry*>(entries_.allocate(puts.size() * sizeof(Entry)));
+  auto* entries = reinterpret_cast<Entry*>(allocate_near(puts.front().key, puts.size() * sizeof(Entry)));
   std::map<std::pair<uintptr_t, size_t>, size_t> first_use;
   const auto memory_of = [&](size_t i) { return std::pair(reinterpret_cast<uintptr_t>(puts[i].bytes.data()), puts[i].bytes.size()); };
   for (size_t i = 0; i < puts.size(); ++i) {
@@ -111,7 +125,7 @@ MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
     size_t first = puts.size() > 16 ? first_use.try_emplace(memory_of(i), i).first->second : 0;
     while (memory_of(first) != memory_of(i)) ++first;
     if (first == i) {
-      entry.data = static_cast<std::byte*>(std::memcpy(entries_.allocate(entry.size), put.bytes.data(), entry.size));
+      entry.data = static_cast<std::byte*>(std::memcpy(allocate_near(put.key, entry.size), put.bytes.data(), entry.size));
     } else {
       entry.data = entries[first].data;
       entry.shared = entries[first].shared = true;
@@ -120,22 +134,23 @@ MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
   return entries;
 }
 
-void MemLayer::expect(std::span<const Key> keys) const {
+void MemLayer::expect(std::span<const uint64_t> key_hashes) const {
   const Table& table = *table_.load(std::memory_order_acquire);
-  for (const Key& key : keys) __builtin_prefetch(&table.slots[key.hash() & table.mask]);
-  for (const Key& key : keys) {
-    for (const uint64_t i : {key.hash(), key.hash() + 1}) {  // its slot, or mostly the next
-      const Node* node = table.slots[i & table.mask].load(std::memory_order_acquire);
-      if (node == nullptr) break;
-      __builtin_prefetch(&node->key);
-      __builtin_prefetch(&node->newest);
+  for (const uint64_t hash : key_hashes) touch(&table.slots[hash & table.mask]);
+  for (const uint64_t hash : key_hashes) {
+    for (const uint64_t i : {hash, hash + 1}) {  // its slot, or mostly the next
+      const Node* choices[] = {table.slots[i & table.mask].load(std::memory_order_relaxed), head_};
+      const Node* node = choices[choices[0] == nullptr];  // a branch could not be foreseen
+      touch(&node->key);
+      touch(&node->newest);
     }
   }
 }
 
 void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
+  if (puts.empty()) return;
   const Table& table = *tables_.back();
-  for (const Put& put : puts) __builtin_prefetch(&table.slots[put.key.hash() & table.mask]);
+  for (const Put& put : puts.subspan(1)) __builtin_prefetch(&table.slots[put.key.hash() & table.mask]);
   Entry* entry = make_entries(lsn, puts);
   for (const Put& put : puts) {
     const uint64_t hash = put.key.hash();
@@ -174,7 +189,13 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
       }
     }
     for (Chain& chain : chains) {
-      for (; !chain.newest_first.empty(); chain.newest_first.pop_back()) HELIUM_TRY(visit(*chain.key, *chain.newest_first.back()));
+      for (auto& left = chain.newest_first; !left.empty(); left.pop_back()) {
+        if (left.size() > 16) {  // a long chain has left the processor's cache again
+          __builtin_prefetch(left.end()[-16]);
+          __builtin_prefetch(left.end()[-8]->data);
+        }
+        HELIUM_TRY(visit(*chain.key, *left.back()));
+      }
     }
   }
   return {};

@@ -44,7 +44,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
 
   // LSNs do not descend. A second put of one (key, lsn) replaces the first.
   void put(Lsn lsn, std::span<const Put> puts);
-  void expect(std::span<const Key> keys) const;  // they will be put soon
+  void expect(std::span<const uint64_t> key_hashes) const;  // these keys will be put soon
 
   bool empty() const { return first() == nullptr; }
   uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }
@@ -81,11 +81,13 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   void add_to_table(Node* node, uint64_t hash);
   // The last node below `key` on each level.
   void find_before(const Key& key, Node** before) const;
+  std::byte* allocate_near(const Key& key, size_t size);
   Entry* make_entries(Lsn lsn, std::span<const Put> puts);
   int random_height();
 
   // Written by the writer only.
   Arena nodes_, entries_;  // apart: a put touches no old memory but the table and its node
+  std::vector<MutableByteView> lanes_;  // what is left of the pieces of entries_ that neighbouring blocks share
   std::vector<std::unique_ptr<Table>> tables_;  // old ones stay for readers that are in them
   size_t keys_ = 0;
   uint64_t random_ = 0x2545F4914F6CDD1D;

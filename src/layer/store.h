@@ -137,8 +137,8 @@ class TimelineStore {
   // false for a kind other than kRecord.
   virtual Status write(Lsn lsn, std::span<const Put> puts) = 0;
 
-  // Most of these keys will be written next: the waits for their memory pass side by side. Changes nothing.
-  virtual void expect(std::span<const Key> keys) = 0;
+  // Most keys with these hashes will be written next: the waits for their memory pass side by side. Changes nothing.
+  virtual void expect(std::span<const uint64_t> key_hashes) = 0;
 
   // All versions up to `lsn` are written, so what is read there may be cached; write() takes only WAL positions there from now on.
   // A write says that of all earlier LSNs, a freeze of its own. For the writer's thread.

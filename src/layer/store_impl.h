@@ -34,7 +34,7 @@ class StoreImpl final : public TimelineStore {
   ~StoreImpl() override;
 
   Status write(Lsn lsn, std::span<const Put> puts) override;
-  void expect(std::span<const Key> keys) override;
+  void expect(std::span<const uint64_t> key_hashes) override;
   void settle(Lsn lsn) override;
   bool should_freeze() const override;
   uint64_t open_bytes() const override;

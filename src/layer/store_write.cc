@@ -33,9 +33,9 @@ Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
   return {};
 }
 
-void StoreImpl::expect(std::span<const Key> keys) {
+void StoreImpl::expect(std::span<const uint64_t> key_hashes) {
   const std::lock_guard lock(write_mutex_);
-  open_layer_->expect(keys);
+  open_layer_->expect(key_hashes);
 }
 
 void StoreImpl::settle(Lsn lsn) {

@@ -375,10 +375,11 @@ class BranchModel {
       if (!*size) continue;
       std::vector<uint32_t> blknos((*size)->nblocks);
       std::iota(blknos.begin(), blknos.end(), 0);
-      const auto pages = reader.get_rel_pages(rel_of(relnode), **size, blknos, at);
-      if (!pages) return where + pages.error().message;
+      std::map<uint32_t, Result<layer::SharedBytes>> pages;
+      const auto keep = [&](uint32_t blkno, Result<layer::SharedBytes> page) { pages[blkno] = std::move(page); };
+      if (const Status read = reader.get_rel_pages(rel_of(relnode), **size, blknos, at, keep); !read) return where + read.error().message;
       for (const uint32_t blkno : blknos) {
-        const auto& page = pages->at(blkno);
+        const auto& page = pages.at(blkno);
         if (!page) return where + page.error().message;
         if (page->view().back() != std::byte{rel->second[blkno]})
           return where + "block " + std::to_string(blkno) + " of relation " + std::to_string(relnode) + " is not what was written";

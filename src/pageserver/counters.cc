@@ -45,6 +45,11 @@ Status Counters::apply(const pg::DecodedRecord& record, bool track_commit_timest
   }
 }
 
+void Counters::apply_header(const pg::DecodedRecord& record) {
+  checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, record.xid);
+  if (record.toplevel_xid) checkpoint_.next_full_xid = redo::advance_next_xid(checkpoint_.next_full_xid, *record.toplevel_xid);
+}
+
 Status Counters::apply_xlog(const pg::DecodedRecord& record) {
   switch (record.op()) {
     case redo::kXlogCheckpointShutdown: {

@@ -19,6 +19,8 @@ class Counters {
 
   // track_commit_timestamp as it is in force at this record.
   Status apply(const pg::DecodedRecord& record, bool track_commit_timestamp);
+  // The same for one that redo::changes_only_blocks().
+  void apply_header(const pg::DecodedRecord& record);
 
   // The switch of track_commit_timestamp by a PARAMETER_CHANGE.
   void start_commit_ts();

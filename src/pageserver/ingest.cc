@@ -107,7 +107,7 @@ Status Ingest::put_hot_images(Lsn lsn) {
 // Nothing was written: what is stored says how things were before the record.
 void Ingest::roll_back() {
   counters_ = Counters(state_.checkpoint, pg_version_);
-  stored_checkpoint_ = {};
+  stored_checkpoint_.reset();
   rel_sizes_.reset();
   slru_sizes_.reset();
   origins_.clear();
@@ -124,10 +124,15 @@ Status Ingest::apply(const Context& context, bool store_position) {
     if (const Handler effects = kRows[context.record.rmgr].effects) HELIUM_TRY((this->*effects)(context));
   HELIUM_TRY(put_blocks(context));
   HELIUM_TRY(put_vm_effects(context));
-  HELIUM_TRY(put_slru_effects(context));
-  HELIUM_TRY(counters_.apply(context.record, control_.track_commit_timestamp()));
+  if (redo::changes_only_blocks(context.record) && stored_checkpoint_) {
+    counters_.apply_header(context.record);
+  } else {
+    HELIUM_TRY(put_slru_effects(context));
+    HELIUM_TRY(counters_.apply(context.record, control_.track_commit_timestamp()));
+    store_position |= put_checkpoint(context);
+  }
   rel_sizes_.flush(out_);
-  put_position(context, store_position);
+  if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
   HELIUM_TRY(out_.write(*store_, context.view.end_lsn));
   HELIUM_TRY(put_hot_images(context.view.end_lsn));
   store_->settle(context.view.end_lsn);

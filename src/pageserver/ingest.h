@@ -132,7 +132,8 @@ class Ingest {
   // ingest_files.cc
   Status on_xlog(const Context& context);
   Status on_xact(const Context& context);
-  void put_position(const Context& context, bool store_position);
+  bool put_checkpoint(const Context& context);  // if it has changed. True: this record needs a position
+  void put_position(const Context& context);
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const PageReader& reader_;
@@ -146,11 +147,11 @@ class Ingest {
   SlruSizes slru_sizes_;
   pg::DecodedRecord decoded_;  // its memory serves record after record
   RecordWriter out_;
-  std::vector<layer::Key> expected_;
+  std::vector<uint64_t> expected_;  // hashes of keys
   HotPages hot_pages_;
   std::map<uint16_t, std::optional<Lsn>> origins_;  // remote LSNs that were looked up; none: no such origin
   std::optional<pg::AuxiliaryVerdict> refused_message_;
-  pg::Checkpoint stored_checkpoint_;  // the last one that went to the store
+  std::optional<pg::Checkpoint> stored_checkpoint_;  // the last one that went to the store
   Lsn stored_position_lsn_;
   int64_t latest_time_ = 0;  // WalPosition::time
 };

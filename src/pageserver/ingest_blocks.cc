@@ -21,10 +21,10 @@ bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
 void Ingest::expect(ByteView wal, Lsn at, size_t records) {
   expected_.clear();
   pg::guess_blocks(wal, at, records, [this](const pg::RelTag& rel, uint32_t blkno) {
-    const Key key = Key::rel_block(rel, blkno);
-    if (!expected_.empty() && expected_.back() == key) return;
-    hot_pages_.expect(expected_.emplace_back(key));
+    const uint64_t hash = Key::rel_block(rel, blkno).hash();
+    if (expected_.empty() || expected_.back() != hash) expected_.push_back(hash);
   });
+  hot_pages_.expect(expected_);
   store_->expect(expected_);
 }
 
@@ -49,7 +49,7 @@ Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
     redo_context.blkno = ref.blkno;
     redo_context.rel = ref.rel;
     Bytes page(pg::kBlockSize);
-    if (redo::redo_block(context.record, ref, redo_context, page)) {
+    if (redo::redo_block_in_place(context.record, ref, redo_context, page)) {
       HELIUM_ASSIGN(const bool is_whole, fill_copied_revmap(ref, page));
       if (is_whole) {
         out_.put_image(key, std::move(page));

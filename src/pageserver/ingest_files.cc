@@ -57,18 +57,19 @@ pg::Checkpoint rest_of(pg::Checkpoint checkpoint) {
 
 }  // namespace
 
-void Ingest::put_position(const Context& context, bool store_position) {
+bool Ingest::put_checkpoint(const Context& context) {
   const pg::Checkpoint& checkpoint = counters_.checkpoint();
-  const bool rest_changed = rest_of(checkpoint) != rest_of(stored_checkpoint_);
-  const bool ends = redo::is_xact_end(context.record);
-  const bool far = context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes;
+  const bool rest_changed = !stored_checkpoint_ || rest_of(checkpoint) != rest_of(*stored_checkpoint_);
   if (rest_changed) {
     out_.put_data(Key::checkpoint(), pg::encode_checkpoint(checkpoint, pg_version_));
     stored_checkpoint_ = checkpoint;
   }
-  if (!store_position && !ends && !is_prepare(context.record) && !far && !rest_changed && !is_checkpoint(context.record))
-    return;
-  if (ends) latest_time_ = std::max(latest_time_, redo::xact_end_time(context.record).value_or(0));
+  return rest_changed || redo::is_xact_end(context.record) || is_prepare(context.record) || is_checkpoint(context.record);
+}
+
+void Ingest::put_position(const Context& context) {
+  const pg::Checkpoint& checkpoint = counters_.checkpoint();
+  latest_time_ = std::max(latest_time_, redo::xact_end_time(context.record).value_or(latest_time_));
   out_.put_data(Key::wal_position(), encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid,
                                                          checkpoint.next_multi, checkpoint.next_multi_offset, latest_time_}));
   stored_position_lsn_ = context.view.end_lsn;

@@ -59,8 +59,10 @@ TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
   for (const char* where : {"in memory", "in a file"}) {
     const auto histories = timeline_->store()->get_many(blocks, lsn).value();
     EXPECT_TRUE(histories[0].is_put_off && !histories[1].is_put_off) << where;
-    const auto pages = reader.get_rel_pages(kRel, **reader.rel_size(kRel, lsn), std::array{0u, 1u, 2u}, lsn).value();
-    ASSERT_TRUE(pages[0] && !pages[1] && pages[2]) << where;
+    std::vector<Result<layer::SharedBytes>> pages;
+    const auto keep = [&](uint32_t, Result<layer::SharedBytes> page) { pages.push_back(std::move(page)); };
+    ASSERT_TRUE(reader.get_rel_pages(kRel, **reader.rel_size(kRel, lsn), std::array{0u, 1u, 2u}, lsn, keep));
+    ASSERT_TRUE(pages.size() == 3 && pages[0] && !pages[1] && pages[2]) << where;
     EXPECT_EQ(pages[1].error().code, ErrorCode::kRedo) << pages[1].error().message;
     ASSERT_TRUE(timeline_->checkpoint());
   }

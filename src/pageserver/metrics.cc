@@ -101,16 +101,22 @@ Metrics::Metrics() : impl_(std::make_unique<Impl>()) {
 
 Metrics::~Metrics() = default;
 
-void Metrics::count_record(uint8_t rmgr, uint8_t info, uint64_t bytes) {
+void Metrics::count_records(std::span<const RecordType> records, uint64_t bytes) {
   impl_->wal_bytes.Increment(static_cast<double>(bytes));
-  const size_t row = std::min<size_t>(rmgr, pg::kLastBuiltinRmgr + 1);
-  std::atomic<prometheus::Counter*>& slot = impl_->record_counters[row][info >> 4];
-  prometheus::Counter* counter = slot.load(std::memory_order_acquire);
-  if (!counter) {  // the same labels give the same counter, so a race is harmless
-    counter = &impl_->records.Add({{"type", pg::record_type_name(rmgr, info, 15)}});
-    slot.store(counter, std::memory_order_release);
+  const auto row_of = [](RecordType type) { return std::min<size_t>(type.rmgr, pg::kLastBuiltinRmgr + 1); };
+  uint32_t counts[pg::kLastBuiltinRmgr + 2][16] = {};
+  for (const RecordType type : records) ++counts[row_of(type)][type.info >> 4];
+  for (const RecordType type : records) {
+    const uint32_t count = std::exchange(counts[row_of(type)][type.info >> 4], 0);
+    if (count == 0) continue;
+    std::atomic<prometheus::Counter*>& slot = impl_->record_counters[row_of(type)][type.info >> 4];
+    prometheus::Counter* counter = slot.load(std::memory_order_acquire);
+    if (!counter) {  // the same labels give the same counter, so a race is harmless
+      counter = &impl_->records.Add({{"type", pg::record_type_name(type.rmgr, type.info, 15)}});
+      slot.store(counter, std::memory_order_release);
+    }
+    counter->Increment(count);
   }
-  counter->Increment();
 }
 
 void Metrics::count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited) {

@@ -30,7 +30,10 @@ class Metrics {
   Metrics();
   ~Metrics();
 
-  void count_record(uint8_t rmgr, uint8_t info, uint64_t bytes);
+  struct RecordType {
+    uint8_t info, rmgr;  // as in a record's header
+  };
+  void count_records(std::span<const RecordType> records, uint64_t bytes);
   // From arrival to the answer, and how long of that the asker waited for WAL.
   void count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited);
   // Pages that were asked for; of these, refused because a record does not fit its page; not given for other reasons.

@@ -44,11 +44,6 @@ Result<SharedBytes> base_of(std::span<const Version> versions, const std::functi
                                                     : fmt::format("its history begins at {} without a base", versions.back().lsn));
 }
 
-Result<SharedBytes> only_page(Result<PageReader::Pages> pages) {
-  if (!pages) return fail(std::move(pages).error());
-  return std::move(pages->front());
-}
-
 }  // namespace
 
 PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics)
@@ -73,13 +68,13 @@ Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, uint32_t blk
 }
 
 Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at) const {
-  return only_page(read_rel_pages(rel, size, {&blkno, 1}, {at}));
+  return read_rel_page(rel, size, blkno, {at});
 }
 
-Result<PageReader::Pages> PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size,
-                                                    std::span<const uint32_t> blknos, Lsn at) const {
-  return read_rel_pages(rel, size, blknos,
-                        {.at = at, .is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks});
+Status PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
+                                 const TakePage& take) const {
+  const bool is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks;
+  return read_rel_pages(rel, size, blknos, {.at = at, .is_scan = is_scan}, take);
 }
 
 Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const {
@@ -103,13 +98,20 @@ Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading
 
 Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
   HELIUM_ASSIGN(const auto size, rel_size(rel, reading.at));
-  if (size) return only_page(read_rel_pages(rel, *size, {&blkno, 1}, reading));
+  if (size) return read_rel_page(rel, *size, blkno, reading);
   if (reading.copy_depth > 0) return fail(ErrorCode::kCorrupt, fmt::format("{} does not exist at {}, but was copied", rel, reading.at));
   return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, reading.at));
 }
 
-Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size,
-                                                     std::span<const uint32_t> blknos, const Reading& reading) const {
+Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
+                                              const Reading& reading) const {
+  Result<SharedBytes> only;
+  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, reading, [&](uint32_t, Result<SharedBytes> page) { only = std::move(page); }));
+  return only;
+}
+
+Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
+                                  const Reading& reading, const TakePage& take) const {
   std::vector<Floor> floors(blknos.size());
   for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], reading);
   if (size.has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(rel, blknos, reading.at, floors));
@@ -121,23 +123,22 @@ Result<PageReader::Pages> PageReader::read_rel_pages(const pg::RelTag& rel, cons
   }
   HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
 
-  Pages pages;
-  pages.reserve(blknos.size());
   for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
+    Result<SharedBytes> page;
     if (blknos[i] >= size.nblocks) {
-      pages.push_back(fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks)));
+      page = fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
     } else if (histories[next].is_put_off) {
       HELIUM_ASSIGN(const auto alone, store_->get_many({&queries[next++], 1}, reading.at));
-      pages.push_back(rebuild(alone.front(), floors[i], reading));
+      page = rebuild(alone.front(), floors[i], reading);
     } else {
-      pages.push_back(rebuild(histories[next++], floors[i], reading));
+      page = rebuild(histories[next++], floors[i], reading);
     }
-    if (pages.back()) continue;
-    Error& error = pages.back().error();
-    if (reading.copy_depth == 0) error = std::move(error).context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at));
-    if (may_pass(error)) return fail(std::move(error));
+    if (!page && reading.copy_depth == 0)
+      page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at)));
+    if (!page && may_pass(page.error())) return fail(std::move(page).error());
+    take(blknos[i], std::move(page));
   }
-  return pages;
+  return {};
 }
 
 PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,

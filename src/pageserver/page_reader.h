@@ -43,9 +43,11 @@ class PageReader {
                                           Lsn at) const;
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
-  // Many at once, by one vectored read. An error that may_pass() or concerns the whole fork is the call's, any other its page's.
-  using Pages = std::vector<Result<layer::SharedBytes>>;
-  Result<Pages> get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at) const;
+  // Many by one vectored read; `take` gets each as soon as it is rebuilt, in the order of `blknos`. An error that may_pass() or concerns
+  // the whole fork is the call's, any other its page's.
+  using TakePage = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
+  Status get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
+                       const TakePage& take) const;
 
   // What rel_block and slru_block keys look like as of `at`; for images. It pushes no page out of the cache.
   Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
@@ -88,8 +90,9 @@ class PageReader {
 
   Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
   Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const;
-  Result<Pages> read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
-                               const Reading& reading) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, const Reading& reading) const;
+  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, const Reading& reading,
+                        const TakePage& take) const;
   Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const;
   Floor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, Reading reading) const;
   Status raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<Floor> floors) const;

@@ -27,43 +27,30 @@ Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsReq
 
 Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn) {
   const PageReader& reader = timeline.reader();
-  wire::GetPagesReply reply;
-  reply.request_id = request.request_id;
+  wire::GetPagesReplyWriter reply(request.request_id, request.blknos.size());
   PagesAnswer answer;
-  std::vector<layer::SharedBytes> pages;  // keeps the replies' views alive
-  pages.reserve(request.blknos.size());
-  std::vector<Bytes> summed;
-  summed.reserve(request.blknos.size());
-
-  const auto add = [&](Result<layer::SharedBytes> page) -> Status {
-    // The object store is away: the client asks again, for all.
-    if (!page && may_pass(page.error())) return fail(std::move(page).error());
+  bool with_checksums = false;
+  const auto add = [&](uint32_t blkno, Result<layer::SharedBytes> page) {
     if (!page) {
       ++(page.error().code == ErrorCode::kRedo ? answer.redo_refused : answer.failed);
-      reply.pages.push_back({std::move(page).error(), {}});
-      return {};
+      return reply.add(page.error());
     }
-    pages.push_back(std::move(*page));
-    reply.pages.push_back({std::nullopt, pages.back().view()});
-    return {};
+    const MutableByteView copy = reply.add(page->view());
+    if (with_checksums) pg::set_page_checksum(copy, blkno);
   };
   if (const auto* rel = std::get_if<pg::RelTag>(&request.owner)) {
     HELIUM_ASSIGN(const auto size, reader.rel_size(*rel, lsn));
     if (!size) return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", *rel, lsn));
-    HELIUM_ASSIGN(const bool with_checksums, timeline.data_checksums());
-    HELIUM_ASSIGN(PageReader::Pages read, reader.get_rel_pages(*rel, *size, request.blknos, lsn));
-    for (size_t i = 0; i < read.size(); ++i) {
-      HELIUM_TRY(add(std::move(read[i])));
-      if (!with_checksums || reply.pages.back().error) continue;
-      summed.push_back(pages.back().to_bytes());
-      pg::set_page_checksum(summed.back(), request.blknos[i]);
-      reply.pages.back().page = summed.back();
-    }
+    HELIUM_ASSIGN(with_checksums, timeline.data_checksums());
+    HELIUM_TRY(reader.get_rel_pages(*rel, *size, request.blknos, lsn, add));
   } else {
-    const auto& segment = std::get<pg::SlruSegment>(request.owner);
-    for (const uint32_t page : request.blknos) HELIUM_TRY(add(reader.get_slru_page(segment, page, lsn)));
+    for (const uint32_t blkno : request.blknos) {
+      Result<layer::SharedBytes> page = reader.get_slru_page(std::get<pg::SlruSegment>(request.owner), blkno, lsn);
+      if (!page && may_pass(page.error())) return fail(std::move(page).error());  // the client asks again, for all
+      add(blkno, std::move(page));
+    }
   }
-  answer.frame = encode(reply);
+  answer.frame = reply.finish();
   return answer;
 }
 

@@ -5,10 +5,10 @@
 
 #pragma once
 
-#include <algorithm>
-#include <deque>
 #include <optional>
+#include <vector>
 
+#include "base/partition.h"
 #include "pageserver/values.h"
 
 namespace helium::pageserver {
@@ -19,16 +19,16 @@ class RecentRecords {
 
   // Record ends come in ascending order.
   void add(Lsn end_lsn, const WalPosition& position) {
-    if (records_.size() == kCapacity) records_.pop_front();
-    records_.push_back({end_lsn, position});
+    if (ring_.size() < kCapacity) ring_.push_back({end_lsn, position});
+    else ring_[oldest_++ % kCapacity] = {end_lsn, position};
   }
 
   // The position at exactly this record end.
   std::optional<WalPosition> find(Lsn end_lsn) const {
-    const auto found = std::lower_bound(records_.begin(), records_.end(), end_lsn,
-                                        [](const Record& record, Lsn lsn) { return record.end_lsn < lsn; });
-    if (found == records_.end() || found->end_lsn != end_lsn) return std::nullopt;
-    return found->position;
+    const auto record = [this](size_t i) -> const Record& { return ring_[(oldest_ + i) % kCapacity]; };
+    const size_t before = count_while(ring_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });
+    if (before == ring_.size() || record(before).end_lsn != end_lsn) return std::nullopt;
+    return record(before).position;
   }
 
  private:
@@ -36,7 +36,8 @@ class RecentRecords {
     Lsn end_lsn;
     WalPosition position;
   };
-  std::deque<Record> records_;
+  std::vector<Record> ring_;
+  size_t oldest_ = 0;
 };
 
 }  // namespace helium::pageserver

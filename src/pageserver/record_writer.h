@@ -23,7 +23,7 @@ class RecordWriter {
 
   // The whole record as a version of `key`. will_init: readers start from zeros and apply it.
   void put_record(const layer::Key& key, bool will_init) {
-    puts_.push_back({key, layer::ValueKind::kRecord, will_init, record_});
+    puts_.emplace_back() = {key, layer::ValueKind::kRecord, will_init, record_};  // in place: a copy would wait for fresh stores
   }
   void put_zero_page(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kZeroPage, true, {}}); }
   void put_tombstone(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kTombstone, true, {}}); }

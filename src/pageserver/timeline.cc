@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <thread>
-#include <thread>
 
 #include "base/log.h"
 #include "layer/timeline_index.h"
@@ -288,18 +287,23 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
   std::vector<std::pair<Lsn, WalPosition>> taken;
   taken.reserve(kBatchRecords);
   ingest_->expect(ahead, ingest_->state().last_record_lsn, kBatchRecords);
+  std::array<Metrics::RecordType, kBatchRecords> types;
+  uint64_t bytes = 0;
   const auto take = [&]() -> Result<bool> {
-    for (size_t bytes = 0; taken.size() < kBatchRecords && bytes < kBatchBytes;) {
+    while (taken.size() < kBatchRecords && bytes < kBatchBytes) {
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
       HELIUM_TRY(ingest_locked(*record, first_wanted_lsn));
+      types[taken.size()] = load<Metrics::RecordType>(&record->bytes[16]);  // the record was decoded, so they are there
       taken.emplace_back(record->end_lsn, ingest_->position());
-      bytes += record->bytes.size();
+      bytes += record->end_lsn - record->start_lsn;
     }
     return true;
   };
   Result<bool> more = take();
-  if (!taken.empty()) publish_locked(taken);
+  if (taken.empty()) return more;
+  if (options_.metrics) options_.metrics->count_records(std::span(types).first(taken.size()), bytes);
+  publish_locked(taken);
   return more;
 }
 
@@ -323,12 +327,7 @@ Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted
   }
   HELIUM_TRY(ingest_->ingest(record, wanted));
   const std::optional<pg::AuxiliaryVerdict> refused = ingest_->take_refused_message();
-  if (options_.metrics) {
-    if (refused) options_.metrics->count_refused_message(pg::to_string(*refused));
-    // xl_info and xl_rmid; the record was decoded, so they are there.
-    options_.metrics->count_record(load<uint8_t>(&record.bytes[17]), load<uint8_t>(&record.bytes[16]),
-                                   record.end_lsn - record.start_lsn);
-  }
+  if (refused && options_.metrics) options_.metrics->count_refused_message(pg::to_string(*refused));
   if (options_.check_redo)
     if (const auto decoded = pg::decode_record(record.bytes, metadata_.pg_version))
       oracle_.check(reader_, *decoded, record.end_lsn);

@@ -85,11 +85,11 @@ struct PendingBlock {
 
 Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, DecodedRecord& record,
                            PendingBlock& pending) {
-  BlockRef block;
-  block.id = id;
   if (!record.blocks.empty() && record.blocks.back().id >= id) {
     return malformed(fmt::format("block reference {} is out of order", id));
   }
+  BlockRef& block = record.blocks.emplace_back();
+  block.id = id;
   const uint8_t fork_flags = reader.u8();
   pending.data_length = reader.u16();
   block.flags = fork_flags & ~kForkMask;
@@ -105,10 +105,10 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
     block.rel.spcnode = reader.u32();
     block.rel.dbnode = reader.u32();
     block.rel.relnode = reader.u32();
-  } else if (record.blocks.empty()) {
+  } else if (record.blocks.size() == 1) {
     return malformed(fmt::format("block reference {}: same relation as none", id));
   } else {
-    block.rel = record.blocks.back().rel;
+    block.rel = record.blocks.end()[-2].rel;
   }
   if ((fork_flags & kForkMask) >= kForkCount) {
     return malformed(fmt::format("block reference {}: fork {} does not exist", id, fork_flags & kForkMask));
@@ -116,7 +116,6 @@ Status decode_block_header(ByteReader& reader, uint8_t id, int pg_version, Decod
   block.rel.forknum = static_cast<Fork>(fork_flags & kForkMask);
   block.blkno = reader.u32();
   if (block.blkno == UINT32_MAX) return malformed(fmt::format("block reference {}: invalid block number", id));
-  record.blocks.push_back(block);
   return {};
 }
 
@@ -191,6 +190,8 @@ void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void
     const uint64_t offset = start - at;
     if (offset + kWalRecordHeader + kBlockHeaderSize > wal.size()) return;
     const std::byte* block = &wal[offset + kWalRecordHeader];
+    // Each record says where the next is, so the processor cannot run ahead by itself.
+    for (const size_t ahead : {1024, 1088}) __builtin_prefetch(&wal[std::min(offset + ahead, wal.size() - 1)]);
     if (load<uint8_t>(block) <= kBlockIdMax && (load<uint8_t>(block + 1) & kHasImage) == 0) {
       const RelTag rel{load<uint32_t>(block + 4), load<uint32_t>(block + 8), load<uint32_t>(block + 12), Fork::kMain};
       visit(rel, load<uint32_t>(block + 16));

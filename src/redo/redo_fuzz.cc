@@ -18,7 +18,8 @@ using namespace helium::redo;
 namespace {
 
 void parse_everything(const pg::DecodedRecord& record, int version) {
-  for_each_assigned_xid(record, version, [](uint32_t) {});
+  for_each_assigned_xid(record, version,
+                        [&](uint32_t xid) { CHECK(!changes_only_blocks(record) || xid == record.xid || xid == record.toplevel_xid); });
   (void)parse_xact_end(record, version);
   (void)parse_xact_prepare(record, version);
   (void)parse_smgr_create(record);
@@ -60,6 +61,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     (void)redo_vm_side_effect(*decoded, RedoContext{Lsn::max(), version, false, vm.blkno, vm.rel}, page);
   });
   (void)for_each_slru_effect(*decoded, version, [&](const SlruEffect& effect) {
+    CHECK(!changes_only_blocks(*decoded));
     (void)redo_slru_page(*decoded, effect.segment, effect.page_in_segment, RedoContext{Lsn::max(), version}, page);
   });
   parse_everything(*decoded, version);

@@ -180,6 +180,13 @@ struct LogicalMessage {
 };
 Result<LogicalMessage> parse_logical_message(const pg::DecodedRecord& record);
 
+// Records of tables, indexes and sequences, which is nearly all: they change no SLRU page, and of the counters only nextXid, by the xids
+// in their headers.
+constexpr bool changes_only_blocks(const pg::DecodedRecord& record) {
+  const auto rmgr = static_cast<pg::Rmgr>(record.rmgr);
+  return (rmgr >= pg::Rmgr::kHeap2 && rmgr <= pg::Rmgr::kBrin) || rmgr == pg::Rmgr::kGeneric;
+}
+
 // Every transaction id that the record proves to have been assigned (rule 12): nextXid moves past each of them.
 // xl_xid, subtransactions, multixact members, prepared and assigned xids, RUNNING_XACTS. Special xids (below 3) are
 // left out. A malformed record names what can be read.

@@ -485,22 +485,40 @@ Bytes encode(const ListRelsReply& message) {
   return out.finish();
 }
 
-Bytes encode(const GetPagesReply& message) {
+GetPagesReplyWriter::GetPagesReplyWriter(uint64_t request_id, size_t pages) {
   FrameWriter out(PageMessageType::kGetPagesReply);
-  out.u64(message.request_id);
-  out.u32(static_cast<uint32_t>(message.pages.size()));
-  Bytes frame = out.take();
-  frame.reserve(frame.size() + message.pages.size() * (sizeof(uint16_t) + kPageSize));  // so that each page is copied once
+  out.u64(request_id);
+  out.u32(static_cast<uint32_t>(pages));
+  frame_ = out.take();
+  frame_.reserve(frame_.size() + pages * (sizeof(uint16_t) + kPageSize));
+}
+
+MutableByteView GetPagesReplyWriter::add(ByteView page) {
+  CHECK(page.size() == kPageSize);
+  frame_.resize(frame_.size() + sizeof(uint16_t));  // no error
+  frame_.insert(frame_.end(), page.begin(), page.end());
+  return MutableByteView(frame_).last(kPageSize);
+}
+
+void GetPagesReplyWriter::add(const Error& error) {
+  ByteWriter out;
+  out.u16(static_cast<uint16_t>(error.code));
+  out.text(error.message);
+  frame_.insert(frame_.end(), out.view().begin(), out.view().end());
+}
+
+Bytes GetPagesReplyWriter::finish() {
+  store(frame_.data(), static_cast<uint32_t>(frame_.size() - sizeof(uint32_t)));
+  return std::move(frame_);
+}
+
+Bytes encode(const GetPagesReply& message) {
+  GetPagesReplyWriter out(message.request_id, message.pages.size());
   for (const PageAnswer& answer : message.pages) {
-    CHECK(answer.error || answer.page.size() == kPageSize);
-    ByteWriter head;
-    head.u16(answer.error ? static_cast<uint16_t>(answer.error->code) : 0);
-    if (answer.error) head.text(answer.error->message);
-    for (const ByteView part : {head.view(), answer.error ? ByteView() : answer.page})
-      frame.insert(frame.end(), part.begin(), part.end());
+    if (answer.error) out.add(*answer.error);
+    else out.add(answer.page);
   }
-  store(frame.data(), static_cast<uint32_t>(frame.size() - sizeof(uint32_t)));
-  return frame;
+  return out.finish();
 }
 
 Bytes encode(const ListSlruReply& message) {

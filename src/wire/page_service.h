@@ -214,6 +214,18 @@ struct GetPagesReply {
   std::vector<PageAnswer> pages;
 };
 
+// Encodes a GetPagesReply page by page: each is copied while the processor still has it, and need not be kept.
+class GetPagesReplyWriter {
+ public:
+  GetPagesReplyWriter(uint64_t request_id, size_t pages);  // so many are added
+  MutableByteView add(ByteView page);                      // its copy, until the next call
+  void add(const Error& error);
+  Bytes finish();
+
+ private:
+  Bytes frame_;
+};
+
 struct SlruSize {
   pg::SlruSegment segment;
   uint32_t npages = 0;  // 1 to 32: pages of the segment's file
