@@ -11,8 +11,8 @@
 namespace helium::vfs {
 namespace {
 
-constexpr uint32_t kFlightBlocks = 32;  // storage works on several flights at once, and the first is read meanwhile
-constexpr uint32_t kWindowBlocksMax = 256;
+constexpr uint32_t kFlightBlocks = 64;  // storage works on several flights at once, and the first is read meanwhile
+constexpr uint32_t kWindowBlocksMax = 512;
 constexpr uint32_t kAheadInFlightMax = 1024;
 constexpr uint32_t kAheadBlocksMax = 4096;  // in flight or unread
 constexpr size_t kStreamFilesMax = 4096;

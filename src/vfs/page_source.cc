@@ -34,9 +34,9 @@ void collect_pages(PageSource& source, const BlockFile& file, const std::vector<
                    priority);
 }
 
-PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
-                            Lsn not_modified_since, Priority priority) {
-  return future_answer<PagesByBlock>([&](auto done) { collect_pages(source, file, blknos, not_modified_since, priority, done); }).get();
+PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since) {
+  const auto ask = [&](auto done) { collect_pages(source, file, blknos, not_modified_since, Priority::kAwaited, done); };
+  return future_answer<PagesByBlock>(ask).get();
 }
 
 }  // namespace helium::vfs

@@ -92,7 +92,6 @@ std::future<Answer> future_answer(Ask ask) {
 using PagesByBlock = std::map<uint32_t, Result<Bytes>>;
 void collect_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since,
                    Priority priority, std::function<void(PagesByBlock)> done);
-PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos,
-                            Lsn not_modified_since, Priority priority = Priority::kAwaited);
+PagesByBlock wait_for_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since);
 
 }  // namespace helium::vfs

@@ -419,7 +419,7 @@ TEST_F(Preload, EachProcessHasItsOwnDescriptorOfTheBlocksAndMayLoseIt) {
   const std::string fd = opened(p, "base/5/100");
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
   std::string blocks;
-  for (const fs::path each : fs::directory_iterator(fmt::format("/proc/{}/fd", p.pid())))
+  for (const fs::path& each : fs::directory_iterator(fmt::format("/proc/{}/fd", p.pid())))
     if (fs::read_symlink(each).filename() == "blocks") blocks = each.filename();
   ASSERT_NE(blocks, "");
   p("forked next " + blocks + " 8192");
