@@ -6,7 +6,7 @@ from http.client import HTTPException
 
 import pytest
 
-from harness import http, pid_alive, wait_until
+from harness import PASSWORD, USER, http, pid_alive, wait_until
 
 ODD = "a\"b';%I\\ ../é{}"
 SALT = "W22ZaJ0SNY7soEsUEjb6gQ=="
@@ -71,3 +71,11 @@ def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(clust
     assert VERIFIER in (endpoint.folder / "roles").read_text()
     endpoint.start()
     assert not (endpoint.folder / "roles").exists()
+
+
+def test_a_connection_of_the_servers_own_that_names_no_server_comes_to_itself(cluster):
+    """And not to whatever PostgreSQL has this machine's usual socket."""
+    endpoint = cluster.endpoint()
+    endpoint.sql("CREATE EXTENSION dblink")
+    port = endpoint.value("SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)", f"dbname=postgres user={USER} password={PASSWORD}")
+    assert port == endpoint.pg_port
