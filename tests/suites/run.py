@@ -16,6 +16,7 @@ import argparse
 import collections
 import contextlib
 import difflib
+import getpass
 import json
 import os
 import pathlib
@@ -74,6 +75,7 @@ class Run:
         self.args, self.work = args, work
         self.is_about_cache = args.cache_size or args.cache_stress
         self.problems = []
+        self.suite_settings = {}
         self.report = {"suites": {}}
 
     def say(self, text):
@@ -103,7 +105,8 @@ class Run:
         self.cluster = harness.Cluster(self.work / "cluster", init_options=init, tenant=False, auth=False)  # suites log in as any role
         self.cluster.create_tenant("--pg-version", str(self.args.pg_version))
         settings = SETTINGS | {"full_page_writes": self.args.full_page_writes, "wal_compression": self.args.wal_compression}
-        self.endpoint = self.cluster.endpoint(settings=settings | (CACHE_SETTINGS if self.is_about_cache else {}), start=False)
+        self.settings = settings | (CACHE_SETTINGS if self.is_about_cache else {})
+        self.endpoint = self.cluster.endpoint(settings=self.settings, start=False)
         self.cluster.helium("endpoint", "set", "main", "--cache-size", self.args.cache_size or "auto")
         self.endpoint.start()
         self.server = suites.Server(self.installation, self.endpoint.pg_port, harness.USER)
@@ -113,18 +116,32 @@ class Run:
     # --- the suites
 
     def run_suites(self):
+        # dblink and postgres_fdw log in by the name of the server's user, and take that for the session's.
+        own = suites.Server(self.installation, self.server.port, self.installation.user or getpass.getuser())
+        self.server.rows(f'CREATE ROLE "{own.user}" SUPERUSER LOGIN')
+        files = self.installation_libraries("autoinc", "refint")
+        if self.args.include:
+            files.append(suites.build_regress_library(self.args.source, self.args.include, self.work))
         for suite in suites.chosen(self.args.suites, self.args.source, self.args.pgvector):
-            files = []
-            if suite.name == "regression":
-                files = self.installation_libraries("autoinc", "refint")
-                if self.args.include:
-                    files.append(suites.build_regress_library(self.args.source, self.args.include, self.work))
+            self.take_settings(suite.settings)
             begin = time.monotonic()
-            ran, different = suite.run(self.server, self.work / suite.name, files)
+            server = own if suite.name.endswith(("dblink", "postgres_fdw")) else self.server
+            ran, different = suite.run(server, self.work / suite.name, files)
             self.report["suites"][suite.name] = {"tests": ran, "different": different}
             self.say(f"{suite.name}: {ran} tests in {time.monotonic() - begin:.0f} s, output differs: "
                      f"{' '.join(different) or 'none'}")
             (self.check_cache if self.is_about_cache else self.check_redo)()
+        self.take_settings({})
+
+    def take_settings(self, wanted):
+        """Beside the run's own."""
+        if wanted != self.suite_settings:
+            usual = {name: self.settings.get(name) for name in self.suite_settings}
+            words = [f"--unset={name}" if value is None else f"-c{name}={value}" for name, value in (usual | wanted).items()]
+            self.suite_settings = wanted
+            self.endpoint.stop("fast")
+            self.cluster.helium("endpoint", "set", "main", *words)
+            self.endpoint.start()
 
     def installation_libraries(self, *names):
         root = self.installation.bin.parent

@@ -10,8 +10,7 @@ import re
 import shutil
 import subprocess
 
-CONTRIB = ["bloom", "btree_gin", "btree_gist", "citext", "cube", "hstore", "intarray", "ltree", "pageinspect", "pg_trgm",
-           "pg_visibility", "seg", "amcheck"]
+ISOLATION_DRIVER = "isolation/pg_isolation_regress"
 NAMES = ["regress", "isolation", "contrib", "pgvector"]
 
 
@@ -58,9 +57,10 @@ class Server:
 
 
 class Suite:
-    """One call of pg_regress. `tests` is a list of names, or the name of a schedule file."""
+    """One call of pg_regress. `tests` is a list of names, or the name of a schedule file; `settings` are what its server needs."""
 
-    def __init__(self, name, source, tests, driver="regress/pg_regress", options=()):
+    def __init__(self, name, source, tests, driver="regress/pg_regress", options=(), settings=None):
+        self.settings = settings or {}
         self.name = name
         self.source = pathlib.Path(source)
         self.tests = tests
@@ -92,8 +92,20 @@ class Suite:
 
 def make_list(makefile, variable):
     """A variable of a Makefile as words."""
-    found = re.search(rf"^{variable}\s*=(.*)$", makefile.read_text().replace("\\\n", " "), re.M)
-    return found.group(1).split() if found else []
+    return " ".join(re.findall(rf"^{variable}\s*\+?=(.*)$", makefile.read_text().replace("\\\n", " "), re.M)).split()
+
+
+def contrib_suites(source):
+    """Those of every module that has some. Six need Debian's postgresql-plperl or -plpython3."""
+    for makefile in sorted(source.glob("contrib/*/Makefile")):
+        for variable, prefix, driver in (("REGRESS", "contrib", "regress/pg_regress"), ("ISOLATION", "isolation", ISOLATION_DRIVER)):
+            tests = [name for name in make_list(makefile, variable) if not name.startswith("$")]  # that depend on the build
+            words = make_list(makefile, f"{variable}_OPTS")
+            files = [makefile.with_name(pathlib.Path(word).name) for word in words if word.endswith(".conf")]
+            settings = {name: value.strip("'") for file in files for name, value in re.findall(r"^(\S+) = (.*)$", file.read_text(), re.M)}
+            if tests:
+                yield Suite(f"{prefix}_{makefile.parent.name}", makefile.parent, tests, driver,
+                            [word for word in words if word.startswith("--load-extension")], settings)
 
 
 def build_regress_library(source, include, folder):
@@ -136,12 +148,9 @@ def chosen(names, source, pgvector):
     if "regress" in names:
         suites.append(Suite("regression", source / "src/test/regress", "parallel_schedule"))
     if "isolation" in names:
-        suites.append(Suite("isolation_regression", source / "src/test/isolation", "isolation_schedule",
-                            "isolation/pg_isolation_regress"))
+        suites.append(Suite("isolation_regression", source / "src/test/isolation", "isolation_schedule", ISOLATION_DRIVER))
     if "contrib" in names:
-        for module in CONTRIB:
-            folder = source / "contrib" / module
-            suites.append(Suite(f"contrib_{module}", folder, make_list(folder / "Makefile", "REGRESS")))
+        suites += contrib_suites(source)
     if "pgvector" in names and pgvector:
         suites.append(Suite("contrib_regression_vector", pgvector / "test",
                             sorted(file.stem for file in (pgvector / "test/sql").glob("*.sql")),
