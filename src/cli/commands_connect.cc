@@ -27,13 +27,13 @@ Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
   const Result<TenantConfig*> tenant = find_tenant(cluster.config, target.tenant_id);
   if ((!tenant || !(*tenant)->find_branch(target.name)) && target.tenant_id.empty()) {
     if (Result<Endpoint> named = load_endpoint(cluster, target.name)) return named;
+    const auto& all = cluster.config.tenants;
+    const auto other = std::ranges::find_if(all, [&](const TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
+    if (tenant && other != all.end())
+      return fail(ErrorCode::kNotFound,
+                  fmt::format("branch '{}' is not the default tenant's: add --tenant-id {}", target.name, to_string(other->id)));
   }
   if (!tenant) return fail(tenant.error());
-  for (const TenantConfig& other : cluster.config.tenants) {
-    if (!target.tenant_id.empty() || (*tenant)->find_branch(target.name) || !other.find_branch(target.name)) continue;
-    return fail(ErrorCode::kNotFound, fmt::format("branch '{}' is not the default tenant's: add --tenant-id {}", target.name,
-                                                  to_string(other.id)));
-  }
   const bool wants_default = target.name.empty() && !(*tenant)->timelines.empty();
   HELIUM_ASSIGN(const TimelineConfig* branch,
                 find_branch(**tenant, wants_default ? default_branch(**tenant).branch_name : target.name));

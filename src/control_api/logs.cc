@@ -56,25 +56,10 @@ json log_view(const Endpoint& endpoint, const PostgresRecord& record) {
           {"message", record.message},         {"attributes", {{"pid", record.pid}}}};
 }
 
-json query_logs(Call& call) {
-  const Input wanted = call.body;
-  for (const char* name : {"logql", "scope_name", "trace_id"}) wanted[name].unsupported();
-  const std::map<std::string, int> numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
-  const int least = numbers.at(wanted["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
-  const std::string severity = wanted["severity_text"].text(), part = wanted["body_contains"].text(), cursor = wanted["cursor"].text();
-  const bool is_ours = wanted["service_name"].text("postgres") == "postgres", rises = wanted["sort_order"].one_of({"desc", "asc"}) == "asc";
-  const size_t limit = wanted["limit"].integer(1, 1000, 100);
-  const auto comes_before = [&](const std::string& a, const std::string& b) { return rises ? a < b : b < a; };
-  std::map<std::string, std::pair<Endpoint, PostgresRecord>, decltype(comes_before)> page(comes_before);
-  bool is_truncated = false;
-  visit_logs(call, wanted, "1h", [&](const std::string& key, const Endpoint& endpoint, const PostgresRecord& record) {
-    if (!is_ours || record.severity_number < least || (!severity.empty() && record.severity != severity)) return;
-    if (!record.message.contains(part) || (!cursor.empty() && !comes_before(cursor, key))) return;
-    page.emplace(key, std::pair(endpoint, record));
-    if (page.size() <= limit) return;
-    page.erase(std::prev(page.end()));
-    is_truncated = true;
-  });
+using LogPage = std::map<std::string, std::pair<Endpoint, PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
+
+// As much of it as an answer holds.
+json log_page_view(const LogPage& page, bool is_truncated) {
   json answer{{"logs", json::array()}, {"is_truncated", false}};
   size_t bytes = 0;
   for (const auto& [key, each] : page) {
@@ -87,6 +72,28 @@ json query_logs(Call& call) {
     }
   }
   return answer;
+}
+
+json query_logs(Call& call) {
+  const Input wanted = call.body;
+  for (const char* name : {"logql", "scope_name", "trace_id"}) wanted[name].unsupported();
+  const std::map<std::string, int> numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
+  const int least = numbers.at(wanted["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
+  const std::string severity = wanted["severity_text"].text(), part = wanted["body_contains"].text(), cursor = wanted["cursor"].text();
+  const bool is_ours = wanted["service_name"].text("postgres") == "postgres", rises = wanted["sort_order"].one_of({"desc", "asc"}) == "asc";
+  const size_t limit = wanted["limit"].integer(1, 1000, 100);
+  const auto comes_before = [&](const std::string& a, const std::string& b) { return rises ? a < b : b < a; };
+  LogPage page(comes_before);
+  bool is_truncated = false;
+  visit_logs(call, wanted, "1h", [&](const std::string& key, const Endpoint& endpoint, const PostgresRecord& record) {
+    if (!is_ours || record.severity_number < least || (!severity.empty() && record.severity != severity)) return;
+    if (!record.message.contains(part) || (!cursor.empty() && !comes_before(cursor, key))) return;
+    page.emplace(key, std::pair(endpoint, record));
+    if (page.size() <= limit) return;
+    page.erase(std::prev(page.end()));
+    is_truncated = true;
+  });
+  return log_page_view(page, is_truncated);
 }
 
 json list_log_fields(Call& call) {
