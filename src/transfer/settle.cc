@@ -196,7 +196,7 @@ bool has_unlogged_relations() {
 std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogFacts& facts) {
   std::vector<std::string> notes;
   if (has_unlogged_relations())
-    notes.push_back("Unlogged tables are empty, as after each start of an endpoint: ALTER TABLE ... SET LOGGED before an import keeps rows");
+    notes.push_back("Unlogged tables are empty, as after a crash: ALTER TABLE ... SET LOGGED before an import keeps rows");
   if (control.track_commit_timestamp())
     notes.push_back("Commit timestamps stay only if the endpoint is created with -c track_commit_timestamp=on");
   for (const auto& [kind, name] : facts) {
