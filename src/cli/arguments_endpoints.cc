@@ -69,9 +69,11 @@ void add_endpoint_commands(CommandLine& line) {
         to->add_flag("--prewarm", warmth.prewarm, "fetch the blocks that were hot on this branch or its parent")};
   };
   for (CLI::Option* flag : add_warmth(command)) flag->excludes(every);
+  static bool timing = false;
+  command->add_flag("--timing", timing, "afterwards, say when each step of the start was done")->excludes(every);
   command->callback([&line] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
-    line.action = [] { return all ? start_all_endpoints() : start_endpoint(name, take_over, warmth); };
+    line.action = [] { return all ? start_all_endpoints() : (timing ? time_start : start_endpoint)(name, take_over, warmth); };
   });
 
   static StopMode mode = StopMode::kFast;

@@ -125,6 +125,7 @@ struct EndpointSetOptions {
 Status set_endpoint(const EndpointSetOptions& options);
 // take_over: also when another endpoint serves the branch, which is ended by it.
 Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth);
+Status time_start(const std::string& name, bool take_over, StartWarmth warmth);  // the same, and when each step was done
 // One endpoint of each branch: the one that ran, else the first by name. A branch that is served is left alone.
 Status start_all_endpoints();
 Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth);

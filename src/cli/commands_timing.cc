@@ -1,0 +1,33 @@
+// helium endpoint start --timing: the lines that the agent and PostgreSQL logged meanwhile, by their times.
+
+#include "base/timestamp.h"
+#include "cli/commands.h"
+#include "cli/log_reader.h"
+#include "cluster/output.h"
+
+namespace helium::cli {
+
+Status time_start(const std::string& name, bool take_over, StartWarmth warmth) {
+  using namespace std::chrono;
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_TRY(load_endpoint(cluster, name));
+  const auto files = cluster.endpoint_files(name);
+  std::array<std::pair<const char*, LogReader>, 2> logs{
+      {{"agent", LogReader(files.log_file)}, {"postgres", LogReader(files.folder / "postgres.log")}}};
+  for (auto& [whose, log] : logs) log.read();
+
+  const auto begun = floor<milliseconds>(system_clock::now());
+  const Status started = start_endpoint(name, take_over, warmth);
+  std::multimap<Timestamp, std::string> steps{{floor<microseconds>(system_clock::now()), "helium    has its answer"}};
+  for (auto& [whose, log] : logs) {
+    for (const std::string& each : log.read()) {
+      const LogLine line = read_log_line(each);
+      const Result<Timestamp> time = parse_timestamp(line.time + "Z");
+      if (time) steps.emplace(*time, fmt::format("{:9}{}", whose, line.text.substr(line.time.size())));
+    }
+  }
+  for (const auto& [time, step] : steps) say("{:5} ms  {}", floor<milliseconds>(time - begun).count(), step);
+  return started;
+}
+
+}  // namespace helium::cli
