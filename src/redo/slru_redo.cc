@@ -34,6 +34,7 @@ using Callback = std::function<void(const SlruEffect&)>;
 
 // The pages of a transaction and its subtransactions, each once.
 void name_xid_pages(const XactEnd& end, SlruKind kind, uint32_t per_page, const Callback& callback) {
+  if (end.subxids.empty()) return callback(effect(kind, end.xid / per_page, false));
   std::set<uint32_t> pages{end.xid / per_page};
   for (const uint32_t xid : end.subxids) pages.insert(xid / per_page);
   for (const uint32_t page : pages) callback(effect(kind, page, false));

@@ -51,6 +51,7 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
     if (next.plan() != ReadPlan::kRead || next.slot != first.slot + blocks) break;
     run[blocks] = {next.cell, next.word.raw};
   }
+  __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));  // it comes during the call
   iovec pieces[kRunBlocks];
   int count = 0;
   rest.into.visit(rest.done, rest.bytes_in(blocks), [&](std::byte* at, size_t size) {
