@@ -1,6 +1,6 @@
 // touch: brings memory into the processor's cache, by a load that nothing waits for.
 //
-// For many addresses in a row: of so many prefetches a processor drops most. The byte must be readable, and no other thread may write it.
+// For many addresses in a row, of whose prefetches a processor may drop any. The byte must be readable, and no other thread may write it.
 
 #pragma once
 

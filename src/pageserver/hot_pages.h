@@ -42,7 +42,7 @@ class HotPages {
 
  private:
   static constexpr size_t kMaxSets = 16 * 1024;
-  using Page = uint32_t;            // its tag, then 8 bits of chain; without a chain the place is free
+  using Page = uint32_t;                            // its tag, then 8 bits of chain; without a chain the place is free
   struct alignas(32) Set : std::array<Page, 8> {};  // the most recently used first
 
   static uint32_t tag_of(uint64_t key_hash) { return std::max(static_cast<uint32_t>(key_hash >> 40), 1u); }

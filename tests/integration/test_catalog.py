@@ -77,5 +77,5 @@ def test_a_connection_of_the_servers_own_that_names_no_server_comes_to_itself(cl
     """And not to whatever PostgreSQL has this machine's usual socket."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE EXTENSION dblink")
-    port = endpoint.value("SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)", f"dbname=postgres user={USER} password={PASSWORD}")
-    assert port == endpoint.pg_port
+    nameless = f"dbname=postgres user={USER} password={PASSWORD}"
+    assert endpoint.value("SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)", nameless) == endpoint.pg_port

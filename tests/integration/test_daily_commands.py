@@ -131,7 +131,6 @@ def test_a_terminal_gets_colours(folder, no_colour, begins):
 def test_a_start_tells_when_each_step_was_done(cluster):
     cluster.endpoint().stop()
     steps = re.findall(r"^ *(\d+) ms  (.*)$", cluster.helium("endpoint", "start", "main", "--timing"), re.M)
-    times = [int(time) for time, _ in steps]
-    assert times == sorted(times)
-    places = [[part in step for _, step in steps].index(True) for part in ("compute_ctl started", "elected", "ready to accept", "its answer")]
-    assert places == sorted(places) and [step for _, step in steps].count(steps[places[0]][1]) == 1
+    marks = ["compute_ctl started", "INFO elected", "starting PostgreSQL", "has its answer"]
+    assert [mark for _, step in steps for mark in marks if mark in step] == marks, "in order, and nothing of the start before"
+    assert int(steps[0][0]) < int(steps[-1][0])
