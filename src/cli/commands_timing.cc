@@ -18,12 +18,14 @@ Status time_start(const std::string& name, bool take_over, StartWarmth warmth) {
 
   const auto begun = floor<milliseconds>(system_clock::now());
   const Status started = start_endpoint(name, take_over, warmth);
-  std::multimap<Timestamp, std::string> steps{{floor<microseconds>(system_clock::now()), "helium    has its answer"}};
+  const Timestamp answered = floor<microseconds>(system_clock::now());
+  std::multimap<Timestamp, std::string> steps{{answered, "helium    has its answer"}};
   for (auto& [whose, log] : logs) {
     for (const std::string& each : log.read()) {
       const LogLine line = read_log_line(each);
       const Result<Timestamp> time = parse_timestamp(line.time + "Z");
-      if (time) steps.emplace(*time, fmt::format("{:9}{}", whose, line.text.substr(line.time.size())));
+      if (!time || *time < begun || *time > answered) continue;  // by another log_line_prefix or log_timezone, say
+      steps.emplace(*time, fmt::format("{:9}{}", whose, line.text.substr(line.time.size())));
     }
   }
   for (const auto& [time, step] : steps) say("{:5} ms  {}", floor<milliseconds>(time - begun).count(), step);

@@ -104,9 +104,9 @@ PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector
                                       const vfs::CacheServer& cache) const {
   command.arguments = arguments;
   command.environment = cache.child_environment();
-  // Where dblink and postgres_fdw go if they are not told. By TCP: the socket trusts whom the agent and the proxy let in.
+  // Where dblink and postgres_fdw go without a host. By TCP: the socket trusts whom the agent and the proxy let in. No PGPORT: it
+  // would count for other hosts, too.
   command.environment.push_back("PGHOST=" + spec_.pg_address.host);
-  command.environment.push_back(fmt::format("PGPORT={}", spec_.pg_address.port));
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());

@@ -4,6 +4,7 @@ import contextlib
 import urllib.error
 from http.client import HTTPException
 
+import psycopg
 import pytest
 
 from harness import PASSWORD, USER, http, pid_alive, wait_until
@@ -73,9 +74,11 @@ def test_what_keeps_an_endpoint_awake_is_told_and_an_idle_session_does_not(clust
     assert not (endpoint.folder / "roles").exists()
 
 
-def test_a_connection_of_the_servers_own_that_names_no_server_comes_to_itself(cluster):
-    """And not to whatever PostgreSQL has this machine's usual socket."""
+def test_the_server_reaches_itself_by_its_port_alone_and_others_at_the_usual_one(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE EXTENSION dblink")
-    nameless = f"dbname=postgres user={USER} password={PASSWORD}"
-    assert endpoint.value("SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)", nameless) == endpoint.pg_port
+    ask_port = "SELECT port FROM dblink(%s, 'SHOW port') AS other (port int)"
+    login = f"dbname=postgres user={USER} password={PASSWORD}"
+    assert endpoint.value(ask_port, f"port={endpoint.pg_port} {login}") == endpoint.pg_port
+    with pytest.raises(psycopg.Error, match=r"/nowhere/\.s\.PGSQL\.5432"):
+        endpoint.value(ask_port, f"host=/nowhere {login}")
