@@ -70,16 +70,15 @@ def _reserve(first):
 
 
 def free_port_block():
-    """The first of PORTS_PER_CLUSTER consecutive ports that nobody uses. Workers have ranges of their own."""
+    """The first of PORTS_PER_CLUSTER consecutive ports that nobody uses. Workers have ranges of their own, while those last."""
     worker = int(re.sub(r"\D", "", os.environ.get("PYTEST_XDIST_WORKER", "gw0")) or 0)
     # Two test runs on one machine rarely start in the same block.
     shift = os.getppid() % 20
-    for block in _port_blocks:
-        first = 10000 + (worker % 8) * 2600 + (block + shift) % 59 * PORTS_PER_CLUSTER
+    for attempt in range(8 * 59):
+        first = 10000 + (worker + attempt // 59) % 8 * 2600 + (next(_port_blocks) + shift) % 59 * PORTS_PER_CLUSTER
         if _reserve(first) and all(_is_free(port) for port in range(first, first + PORTS_PER_CLUSTER)):
             return first
-        if block > 200:
-            raise RuntimeError("no free ports for a cluster")
+    raise RuntimeError("no free ports for a cluster")
 
 
 def wait_until(condition, timeout=30, what="the condition", interval=0.05):
