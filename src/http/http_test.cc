@@ -41,10 +41,14 @@ using namespace std::chrono_literals;
 
 class Http : public ::testing::Test {
  protected:
-  // ThreadSanitizer does not see the guards of cpp-httplib's statics: a server whose threads have ended has made them all.
+  // ThreadSanitizer does not see the guards of cpp-httplib's statics: servers whose threads have ended have made them all. One for each
+  // request, or two of its threads would share what the first has made.
   void SetUp() override {
+    for (const char* method : {"PUT", "POST"}) {
+      start_server();
+      ASSERT_TRUE(request(address_, method, "/v1/echo", "{}"));
+    }
     start_server();
-    for (const char* method : {"PUT", "POST"}) ASSERT_TRUE(request(address_, method, "/v1/echo", "{}"));
     ASSERT_TRUE(request(address_, "GET", "/v1/tenant/a/timeline/b?at=0"));
     start_server();
   }
