@@ -89,7 +89,7 @@ class Forgetting : public testing::Test {
  private:
   test::TempFolder folder_;
   Metrics metrics_;
-  test::JumpingTime clock_;
+  JumpingTime clock_;
   uint64_t term_ = 0;
   test::WalMaker maker_{kStart};
   Bytes wal_;

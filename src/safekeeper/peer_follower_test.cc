@@ -10,7 +10,6 @@
 namespace helium::safekeeper {
 namespace {
 
-using test::JumpingTime;
 using test::kStart;
 
 // Member 3 of 1, 2, 3. The two others wrote in term 5; 1 has all of it, 2 the first record.

@@ -228,7 +228,7 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
 
 // Or under a bulk load each member would offload every segment.
 TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
-  test::JumpingTime time;
+  JumpingTime time;
   Box box(false, true);
   ASSERT_TRUE(box.open(real_disk(), time) && box.elect() && box.write(1000));
   const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,

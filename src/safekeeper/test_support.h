@@ -51,15 +51,6 @@ class TempFolder {
   std::filesystem::path path_;
 };
 
-class JumpingTime : public TimeSource {
- public:
-  TimePoint now() const override { return now_; }
-  void pass(std::chrono::milliseconds time) { now_ += time; }
-
- private:
-  TimePoint now_ = TimePoint() + std::chrono::hours(1);
-};
-
 // Builds WAL as a compute would: each call gives the bytes of one more record.
 class WalMaker {
  public:

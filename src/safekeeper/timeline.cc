@@ -402,7 +402,7 @@ Status Timeline::catch_up(const HostPort& peer, uint32_t generation, uint64_t lo
 
 std::vector<MemberProgress> Timeline::heard_of_peers() const {
   std::vector<MemberProgress> peers;
-  for (const auto& [id, peer] : peers_) peers.push_back(peer);
+  for (const auto& [id, heard] : peers_) peers.push_back(heard.progress);
   return peers;
 }
 
@@ -438,9 +438,9 @@ void Timeline::on_peer(const MemberProgress& progress) {
     const std::lock_guard lock(state_mutex_);
     const bool member = wire::is_member(acceptor_.state().membership, progress.safekeeper_id);
     if (!member || progress.safekeeper_id == control_.safekeeper_id) return;
-    peers_[progress.safekeeper_id] = progress;
+    Heard& heard = peers_[progress.safekeeper_id] = {progress, now(), {}};
     rose = acceptor_.on_peers(heard_of_peers());
-    peers_heard_[progress.safekeeper_id] = {now(), acceptor_.commit_lsn()};
+    heard.own_commit_lsn = acceptor_.commit_lsn();
     if (rose) measure_commit();
   }
   if (rose) notify();
@@ -507,8 +507,7 @@ wire::MembershipReply Timeline::membership() const {
 std::vector<Timeline::Peer> Timeline::peers() const {
   const std::lock_guard lock(state_mutex_);
   std::vector<Peer> all;
-  for (const auto& [id, progress] : peers_)
-    all.push_back({progress, std::chrono::duration_cast<std::chrono::milliseconds>(now() - peers_heard_.at(id).at)});
+  for (const auto& [id, heard] : peers_) all.push_back({heard.progress, age_of(heard.at)});
   return all;
 }
 

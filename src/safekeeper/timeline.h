@@ -220,6 +220,7 @@ class Timeline {
   Status write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn verify_lsn,
                        const std::function<void(ControlFile& next)>& also = {});
   AcceptorState state_now() const;
+  Age age_of(TimePoint then) const { return std::chrono::duration_cast<Age>(now() - then); }
   std::vector<MemberProgress> heard_of_peers() const;  // with state_mutex_
   void measure_commit();  // with state_mutex_
   void notify();
@@ -261,12 +262,12 @@ class Timeline {
   Acceptor acceptor_;
   uint64_t told_commit_term_ = 0;  // the newest commit_lsn that the proposer told of, perhaps ahead of our flush_lsn
   Lsn told_commit_lsn_;
-  std::map<uint64_t, MemberProgress> peers_;
   struct Heard {
+    MemberProgress progress;
     TimePoint at;
-    Lsn commit_lsn;  // ours, then
+    Lsn own_commit_lsn;  // then
   };
-  std::map<uint64_t, Heard> peers_heard_;  // of each of peers_
+  std::map<uint64_t, Heard> peers_;
   struct Flushed {
     Lsn lsn;
     TimePoint at;

@@ -37,8 +37,6 @@ Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
                                                to_string(decoder.record_end_lsn()), to_string(end)));
 }
 
-Age age(std::chrono::steady_clock::duration duration) { return std::chrono::duration_cast<Age>(duration); }
-
 // Where local WAL begins that consists of the last segment only.
 Lsn local_start_of(Lsn flush_lsn, Lsn start_lsn) { return std::max(start_lsn, segment_begin(flush_lsn)); }
 
@@ -89,9 +87,9 @@ Timeline::Retention Timeline::retention() const {
                  .flush_lsn = acceptor_.flush_lsn(),
                  .commit_lsn = acceptor_.commit_lsn(),
                  .is_filling = acceptor_.state().filling};
-    for (const auto& [id, peer] : peers_) {
-      const Heard& heard = peers_heard_.at(id);
-      const Lsn presumed = presumed_commit_lsn(peer.commit_lsn, age(now() - heard.at), heard.commit_lsn, now_known.commit_lsn);
+    for (const auto& [id, heard] : peers_) {
+      const MemberProgress& peer = heard.progress;
+      const Lsn presumed = presumed_commit_lsn(peer.commit_lsn, age_of(heard.at), heard.own_commit_lsn, now_known.commit_lsn);
       now_known.peers.push_back({.safekeeper_id = id, .commit_lsn = presumed});
       now_known.wanted_from.push_back(peer.flush_lsn);
     }
@@ -99,7 +97,7 @@ Timeline::Retention Timeline::retention() const {
   if (now_known.remote_consistent_lsn.is_valid()) now_known.wanted_from.push_back(now_known.remote_consistent_lsn);
   for (const Reader& reader : readers()) now_known.wanted_from.push_back(reader.received);
   now_known.has_writers = writers_ > 0;
-  now_known.idle_for = age(now() - last_used_.load());
+  now_known.idle_for = age_of(last_used_.load());
   return now_known;
 }
 

@@ -62,16 +62,6 @@ inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
 
 Outcome run(uint64_t seed, Bug bug = Bug::kNone, int steps = kSteps);
 
-// A clock that jumps.
-class SimTime : public TimeSource {
- public:
-  TimePoint now() const override { return now_; }
-  void pass(std::chrono::milliseconds time) { now_ += time; }
-
- private:
-  TimePoint now_ = TimePoint() + std::chrono::hours(1000);
-};
-
 // A vote that was given, with what only the checkers may look at: the voter's log.
 struct Vote {
   uint64_t log_term = 0;
@@ -112,7 +102,7 @@ class World {
   }
 
   Random random;
-  SimTime time;
+  JumpingTime time;
   Network network;
   const wire::Membership* newest_membership() const;  // null before there is any
   uint64_t send_size() { return quiet_ ? wire::kMaxAppendBytes : random.between(1, send_bytes_max); }  // of one append
