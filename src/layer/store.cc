@@ -81,6 +81,7 @@ StoreImpl::StoreImpl(StoreOptions options, std::unique_ptr<StoreState> state, st
       first_lsn_(index()->first_lsn()),
       birth_lsn_(index()->birth_lsn()),
       ancestor_(std::move(ancestor)),
+      source_(find_source()),
       history_(*state_),
       uploader_(*state_, options_, stopping_),
       last_write_lsn_(disk_consistent_lsn()),
@@ -94,6 +95,18 @@ StoreImpl::StoreImpl(StoreOptions options, std::unique_ptr<StoreState> state, st
   state_->on_published = [this] {
     for (Task* task : {&flush_task_, &job_task_, &upload_task_}) task->wake();
   };
+}
+
+// A branch has versions only behind its start. At its start it may have images, which spare us the way further down.
+const StoreImpl* StoreImpl::find_source() const {
+  const auto has_something = [&](const StoreImpl& store) {
+    if (!store.ancestor_ || store.start_lsn_ < start_lsn_) return true;
+    return std::ranges::any_of(store.index()->layout.columns,
+                               [&](const Column& column) { return !entries_for(column.stack, start_lsn_).empty(); });
+  };
+  const StoreImpl* source = ancestor_.get();
+  while (source != nullptr && !has_something(*source)) source = source->source_;
+  return source;
 }
 
 StoreImpl::~StoreImpl() { stop(); }

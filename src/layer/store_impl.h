@@ -97,6 +97,7 @@ class StoreImpl final : public TimelineStore {
     std::optional<LayoutEntry> written;  // the file is complete: an attempt after it must not touch it
   };
 
+  const StoreImpl* find_source() const;
   Result<NextStep> flush_step();
   Result<NextStep> job_step();
   Result<NextStep> upload_step();
@@ -114,6 +115,7 @@ class StoreImpl final : public TimelineStore {
   const TimelineId timeline_id_;
   const Lsn start_lsn_, first_lsn_, birth_lsn_;
   const std::shared_ptr<StoreImpl> ancestor_;
+  const StoreImpl* const source_;  // the nearest ancestor that has something up to start_lsn_: reads skip those between
   std::atomic<const Interpreter*> interpreter_{nullptr};
   std::atomic<bool> stopping_{false};  // written under mutex_
   History history_;

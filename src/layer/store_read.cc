@@ -28,7 +28,7 @@ Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
   size_t ancestors = 0;
-  for (const StoreImpl* store = this;; store = store->ancestor_.get(), ++ancestors) {
+  for (const StoreImpl* store = this;; store = store->source_, ++ancestors) {
     if (store->ancestor_ && at < store->start_lsn_) continue;
     const uint64_t cache_id = store->cache_id_;
     const Lsn settled_before = store->settled_lsn_;  // so the snapshot has all of that

@@ -110,6 +110,41 @@ TEST_F(StoreRead, ASecondReadAsksNoFileAndNoAncestor) {
   EXPECT_TRUE(leaf->get_many({&above_floor, 1}, Lsn(120))->at(0).versions->empty());
 }
 
+TEST_F(StoreRead, AncestorsThatHadNothingAtTheBranchPointMakeNoReadDeep) {
+  const auto blocks = write_pages();
+  ASSERT_TRUE(write(*root_, 120, "the root's"));
+  const auto between = create(create(root_, 120), 120);
+  ASSERT_TRUE(write(*between, 130, "in between"));
+  std::shared_ptr<TimelineStore> leaf = between;
+  for (int depth = 0; depth < 64; ++depth) {
+    leaf = create(leaf, 130);
+    ASSERT_TRUE(write(*leaf, 140, "later"));
+  }
+  EXPECT_EQ(read(*leaf, 130), "in between");
+  EXPECT_EQ(read(*leaf, 125), "the root's");
+  EXPECT_EQ(read(*create(leaf, 125), 125), "the root's") << "a branch point in what its ancestor inherits";
+  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->get_many(blocks, Lsn(140))->at(0).versions->size(), 1u);
+  const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
+  leaf->set_interpreter(&zeros);
+  EXPECT_EQ(leaf->run_job({}), false) << "it needs no copy of the database";
+}
+
+TEST_F(StoreRead, ForksOfABranchThatOnlyReadShareItsImages) {
+  const auto blocks = write_pages();
+  std::shared_ptr<TimelineStore> deep = root_;
+  for (uint64_t lsn = 110; lsn < 174; ++lsn) deep = create(deep, lsn);
+  const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
+  const auto earns_images = [&](TimelineStore& store) {
+    for (int pass = 0; pass < 40; ++pass) EXPECT_TRUE(store.get_many(blocks, Lsn(173)));
+    store.set_interpreter(&zeros);
+    int jobs = 0;
+    while (store.run_job({}).value()) ++jobs;
+    return jobs > 0;
+  };
+  EXPECT_TRUE(earns_images(*deep));
+  EXPECT_FALSE(earns_images(*create(create(deep, 173), 173)));
+}
+
 TEST_F(StoreRead, AReadAheadOfTheWriterHidesNothing) {
   EXPECT_EQ(read(*root_, 999), "");
   for (const char* value : {"first", "in its place"}) {

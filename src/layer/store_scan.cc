@@ -148,7 +148,7 @@ Status StoreImpl::scan_latest(const KeyRange& range, Lsn at,
   // LSNs are capped on the way down.
   ScanSources found;
   std::vector<KeyRange> open(range.empty() ? 0 : 1, range);
-  for (const StoreImpl* store = this; store != nullptr && !open.empty(); store = store->ancestor_.get()) {
+  for (const StoreImpl* store = this; store != nullptr && !open.empty(); store = store->source_) {
     const std::shared_ptr<const StoreSnapshot> now = store->state_->snapshot();
     for (const KeyRange& keys : std::exchange(open, {})) HELIUM_TRY(found.add(*now, keys, at, open));
     at = std::min(at, store->start_lsn_);
