@@ -204,6 +204,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   // An I/O worker has one read under way.
   if (input.pg_version >= 18)
     conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
+  conf += "\n# The WAL of a load travels while more is made\nwal_writer_delay = 10ms\n";
   conf += "\n# The endpoint's own\n";
   Effective effective;
   effective.floors = floors_of(input);
