@@ -147,6 +147,7 @@ void PrimaryWal::ship() {
   for (uint64_t seen_seq = 0; !shipping_ends_;) {
     if (!words.sleep(seen_seq, [this] { loop_->turn(kWalWait); })) loop_->turn(Timeout(0));
     throttle_->look();
+    decide_on_spins();
     const vfs::WalWords::Signal written = words.now();
     if (written.seq == std::exchange(seen_seq, written.seq)) continue;
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
@@ -158,6 +159,13 @@ void PrimaryWal::ship() {
     break;
   }
   loop_.reset();
+}
+
+void PrimaryWal::decide_on_spins() {
+  const auto now = std::chrono::steady_clock::now();
+  if (now - spins_decided_at_ < SpinPolicy::kPeriod) return;
+  spins_decided_at_ = now;
+  cache_->wal().allow_spin(spins_.decide(cache_->wal().counts(), [] { return read_core_times(); }));
 }
 
 void PrimaryWal::stop_shipping() {

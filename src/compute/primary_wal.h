@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "compute/endpoint_spec.h"
+#include "compute/spin_policy.h"
 #include "compute/state_keeper.h"
 #include "compute/wal_role.h"
 #include "compute/wal_shipper.h"
@@ -68,6 +69,7 @@ class PrimaryWal final : public WalRole {
   Result<walclient::WalProposer::Elected> elect();
   Status start_keeping(const LocalFiles& files, PageClient& client);
   void ship();
+  void decide_on_spins();
   void stop_shipping();
   Result<Bytes> fetch_old_wal(Lsn from, Lsn upto) const;
   std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
@@ -103,7 +105,11 @@ class PrimaryWal final : public WalRole {
   std::unique_ptr<WalShipper> shipper_;
   std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_
   std::atomic<bool> shipping_ends_{false};
-  std::optional<walclient::WalProposer::Loop> loop_;  // the shipping thread's
+
+  // The shipping thread.
+  std::optional<walclient::WalProposer::Loop> loop_;
+  SpinPolicy spins_;
+  std::chrono::steady_clock::time_point spins_decided_at_;
   std::thread shipping_thread_;
 };
 

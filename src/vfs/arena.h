@@ -208,6 +208,8 @@ struct ArenaHeader {
   std::atomic<uint32_t> flushed_waiters;
   std::atomic<uint64_t> wal_syncs;
   std::atomic<uint64_t> unclear_seq;       // the last write behind which a record is not complete that may have to be
+  std::atomic<uint32_t> spin_micros;       // so long a commit may spin before it sleeps
+  std::atomic<uint64_t> wal_spins, wal_spins_in_vain;
 
   alignas(64) std::atomic<uint32_t> entries_used;  // ever, from the front
   std::atomic<uint32_t> units_used;
@@ -243,7 +245,8 @@ constexpr uint32_t arena_fingerprint() {
       offsetof(ArenaHeader, wal_insert_upto), offsetof(ArenaHeader, wal_page_lsn), offsetof(ArenaHeader, unclear_seq),
       offsetof(ArenaHeader, fence), offsetof(ArenaHeader, disk_full), offsetof(ArenaHeader, doorbell),
       offsetof(ArenaHeader, slots_used), offsetof(ArenaHeader, wal_seq), offsetof(ArenaHeader, wal_seq_waiters),
-      offsetof(ArenaHeader, flushed_seq), offsetof(ArenaHeader, flushed_waiters), offsetof(ArenaHeader, entries_used),
+      offsetof(ArenaHeader, flushed_seq), offsetof(ArenaHeader, flushed_waiters), offsetof(ArenaHeader, wal_spins),
+      offsetof(ArenaHeader, entries_used),
       offsetof(ArenaHeader, lock), offsetof(ArenaHeader, removals), offsetof(ArenaHeader, free_entry), offsetof(ArenaHeader, databases_known),
       offsetof(ArenaHeader, mail_bits), offsetof(ArenaHeader, hint_head), offsetof(ArenaHeader, hints), offsetof(ArenaHeader, auxiliary_key), offsetof(ArenaHeader, auxiliary_ready),
       offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, life), offsetof(Entry, next),

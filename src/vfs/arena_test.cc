@@ -197,7 +197,7 @@ static_assert(offsetof(ArenaHeader, disk_full) == 136);
 static_assert(offsetof(ArenaHeader, doorbell) == 192 && offsetof(ArenaHeader, wal_seq) == 256);
 static_assert(offsetof(ArenaHeader, wal_insert_upto) == 280 && offsetof(ArenaHeader, wal_page_lsn) == 296);
 static_assert(offsetof(ArenaHeader, flushed_seq) == 320 && offsetof(ArenaHeader, wal_syncs) == 344);
-static_assert(offsetof(ArenaHeader, unclear_seq) == 352);
+static_assert(offsetof(ArenaHeader, unclear_seq) == 352 && offsetof(ArenaHeader, wal_spins_in_vain) == 376);
 static_assert(offsetof(ArenaHeader, entries_used) == 384 && offsetof(ArenaHeader, lock) == 392 && offsetof(ArenaHeader, free_entry) == 400);
 static_assert(offsetof(ArenaHeader, entries_free) == 412 && offsetof(ArenaHeader, databases_known) == 420);
 static_assert(offsetof(ArenaHeader, mail_bits) == 448);

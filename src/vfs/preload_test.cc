@@ -479,6 +479,28 @@ TEST_F(Preload, ASyncOfWalWaitsForTheAgentAndOtherSyncsDoNot) {
   EXPECT_EQ(cache_->wal().wait(1, std::chrono::milliseconds(1)).seq, 1u);
 }
 
+TEST_F(Preload, ASyncSpinsNoLongerThanItMayAndEndsByTheAnswerAlone) {
+  using namespace std::chrono_literals;
+  WalWords& words = cache_->wal();
+  Program p = program();
+  const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
+  const auto sync_until = [&](std::chrono::microseconds spin, const std::function<bool()>& is_due) {
+    words.allow_spin(spin);
+    EXPECT_EQ(p("write " + wal + " 0 1"), "8192");
+    p.send("sync " + wal);
+    for (int i = 0; i < 15'000 && !is_due(); ++i) usleep(2000);
+    EXPECT_FALSE(p.has_answered(20ms));
+    words.publish_flushed(words.now().seq);
+    EXPECT_EQ(p.receive(), "0");
+    return fmt::format("{} spins, {} in vain", words.counts().spins, words.counts().spins_in_vain);
+  };
+  EXPECT_EQ(sync_until(1min, [&] { return words.counts().syncs == 1; }), "0 spins, 0 in vain") << "without the lock";
+  EXPECT_EQ(p("lock 1"), "0");
+  EXPECT_EQ(sync_until(0us, [&] { return words.counts().syncs == 2; }), "0 spins, 0 in vain");
+  EXPECT_EQ(sync_until(1min, [&] { return words.counts().spins == 1; }), "1 spins, 0 in vain");
+  EXPECT_EQ(sync_until(100us, [&] { return words.counts().spins_in_vain == 1; }), "2 spins, 1 in vain");
+}
+
 // Another process was still copying a record into the last page when it was written.
 TEST_F(Preload, ASyncWritesAnUnclearLastPageAgainUntilItIsClear) {
   const uint64_t page = (16u << 20) + 5 * 8192;

@@ -50,6 +50,12 @@ void WalWords::publish_unclear(uint64_t seq) {
 
 uint64_t WalWords::wanted_flush_seq() const { return header_.wanted_seq.load(); }
 
+void WalWords::allow_spin(std::chrono::microseconds longest) { header_.spin_micros.store(static_cast<uint32_t>(longest.count())); }
+
+WalWords::Counts WalWords::counts() const {
+  return {header_.wal_syncs.load(), header_.wal_spins.load(), header_.wal_spins_in_vain.load()};
+}
+
 void WalWords::wake_waiter() {
   interrupted_.store(true);
   eventfd_write(bell(), 1);

@@ -42,6 +42,14 @@ class WalWords {
   void publish_unclear(uint64_t seq);
   // Highest seq some process waits for in fdatasync (0: none ever); a hint for batching.
   uint64_t wanted_flush_seq() const;
+  // So long a sync spins before it sleeps; at first not at all.
+  void allow_spin(std::chrono::microseconds longest);
+  struct Counts {
+    uint64_t syncs = 0;
+    uint64_t spins = 0;          // of those
+    uint64_t spins_in_vain = 0;  // of those: the time ran out
+  };
+  Counts counts() const;
   // Rings the bell, to stop who sleeps.
   void wake_waiter();
 

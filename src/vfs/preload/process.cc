@@ -57,12 +57,6 @@ struct PostgresSymbols {
   _exit(1);
 }
 
-uint64_t now_micros() {
-  timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
-}
-
 void take_slot() {
   ArenaHeader& header = g_process.arena.header();
   for (uint32_t index = 0; index < kProcessSlots; ++index) {
@@ -399,6 +393,12 @@ void ask_for_checkpoint() {
 bool is_postmaster() {
   return g_postgres.is_under_postmaster != nullptr && !*g_postgres.is_under_postmaster &&
          g_postgres.postmaster_pid != nullptr && *g_postgres.postmaster_pid == static_cast<int>(g_process.pid);
+}
+
+uint64_t now_micros() {
+  timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
 }
 
 void pause_briefly(int round) {

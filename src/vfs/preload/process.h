@@ -107,6 +107,7 @@ bool is_wanted_out();
 // This process's own descriptor of cache/blocks: the kernel reads ahead by descriptor. -1 with errno if it is not to be had.
 int slots_fd();
 
+uint64_t now_micros();  // monotonic
 // A short pause in a wait for another process's system call.
 void pause_briefly(int round);
 

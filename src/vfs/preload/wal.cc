@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <sched.h>
 #include <string.h>
 
 #include "vfs/preload/read_only.h"
@@ -84,6 +85,18 @@ bool write_last_page_again(int fd) {
   return true;
 }
 
+// As long as the agent allows (compute/spin_policy.h), and only one process: the others wait for its lock. A spin is in vain, too,
+// if the answer came while somebody else had the core: it would have woken a sleeper.
+void spin_for_answer(ArenaHeader& header, uint64_t seq) {
+  const uint32_t micros = header.spin_micros.load(std::memory_order_relaxed);
+  if (micros == 0 || !holds_wal_write_lock() || process_kind() == ProcessKind::kWalWriter) return;
+  header.wal_spins.fetch_add(1, std::memory_order_relaxed);
+  for (const uint64_t until = now_micros() + micros; now_micros() < until; sched_yield()) {
+    if (header.flushed_seq.load() >= seq || header.unclear_seq.load() >= seq) return;
+  }
+  header.wal_spins_in_vain.fetch_add(1, std::memory_order_relaxed);
+}
+
 }  // namespace
 
 ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
@@ -122,8 +135,9 @@ int sync_wal(int fd) {
   uint64_t known = header.wanted_seq.load(std::memory_order_relaxed);
   while (known < wanted && !header.wanted_seq.compare_exchange_weak(known, wanted)) {
   }
-  header.flushed_waiters.fetch_add(1);
   ring_bell(header);
+  spin_for_answer(header, wanted);
+  header.flushed_waiters.fetch_add(1);
   bool refused = false;
   for (int round = 0;;) {
     const uint64_t flushed = header.flushed_seq.load();

@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -89,6 +90,10 @@ class Program {
   void send(const std::string& command) {
     fprintf(in_, "%s\n", command.c_str());
     fflush(in_);
+  }
+  bool has_answered(std::chrono::milliseconds within) {
+    pollfd answer{fileno(out_), POLLIN, 0};
+    return poll(&answer, 1, static_cast<int>(within.count())) > 0;
   }
   std::string receive() {
     char line[4096];
