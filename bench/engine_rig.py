@@ -65,9 +65,10 @@ class PageClient:
         assert answer[0] == kind + 1, answer
         return answer
 
-    def microseconds(self, relnode, block):
+    def microseconds(self, relnode, *blocks):
         begin = time.perf_counter()
-        assert len(self.ask(14, struct.pack("<QBIIIBQQII", 1, 1, 1663, 5, relnode, 0, 2**64 - 1, 0, 1, block))) > 8192
+        request = struct.pack(f"<QBIIIBQQI{len(blocks)}I", 1, 1, 1663, 5, relnode, 0, 2**64 - 1, 0, len(blocks), *blocks)
+        assert len(self.ask(14, request)) > 8192 * len(blocks)
         return (time.perf_counter() - begin) * 1e6
 
 

@@ -117,7 +117,15 @@ def processes(server):
 
 
 def threads_of(pid):
-    return pathlib.Path(f"/proc/{pid}/task").iterdir()
+    """None of a process that has just ended."""
+    try:
+        return list(pathlib.Path(f"/proc/{pid}/task").iterdir())
+    except FileNotFoundError:
+        return []
+
+
+def processor_seconds(pid):
+    return time.clock_gettime(~pid << 3 | 2)  # clock_getcpuclockid(3)
 
 
 def usage(pids):
@@ -126,8 +134,7 @@ def usage(pids):
     for pid in pids:
         with contextlib.suppress(OSError):
             statuses = "".join((thread / "status").read_text() for thread in threads_of(pid))
-            found[pid] = (time.clock_gettime(~pid << 3 | 2),  # clock_getcpuclockid(3)
-                          sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", statuses))))
+            found[pid] = (processor_seconds(pid), sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", statuses))))
     return found
 
 
