@@ -489,6 +489,15 @@ TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   EXPECT_TRUE(*longer);
 }
 
+// Term 3 was won without the record of term 1, and died; term 4 committed that record.
+TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWaitedFor) {
+  ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
+  const Lsn first = ingest(commit(1001));
+  EXPECT_EQ(timeline_->announce_history({{1, kStart}, {4, first}}), true);
+  EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}), false);
+  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value()) << "term 2 has committed WAL";
+}
+
 // Safekeepers forget the beginning of a history once the pageserver has WAL of the first term that is left.
 TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
