@@ -212,6 +212,10 @@ Status restore_timeline(const RestoreOptions& options) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("branch '{0}' has no parent: 'helium timeline restore {0} --at TIME' sets it back", name));
   }
+  if (options.to_parent && tenant->find_branch(parent) == nullptr) {
+    return fail(ErrorCode::kNotFound, fmt::format("branch '{0}' was made from '{1}', which is gone: 'helium timeline restore {0} --from "
+                                                  "BRANCH' sets it to another one", name, parent));
+  }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
   // Static ones stay with the old timeline, and may run on.

@@ -124,6 +124,7 @@ def test_a_promoted_branch_outlives_its_ancestor_with_its_past_and_its_older_sib
     assert (heir.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
     for name in ("younger", "main"):
         cluster.helium("timeline", "delete", name)
+    assert "made from 'main', which is gone" in cluster.refused("timeline", "reset", "older")
     cluster.lose_pageserver_disk()
     cluster.helium("timeline", "branch", "--branch-name", "past", "--ancestor-branch-name", "heir", "--at", past)
     assert "no differences" in cluster.helium("verify", "heir")
