@@ -119,8 +119,8 @@ class ComputeMetrics : public prometheus::Registry {
       counter("helium_compute_cache_stress_differences_total", "Of those, different ones", cache.stress_differences);
     }
     counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
-    counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", cache.wal_syncs);
     const vfs::WalWords::Counts wal = life->cache()->wal().counts();
+    counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", wal.syncs);
     counter("helium_compute_wal_spins_total", "Syncs that kept an idle core awake", wal.spins);
     counter("helium_compute_wal_spins_in_vain_total", "Of those, the ones whose time ran out", wal.spins_in_vain);
 

@@ -48,7 +48,6 @@ struct CacheMetrics {
   std::vector<ProcessWait> waits;  // now; the longest first
   uint64_t arena_bytes_used = 0;
   uint64_t wal_writes = 0;
-  uint64_t wal_syncs = 0;
 
   uint64_t budget_bytes = 0;
   uint64_t size_bytes = 0;                  // on the disk

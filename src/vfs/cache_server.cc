@@ -202,7 +202,6 @@ class Server final : public CacheServer {
     metrics.prewarm = prewarmer_.progress();
     metrics.arena_bytes_used = arena_.bytes_used();
     metrics.wal_writes = arena_.header().wal_seq.load();
-    metrics.wal_syncs = arena_.header().wal_syncs.load();
     return metrics;
   }
 

@@ -151,7 +151,7 @@ Result<int> run(const Options& options) {
                                {"errors", m.fetch_errors},
                                {"arena", m.arena_bytes_used},
                                {"wal_writes", m.wal_writes},
-                               {"wal_syncs", m.wal_syncs},
+                               {"wal_syncs", cache->wal().counts().syncs},
                                {"left", cache->processes().size()}});
   if (!options.export_dir.empty()) HELIUM_TRY(export_directory(*cache, source, options));
   cache->stop();
