@@ -24,7 +24,7 @@ struct Field {
   Field(std::string_view name, const char* value) : name(name), text(value), quoted(true) {}
   Field(std::string_view name, bool value) : name(name), text(value ? "true" : "false"), quoted(false) {}
   Field(std::string_view name, Lsn value) : name(name), text(to_string(value)), quoted(true) {}
-  Field(std::string_view name, const Error& value) : name(name), text(value.message), quoted(true) {}
+  Field(std::string_view name, const Error& value) : name(name), text(value.full_text()), quoted(true) {}
   template <typename Tag>
   Field(std::string_view name, const Id<Tag>& value) : name(name), text(to_string(value)), quoted(true) {}
   template <typename T>

@@ -39,11 +39,17 @@ std::string_view to_string(ErrorCode code);
 struct [[nodiscard]] Error {
   ErrorCode code = ErrorCode::kInternal;
   std::string message;
+  // Text for the operator only, such as paths, log lines or the names of other projects. Logs and the command line
+  // print it. The API and the proxy never send it to a client.
+  std::string detail;
 
-  // "what: message", the code stays.
+  // Prefixes the message with "what: ". The code and the detail do not change.
   Error context(std::string_view what) && {
-    return Error{code, std::string(what) + ": " + std::move(message)};
+    return Error{code, std::string(what) + ": " + std::move(message), std::move(detail)};
   }
+
+  // Returns the message followed by the detail, for logs and the command line.
+  std::string full_text() const { return detail.empty() ? message : message + ": " + detail; }
 };
 
 template <typename T>
