@@ -137,6 +137,7 @@ struct ProxyConfig {
   FrontPorts listen{4432, 4433};
   std::string domain = "helium.localhost";  // an endpoint's host is ID.DOMAIN
   std::string tls_cert, tls_key;            // empty: it makes its own
+  bool allow_superusers = false;            // superusers other than cloud_admin may log in through the proxy
   friend bool operator==(const ProxyConfig&, const ProxyConfig&) = default;
 };
 

@@ -30,6 +30,7 @@ std::vector<Daemon> front_daemons(const Cluster& cluster) {
                                                  to_string(proxy.status), "--domain", config.domain});
   if (!config.tls_cert.empty())
     proxy.arguments.insert(proxy.arguments.end(), {"--tls-cert", config.tls_cert, "--tls-key", config.tls_key});
+  if (config.allow_superusers) proxy.arguments.push_back("--allow-superusers");
   daemons.push_back(std::move(proxy));
   return daemons;
 }

@@ -26,10 +26,16 @@ constexpr const char* kListCatalog = R"(
     'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
                        FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1') ORDER BY oid)))";
 
+// More roles than this do not fit into the copy of roles.
+constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
+
 constexpr const char* kReadRoles = R"(
-  SELECT encode(namesend(rolname), 'hex'), oid, greatest(least(extract(epoch FROM rolvaliduntil), 1e12), 0)::int8, rolpassword
-  FROM pg_authid
-  WHERE rolcanlogin AND rolname <> 'cloud_admin' AND starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512)";
+  SELECT encode(namesend(rolname), 'hex'), oid, greatest(least(extract(epoch FROM rolvaliduntil), 1e12), 0)::int8,
+         rolpassword, {}
+  FROM pg_authid r
+  WHERE rolcanlogin AND rolname <> 'cloud_admin' AND starts_with(rolpassword, 'SCRAM-SHA-256$')
+        AND length(rolpassword) < 512 {}
+  LIMIT {})";
 
 std::string sql_quoted(std::string_view text, char quote) {
   std::string out(1, quote);
@@ -122,7 +128,8 @@ class CatalogChange {
   }
   Result<SqlName> role_name(const char* field) {
     HELIUM_ASSIGN(SqlName role, name(field));
-    HELIUM_ASSIGN(const bool is_superuser, has("pg_authid WHERE rolsuper AND rolname = " + role.literal()));
+    HELIUM_ASSIGN(const bool is_superuser,
+                  has(fmt::format("pg_authid r WHERE rolname = {} AND {}", role.literal(), kIsSuperuser)));
     if (!is_superuser && !wire::is_reserved_role(role.text) && !role.text.starts_with("pg_")) return role;
     return fail(ErrorCode::kInvalid, fmt::format("role {} is reserved, or a superuser: choose another", role.identifier()));
   }
@@ -179,11 +186,12 @@ Result<std::string> catalog_json(PgConnection& connection) {
 
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
   const std::string which = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
-  HELIUM_ASSIGN(const auto rows, connection.query(kReadRoles + which));
+  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, which, kRolesCopyRows)));
+  if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to keep a copy");
   std::vector<wire::LinkRole> roles;
   for (const std::vector<std::string>& row : rows) {
     if (auth::parse_verifier(row[3]))
-      roles.push_back({row[0], static_cast<uint32_t>(std::stoul(row[1])), std::stoull(row[2]), row[3]});
+      roles.push_back({row[0], static_cast<uint32_t>(std::stoul(row[1])), std::stoull(row[2]), row[3], row[4] == "t"});
   }
   return roles;
 }

@@ -16,6 +16,10 @@
 
 namespace helium::compute {
 
+// An SQL condition on a row `r` of pg_authid: the role is a superuser, or can become one by SET ROLE.
+inline constexpr const char* kIsSuperuser =
+    "EXISTS (SELECT FROM unnest(ARRAY(SELECT oid FROM pg_authid WHERE rolsuper)) s WHERE pg_has_role(r.oid, s, 'MEMBER'))";
+
 // A session that nothing logs, and that no setting of a user's leads astray.
 Result<PgConnection> connect_quietly(const HostPort& postgres);
 

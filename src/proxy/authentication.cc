@@ -97,6 +97,9 @@ class Authentication {
     const Clock::time_point deadline = Clock::now() + shared_.patience();
     HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));
     give_time();
+    // A superuser gets the exchange of a wrong password, so that nobody can test its password from the network.
+    if (role.is_superuser && !shared_.limits.allows_superusers) co_return Verdict<void>();
+    client_.role_is_from_copy = role.is_from_copy;
     const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
     if (verifier && role.valid_until > static_cast<uint64_t>(std::time(nullptr))) client_.verifier = *verifier;
     client_.role_oid = role.oid;
@@ -170,7 +173,8 @@ class Authentication {
   std::unexpected<Refusal> wrong_password() {
     shared_.guesses.count(client_.address, target_.id);
     return refuse(kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
-                  "Check the endpoint's id, the role and its password. A password that is stored as MD5 must be set again.");
+                  "Check the endpoint's id, the role and its password. A password that is stored as MD5 must be set again. "
+                  "A superuser can log in only if the operator allows it.");
   }
 
   Worker& worker_;

@@ -18,6 +18,7 @@ struct Client {
   Greeting greeting;
   wire::Route route;
   uint32_t role_oid = 0;
+  bool role_is_from_copy = false;
   auth::ScramVerifier verifier;
   auth::ScramKey key{};
 };

@@ -145,6 +145,15 @@ Task<Verdict<void>> check_same_role(AgentLink& link, const Client& client, Clock
   co_return refuse(kNotAuthorized, fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
 }
 
+// The role was checked against a copy, or against another point in time. This asks the server that the client will get.
+Task<Verdict<void>> check_no_superuser(AgentLink& link, const Client& client, Clock::time_point deadline) {
+  const std::string name = wire::hex_name(client.greeting.role);
+  const std::optional<wire::LinkRole> role = co_await link.role(name, deadline);
+  if (!role) co_return no_answer();
+  if (!role->is_superuser) co_return Verdict<void>();
+  co_return refuse(kNotAuthorized, "a superuser can log in through the proxy only if the operator allows it");
+}
+
 }  // namespace
 
 Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
@@ -154,6 +163,11 @@ Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
     const AgentLink::Busy busy(*link);
     if (client.greeting.target.is_in_the_past()) {
       HELIUM_CO_TRY(co_await check_same_role(*link, client, deadline));
+    }
+    if (!worker.shared.limits.allows_superusers && (client.role_is_from_copy || client.greeting.target.is_in_the_past())) {
+      const Verdict<void> allowed = co_await check_no_superuser(*link, client, deadline);
+      if (!allowed && link->has_ended()) continue;
+      if (!allowed) co_return std::unexpected(allowed.error());
     }
     Verdict<Backend> backend = co_await try_in_turn(worker, client, link, came);
     if (backend || !link->has_ended() || !may_pass(backend.error())) co_return std::move(backend);

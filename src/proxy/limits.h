@@ -19,6 +19,7 @@ struct Limits {
   uint32_t guesses_per_minute = 10;
   uint32_t login_seconds = 15;  // for a client to say who it is, and again to prove it
   uint32_t wait_seconds = 30;   // for an endpoint to start, or to have room
+  bool allows_superusers = false;  // roles that are superusers, or members of one, may log in
 };
 
 bool is_loopback(const wire::IpAddress& address);

@@ -39,6 +39,7 @@ int main(int argc, char** argv) {
   app.add_option("--cluster-id", cluster.id, "the cluster's id: processes of another one are refused");
   app.add_option("--cluster-folder", cluster.folder, "where it lies, as others are told");
   app.add_flag("--take-over", options.takes_over, "take the port of the running proxy, which then drains");
+  app.add_flag("--allow-superusers", options.limits.allows_superusers, "let superusers and their members log in");
   app.add_option("--domain", options.domain, "an endpoint's host is ID.DOMAIN")->capture_default_str();
   CLI::Option* key = app.add_option("--tls-key", options.key, "the certificate's key (PEM)");
   key->needs(app.add_option("--tls-cert", options.certificate, "a certificate for *.DOMAIN (PEM); else our own CA signs one")

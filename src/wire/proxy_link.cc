@@ -14,7 +14,8 @@ struct LinkEncoder {
   std::string operator()(const LinkOpen& m) const { return fmt::format("open {} {}\n", m.port, m.timeline); }
   std::string operator()(const LinkQuiesce& m) const { return fmt::format("quiesce {}\n", m.epoch); }
   std::string operator()(const LinkRole& m) const {
-    return fmt::format("role {} {} {} {}\n", m.name, m.oid, m.valid_until, m.verifier);
+    return fmt::format("role {} {} {} {}{}\n", m.name, m.oid, m.valid_until, m.verifier,
+                       m.is_superuser ? " superuser" : "");
   }
   std::string operator()(const LinkFailed&) const { return "failed\n"; }
   std::string operator()(const LinkAsk& m) const { return fmt::format("ask {}\n", m.name); }
@@ -52,7 +53,8 @@ std::optional<LinkMessage> parse_link_line(std::string_view line) {
   LinkMessage message = LinkFailed{};
   if (verb == "open") message = LinkOpen{in.number<uint16_t>(), in.digits()};
   if (verb == "quiesce") message = LinkQuiesce{in.number<uint64_t>()};
-  if (verb == "role") message = LinkRole{in.digits(), in.number<uint32_t>(), in.number<uint64_t>(), in.word()};
+  if (verb == "role")
+    message = LinkRole{in.digits(), in.number<uint32_t>(), in.number<uint64_t>(), in.word(), in.word() == "superuser"};
   if (verb == "ask") message = LinkAsk{in.digits()};
   if (verb == "agree" || verb == "busy") message = LinkVote{in.number<uint64_t>(), verb == "agree"};
   if (encode_link_message(message) != line) return std::nullopt;
@@ -89,7 +91,9 @@ std::optional<LinkRole> find_in_roles_copy(std::string_view copy, std::string_vi
   if (at == std::string_view::npos) return LinkRole{name};
   const std::optional<LinkMessage> message = parse_link_line(copy.substr(at + 1, copy.find('\n', at + 1) - at));
   if (!message) return std::nullopt;
-  return std::get<LinkRole>(*message);
+  LinkRole role = std::get<LinkRole>(*message);
+  role.is_from_copy = true;
+  return role;
 }
 
 }  // namespace helium::wire

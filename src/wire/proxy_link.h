@@ -43,6 +43,8 @@ struct LinkRole {  // the answer to the oldest open LinkAsk
   uint32_t oid = 0;  // 0: nobody can log in by SCRAM under this name
   uint64_t valid_until = 0;  // seconds since 1970
   std::string verifier = "-";
+  bool is_superuser = false;  // or a member of one, directly or not
+  bool is_from_copy = false;  // not sent: the proxy read it in the copy of roles, so it may be out of date
 };
 struct LinkFailed {};  // in its place: pg_authid cannot be read now
 

@@ -47,6 +47,15 @@ TEST(ProxyLink, ACopyOfRolesCountsWholeAndForItsTimeline) {
   for (size_t size = 0; size < copy.size(); ++size) EXPECT_FALSE(find_in_roles_copy(copy.substr(0, size), "de20", kAnn.name));
 }
 
+TEST(ProxyLink, ASuperuserIsMarkedOnTheLinkAndInTheCopy) {
+  LinkRole boss = kAnn;
+  boss.is_superuser = true;
+  const std::string copy = golden_text("roles_copy_superuser_v1.txt");
+  EXPECT_EQ(copy, encode_roles_copy("de20", {boss}));
+  EXPECT_TRUE(find_in_roles_copy(copy, "de20", boss.name).value().is_superuser);
+  EXPECT_FALSE(find_in_roles_copy(golden_text("roles_copy_v1.txt"), "de20", boss.name).value().is_superuser);
+}
+
 TEST(Route, TheGoldenOneIsRead) {
   const Route route{"main", "p", "br-a", "de20", "ep-a", {"10.0.0.0/9"}, false, true};
   EXPECT_EQ(parse_route(golden_text("route_v1.json")).value(), route);
