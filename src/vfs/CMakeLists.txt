@@ -8,7 +8,7 @@ add_library(helium_vfs SHARED preload/read_only.cc
   preload/outbox.cc preload/statistics.cc preload/old_wal.cc preload/launcher.cc preload/shared_memory.cc
   arena.cc path_map.cc tablespace_files.cc wal_reserve.cc ../base/sha256.cc ../pg/auxiliary_file.cc ../pg/system_settings.cc)
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
-target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -fvisibility=hidden -fno-exceptions -fno-rtti
+target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti
   -fno-threadsafe-statics -U_FORTIFY_SOURCE -ftls-model=initial-exec -fno-sanitize=all)
 target_link_options(helium_vfs PRIVATE -static-libstdc++ -static-libgcc -fno-sanitize=all -Wl,--no-undefined
   -Wl,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/preload/exports.map)
