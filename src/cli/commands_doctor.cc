@@ -16,6 +16,8 @@
 #include "io/pg_distribution.h"
 #include "io/privileges.h"
 #include "storage_client/broken.h"
+#include "storage_client/health_check.h"
+#include "storage_client/timelines.h"
 #include "store/open_store.h"
 
 namespace helium::cli {
@@ -110,6 +112,23 @@ void examine_data(const Cluster& cluster, Findings& found) {
   }
 }
 
+// A cluster that is stopped as a whole gets no findings here, because examine_daemon() reports each daemon.
+void examine_branches(const ClusterConfig& config, Findings& found) {
+  const StorageHealth storage = check_storage_health(config);
+  if (storage.is_all_down()) return;
+  bool is_healthy = true;
+  for (const BranchHealth& branch : storage.branches) {
+    for (const HealthFinding& finding : branch.health.findings) {
+      is_healthy = false;
+      const std::string text = fmt::format("branch '{}' of project {}: {}", branch.branch_name,
+                                           project_label(config, branch.id.tenant), finding.text);
+      if (finding.is_problem) found.problem(text);
+      else found.warning(text);
+    }
+  }
+  if (is_healthy && !storage.branches.empty()) found.good("all copies of the WAL are available, and ingest keeps up");
+}
+
 void examine_endpoint(const Cluster& cluster, const Endpoint& endpoint, Findings& found) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
     return found.problem(fmt::format("endpoint {0} has no branch any more: 'helium endpoint stop {0} --destroy'", endpoint.name));
@@ -139,6 +158,7 @@ Status run_doctor() {
     examine_secrets(cluster, found);
     for (const Daemon& daemon : all_daemons(cluster)) examine_daemon(daemon, found);
     examine_data(cluster, found);
+    examine_branches(cluster.config, found);
     for (const Endpoint& endpoint : load_endpoints(cluster)) examine_endpoint(cluster, endpoint, found);
   }
   if (found.problems == 0) return {};

@@ -7,7 +7,9 @@
 #include "control/operation_store.h"
 #include "http/client.h"
 #include "storage_client/broken.h"
+#include "storage_client/health_check.h"
 #include "storage_client/pageserver_call.h"
+#include "storage_client/timelines.h"
 
 namespace helium::cli {
 namespace {
@@ -29,9 +31,8 @@ json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
   const ComputeState state = compute_state(cluster, endpoint);
   const json told = json::parse(state == ComputeState::kRunning ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);
   const json::json_pointer lag(endpoint.writes() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
-  const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   return {{"name", endpoint.name},
-          {"project", tenant && !tenant->project.name.empty() ? tenant->project.name : to_string(endpoint.tenant).substr(0, 8)},
+          {"project", project_label(cluster.config, endpoint.tenant)},
           {"id", endpoint.id()},
           {"tenant_id", to_string(endpoint.tenant)},
           {"branch_name", endpoint.branch_name},
@@ -39,6 +40,35 @@ json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
           {"address", to_string(HostPort{cluster.config.host, endpoint.pg_port})},
           {"lag_bytes", told.contains(lag) ? told[lag] : json()},
           {"status", describe_state(cluster, endpoint, state)}};
+}
+
+// Returns one entry for each finding on a branch. A cluster that is stopped as a whole has none.
+json branch_findings(const ClusterConfig& config) {
+  json findings = json::array();
+  const StorageHealth storage = check_storage_health(config);
+  if (storage.is_all_down()) return findings;
+  for (const BranchHealth& branch : storage.branches) {
+    for (const HealthFinding& finding : branch.health.findings) {
+      findings.push_back({{"severity", finding.is_problem ? "problem" : "warning"},
+                          {"kind", to_string(finding.kind)},
+                          {"project", project_label(config, branch.id.tenant)},
+                          {"tenant_id", to_string(branch.id.tenant)},
+                          {"timeline_id", to_string(branch.id.timeline)},
+                          {"branch_name", branch.branch_name},
+                          {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
+                          {"message", finding.text}});
+    }
+  }
+  return findings;
+}
+
+// Returns the kinds of a project's findings, separated by commas.
+std::string summarize_findings(const json& findings, const TenantId& tenant) {
+  std::set<std::string> kinds;
+  for (const json& finding : findings) {
+    if (finding["tenant_id"] == to_string(tenant)) kinds.insert(finding["kind"].get<std::string>());
+  }
+  return fmt::format("{}", fmt::join(kinds, ", "));
 }
 
 Result<json> overview(const Cluster& cluster) {
@@ -56,7 +86,9 @@ Result<json> overview(const Cluster& cluster) {
   }
   for (const Endpoint& endpoint : load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto troubled = troubled_tenants(config);
+  page["findings"] = branch_findings(config);
   for (const TenantConfig& tenant : config.tenants) {
+    if (troubled[tenant.id].state.empty()) troubled[tenant.id].state = summarize_findings(page["findings"], tenant.id);
     page["projects"].push_back({{"id", to_string(tenant.id)},
                                 {"name", tenant.project.name},
                                 {"branches", std::ranges::count_if(tenant.timelines, &Branch::is_listed, &TimelineConfig::branch)},
@@ -99,6 +131,8 @@ Status cluster_status(bool as_json) {
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
+  print_overview_table(page["findings"], {"SEVERITY", "PROJECT", "BRANCH", "WAL COPIES", "FINDING"},
+                       {"severity", "project", "branch_name", "wal_copies", "message"});
   return {};
 }
 

@@ -12,6 +12,7 @@
 #include "control/housekeeper.h"
 #include "control/routes.h"
 #include "control_api/api.h"
+#include "control_api/health_meter.h"
 #include "control_api/input.h"
 #include "control_api/schedules.h"
 #include "control_api/storage_meter.h"
@@ -98,6 +99,12 @@ void meter_storage(Engine& engine, prometheus::Registry& registry) {
   }
 }
 
+void meter_health(Engine& engine, prometheus::Registry& registry) {
+  for (HealthMeter meter(registry);; std::this_thread::sleep_for(5s)) {
+    if (const auto cluster = engine.borrow_cluster()) meter.measure((*cluster)->config);
+  }
+}
+
 Status serve_cluster() {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   const FolderWatch folder(cluster.folder());
@@ -139,6 +146,7 @@ Status serve_cluster() {
   std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
   std::thread(keep_schedules, std::ref(engine)).detach();
   std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
+  std::thread(meter_health, std::ref(engine), std::ref(*metrics.registry)).detach();
   log::info("control started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(folder, 100ms) == 0) {

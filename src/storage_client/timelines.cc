@@ -58,6 +58,11 @@ Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text
   return tenant;
 }
 
+std::string project_label(const ClusterConfig& config, const TenantId& id) {
+  const TenantConfig* tenant = config.find_tenant(id);
+  return tenant != nullptr && !tenant->project.name.empty() ? tenant->project.name : to_string(id).substr(0, 8);
+}
+
 Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name) {
   if (const TimelineConfig* timeline = tenant.find_branch(branch_name)) return timeline;
   std::vector<std::string> names;

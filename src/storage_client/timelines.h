@@ -14,6 +14,9 @@ namespace helium::storage_client {
 // The tenant of `text`, or the default one when it is empty. kNotFound says how to choose or create one.
 Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text);
 
+// Returns the project's name, or the first digits of its id if it has no name. find_tenant() accepts both.
+std::string project_label(const ClusterConfig& config, const TenantId& id);
+
 // kNotFound names the branches that there are.
 Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name);
 

@@ -479,6 +479,7 @@ def test_usage_is_metered_the_dashboard_asks_for_what_exists_and_no_password_sho
     wait_until(lambda: metric(cluster.api_port + 1, "helium_control_branch_logical_bytes", main.id) > 20e6, 120)
     assert psycopg_by_password(main, None, None) == 1
 
+    wait_until(lambda: metric(cluster.api_port + 1, "helium_control_branch_wal_copies", main.id) == 3, 120)
     pages = "".join(pages_of_metrics(main))
     for query in dashboard_queries():
         for name in re.findall(r"\b(?:helium|pageserver|safekeeper)_\w+", query):

@@ -1,0 +1,17 @@
+"""WARN and ERROR messages that a kind of fault may cause. A test passes one of these lists to `cluster.expect_log()`.
+
+No list contains a message that reports damaged or wrong data, so such a message fails every test that did not name it.
+"""
+
+# A pageserver or a majority of the safekeepers was stopped, killed or cut off while something needed it.
+STORAGE_UNAVAILABLE = [
+    "the last state of statistics, slots and sequences",
+    "operation will be tried again",
+    "housekeeping waits",
+]
+
+# A second primary was started on a branch, or its start was interrupted.
+TAKE_OVER = [
+    "promised a later term, which nobody won",
+    "the last state of statistics, slots and sequences",
+]
