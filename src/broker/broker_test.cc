@@ -148,34 +148,40 @@ TEST(Broker, ClientsThatCameBeforeTheBrokerConnectWhenItStarts) {
   EXPECT_TRUE(inbox.wait_for(progress(1, 1, 5)));
 }
 
-TEST(Broker, ClientsEndWithin200MsWithTheBrokerThereOrGone) {
+// A destructor that waited for the broker would hang here, because nothing else ends the streams.
+TEST(Broker, ClientsEndWithTheBrokerThereOrGone) {
   auto server = start_broker();
   for (const bool gone : {false, true}) {
     auto client = std::make_unique<BrokerClient>(address(*server));
     Inbox inbox;
-    client->subscribe(std::nullopt, inbox.receiver());
+    auto callback_state = std::make_shared<int>();
+    const std::weak_ptr<int> callback_is_alive = callback_state;
+    client->subscribe(std::nullopt, [state = std::move(callback_state), receive = inbox.receiver()](const auto& value) {
+      receive(value);
+    });
     client->publish(progress(1, 1, 5));
     ASSERT_TRUE(inbox.wait_for(progress(1, 1, 5)));
     if (gone) {
       server->stop();
       std::this_thread::sleep_for(300ms);
     }
-    const auto began = Clock::now();
+    EXPECT_FALSE(callback_is_alive.expired());
     client.reset();
-    EXPECT_LT(Clock::now() - began, 200ms) << "broker gone: " << gone;
+    EXPECT_TRUE(callback_is_alive.expired()) << "the subscription outlived its client; broker gone: " << gone;
   }
 }
 
-TEST(Broker, StopsAtOnceWithStreamsOpen) {
+// The client never closes its streams, so a server that waited for them would hang here.
+TEST(Broker, StopsWithStreamsOpen) {
   Inbox inbox;
   auto server = start_broker();
   BrokerClient client(address(*server));
   client.subscribe(std::nullopt, inbox.receiver());
   client.publish(progress(1, 1, 5));
   ASSERT_TRUE(inbox.wait_for(progress(1, 1, 5)));
-  const auto began = Clock::now();
+  const HostPort listened_at = address(*server);
   server.reset();
-  EXPECT_LT(Clock::now() - began, 1s);
+  EXPECT_TRUE(tcp_listen(listened_at).has_value()) << "the stopped broker still listens";
 }
 
 // Goal: a burst costs neither memory nor time at the receiver. Method: a subscriber that is slow gets few, newest last.

@@ -532,12 +532,15 @@ TEST_F(PageService, ADamagedTimelineIsBrokenAndSoAreItsBranchesAndNoOther) {
   EXPECT_TRUE(tenants_->create_tenant(random_id<TenantId>()).has_value());
 }
 
-TEST_F(PageService, CreatingABranchTakesTheSameWhateverTheSize) {
-  for (int i = 0; i < 5; ++i) {
-    const auto begun = Clock::now();
-    ASSERT_TRUE(tenants_->create_timeline(id_.tenant, {.id = random_id<TimelineId>(), .ancestor_id = id_.timeline}).has_value());
-    EXPECT_LT(Clock::now() - begun, std::chrono::seconds(2));
-  }
+TEST_F(PageService, CreatingABranchCopiesNoPages) {
+  const TimelineId branch = random_id<TimelineId>();
+  ASSERT_TRUE(tenants_->create_timeline(id_.tenant, {.id = branch, .ancestor_id = id_.timeline}).has_value());
+  const auto stored_bytes = [&](const TimelineId& timeline) {
+    const layer::StoreStats stats = (*tenants_->find({id_.tenant, timeline}))->store()->stats();
+    return stats.layer_file_bytes + stats.open_bytes;
+  };
+  EXPECT_GT(stored_bytes(id_.timeline), 0u);
+  EXPECT_EQ(stored_bytes(branch), 0u);
 }
 
 }  // namespace

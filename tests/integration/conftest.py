@@ -52,8 +52,7 @@ def make_cluster_of(folder, request):
         if failed:
             _print_logs(cluster)
         else:
-            unexpected = cluster.unexpected_log_lines()
-            assert not unexpected, "log lines that nobody announced:\n" + "\n".join(unexpected[:20])
+            cluster.check_logs()
 
 
 @pytest.fixture
@@ -79,6 +78,7 @@ def api():
         try:
             cluster.__init__(path)
             yield cluster.api
+            cluster.check_logs()
         finally:
             if hasattr(cluster, "repo"):
                 cluster.destroy()

@@ -293,7 +293,7 @@ class Cluster:
 
     def lose_pageserver_disk(self):
         self.kill("pageserver")
-        shutil.rmtree(self.repo / "pageserver_1" / "tenants")
+        shutil.rmtree(self.pid_file("pageserver").parent / "tenants")
         self.start_daemon("pageserver")
         self.wait_for_attach()
 
@@ -329,7 +329,12 @@ class Cluster:
         return [path for path in self.repo.rglob("*.log") if "pgdata" not in path.parts]
 
     def expect_log(self, *patterns):
-        """Announces WARN and ERROR lines: regular expressions on the message."""
+        """Allows WARN and ERROR lines that match one of these regular expressions. Any other such line fails the test.
+
+        Each pattern must quote at least two words of a message, because a shorter one would allow unrelated lines.
+        """
+        for pattern in patterns:
+            assert all(re.search(r"\w\W? \W?\w", part) for part in pattern.split("|")), f"{pattern!r} allows too many log lines"
         self.expected_log += patterns
 
     def unexpected_log_lines(self):
@@ -345,6 +350,10 @@ class Cluster:
                 if not any(re.search(pattern, line) for pattern in self.expected_log):
                     lines.append(f"{path.relative_to(self.repo)}: {line}")
         return lines
+
+    def check_logs(self):
+        unexpected = self.unexpected_log_lines()
+        assert not unexpected, "log lines that no expect_log() allowed:\n" + "\n".join(unexpected[:20])
 
     # --- the end
 

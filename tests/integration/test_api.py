@@ -407,7 +407,6 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
 
 def test_quotas_expiry_and_purges(make_cluster_of):
     cluster = make_cluster_of(ControlledCluster)
-    cluster.expect_log(".")
     api = cluster.api
     cluster.configure(projects_max=1, branches_max=2, endpoints_max=1)
     main = api.project(store_passwords=False, branch={"database_name": "shop"},

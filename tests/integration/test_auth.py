@@ -39,6 +39,7 @@ def shared():
             cluster.endpoints["main"].sql("CREATE TABLE t (x int); CREATE EXTENSION pg_stat_statements;"
                                           "CREATE TABLE first_statements AS SELECT query FROM pg_stat_statements")
             yield cluster
+            cluster.check_logs()
         finally:
             cluster.destroy()
 

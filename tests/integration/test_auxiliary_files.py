@@ -45,7 +45,6 @@ def refused_messages(cluster):
 
 
 def test_sequences_go_on_after_a_clean_stop(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE SEQUENCE s")
     endpoint.sql("CREATE SEQUENCE cached CACHE 10 INCREMENT 3")
@@ -95,7 +94,6 @@ def test_sequences_go_on_after_a_clean_stop(cluster):
 @pytest.mark.long
 def test_a_start_takes_any_amount_of_mappings(cluster):
     """A consumer is off while a large schema's catalog is rewritten: 56 MB of mappings, one of them above 16 MB."""
-    cluster.expect_log("connection|compute|feed|closed")
     settings = LOGICAL | {"autovacuum": "off", "synchronous_commit": "off"}
     endpoint = cluster.endpoint(settings=settings)
     endpoint.sql("CREATE TABLE cdc (i int)")
@@ -116,7 +114,6 @@ def test_a_start_takes_any_amount_of_mappings(cluster):
 
 
 def test_a_logical_slot_gives_each_change_once_across_kills(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
@@ -144,7 +141,6 @@ def test_a_logical_slot_gives_each_change_once_across_kills(cluster):
 
 def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(cluster):
     """restart_lsn moves to where a snapshot was written; without that file, what was open there would be left out."""
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
@@ -185,7 +181,6 @@ def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(clust
 
 def test_changes_before_a_rewrite_of_the_catalog_are_decoded_after_it(cluster):
     """VACUUM FULL moves the catalog's rows that the old changes are to be read with; mapping files say where to."""
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     with endpoint.connect() as connection:
@@ -207,7 +202,6 @@ def test_changes_before_a_rewrite_of_the_catalog_are_decoded_after_it(cluster):
 
 
 def test_physical_slots_are_kept_and_temporary_ones_are_not(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings={"max_replication_slots": "12"})
     for number in range(12):
         endpoint.sql("SELECT pg_create_physical_replication_slot(%s, true)", f"physical_{number:02}")
@@ -238,7 +232,6 @@ def test_a_logical_slot_keeps_wal_level_up(cluster):
 
 
 def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
@@ -268,7 +261,6 @@ def forged_messages(path, content):
 
 
 def test_a_forged_message_changes_nothing_and_is_counted(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint()
     endpoint.sql("SELECT pg_create_physical_replication_slot('mine', true)")
     endpoint.sql(f"CREATE ROLE somebody LOGIN PASSWORD '{PASSWORD}'")
@@ -313,7 +305,6 @@ def test_slots_and_statistics_of_other_versions(make_cluster, version):
     from harness import PG_DISTRIB_DIR
 
     cluster = make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")

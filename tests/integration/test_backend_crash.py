@@ -3,36 +3,35 @@
 import os
 import random
 import signal
-import time
 
 import psycopg
 
 from harness import pid_alive, wait_until
 
+CLIENTS = 6
+
 
 def test_a_killed_backend_leads_to_a_clean_new_start(cluster, size):
-    cluster.expect_log("crash|exit|signal|restart|compute|connection|postgres")
     endpoint = cluster.endpoint(settings={"shared_buffers": "2MB"})
     endpoint.pgbench_init(size(1, 5))
     agent = endpoint.agent_pid
-    acknowledged = 0
     for _ in range(size(2, 4)):
         before = endpoint.check_pgbench_sums()
-        load = endpoint.start_pgbench(30, 6)
-        time.sleep(2)
+        load = endpoint.start_pgbench(300, CLIENTS)
+        wait_until(lambda: endpoint.value("SELECT count(*) FROM pgbench_history") >= before + 500, 120, "500 commits")
         backends = [row[0] for row in endpoint.sql(
             "SELECT pid FROM pg_stat_activity WHERE application_name = 'pgbench'")]
         os.kill(random.choice(backends), signal.SIGKILL)
-        acknowledged = before + load.abandon()
+        acknowledged = load.abandon()
+        assert acknowledged >= 500 - CLIENTS, "pgbench did not report its transactions"
         endpoint.wait_for_sql()
-        assert endpoint.check_pgbench_sums() >= before
+        # Each client may have committed one more transaction whose acknowledgement it never received.
+        assert acknowledged <= endpoint.check_pgbench_sums() - before <= acknowledged + CLIENTS
     assert endpoint.agent_pid == agent and pid_alive(agent)
     endpoint.amcheck()
-    assert acknowledged >= 0
 
 
 def test_the_postmaster_is_killed(cluster):
-    cluster.expect_log("crash|exit|signal|restart|compute|connection|postgres")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     children = endpoint.postgres_pids()
@@ -46,7 +45,6 @@ def test_the_postmaster_is_killed(cluster):
 
 def test_a_panic_of_postgres_is_a_new_start_too(cluster):
     """SIGABRT of the checkpointer: every process goes, and the quorum's end of WAL is where it goes on."""
-    cluster.expect_log("crash|exit|signal|restart|compute|connection|postgres")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     pid = endpoint.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")

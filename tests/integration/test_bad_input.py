@@ -99,7 +99,6 @@ def test_a_command_that_waits_says_for_whom(cluster):
 
 def test_a_port_that_speaks_something_else(cluster):
     """A foreign HTTP server where the pageserver should be, and a mute socket where a safekeeper should be."""
-    cluster.expect_log(".")
     cluster.kill("pageserver")
     cluster.pid_file("pageserver").unlink()
     server = http.server.HTTPServer(("127.0.0.1", cluster.pageserver_http), http.server.SimpleHTTPRequestHandler)
@@ -122,7 +121,6 @@ def test_a_port_that_speaks_something_else(cluster):
 
 
 def test_garbage_on_every_port_harms_nobody(cluster):
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     ports = [cluster.pageserver_port, cluster.pageserver_http, cluster.broker_port, cluster.broker_http,
              cluster.safekeeper_port, cluster.safekeeper_http, endpoint.http_port]
@@ -147,7 +145,6 @@ def test_garbage_on_every_port_harms_nobody(cluster):
 
 def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     cluster.wait_for_ingest(endpoint.lsn())
@@ -190,7 +187,7 @@ def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
 
 
 def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
-    cluster.expect_log(".")
+    cluster.expect_log("timeline refused")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     endpoint.stop("immediate")
@@ -238,7 +235,6 @@ def put_on(cluster, number, mount_point):
 
 def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
     cluster = make_cluster(start=False, init_options=["--object-store", "none"])
-    cluster.expect_log(".")
     cluster.init()
     put_on(cluster, 1, small_disk)
     cluster.start()
@@ -256,7 +252,6 @@ def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
 
 def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(small_disk, make_cluster):
     cluster = make_cluster(start=False)
-    cluster.expect_log(".")
     cluster.init()
     for number in (1, 2):
         put_on(cluster, number, small_disk)
@@ -293,7 +288,6 @@ def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(smal
 
 def test_a_lost_safekeeper_folder_is_no_vote_for_an_empty_log(cluster):
     """No amnesia: a safekeeper that lost its state does not come back as itself."""
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 5000) AS x")
     cluster.kill("sk3")

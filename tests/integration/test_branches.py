@@ -152,7 +152,6 @@ def test_a_branch_point_is_rounded_down_to_a_transaction_end(cluster):
 
 def test_branching_when_the_compute_is_gone(cluster):
     """Nobody but the safekeepers knows the end then, and one of them is behind."""
-    cluster.expect_log(".")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (x int)")
     cluster.kill("sk1")
@@ -218,7 +217,6 @@ def test_a_branch_of_a_stopped_timeline_starts_after_everything_restarted(cluste
 
 def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
     """PostgreSQL names the place behind a page's end twice. Where no record ends no branch begins, however it is asked for."""
-    cluster.expect_log(".")
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
     switched, named = main.sql("SELECT pg_switch_wal()::text, pg_current_wal_insert_lsn()::text")[0]
@@ -254,7 +252,7 @@ def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
 
 
 def test_a_damaged_branch_is_made_anew_from_its_wal(cluster):
-    cluster.expect_log(".")
+    cluster.expect_log("uploading layers failed", "compacting layers failed", "layer file is missing")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     kid_id, _ = cluster.branch("kid")

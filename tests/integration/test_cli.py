@@ -162,7 +162,6 @@ def test_settings_stay_with_the_endpoint(cluster):
             assert said in message and message.count("\n") <= 1, message
     assert not (cluster.repo / "endpoints" / "second").exists()
     # What only a later start finds, it finds before it takes the branch over: the first endpoint goes on, and is the one to start.
-    cluster.expect_log("nosuch|postgres|exit|start")
     postgres = endpoint.status()["postgres_pid"]
     gone = cluster.endpoint("gone", branch="main", settings={"work_mem": "5MB"}, start=False)
     registration = gone.folder / "endpoint.json"
@@ -195,7 +194,6 @@ def test_destroy_removes_the_registration_and_keeps_the_branch(cluster):
 
 def test_daemon_commands(make_cluster):
     cluster = make_cluster(tenant=False)
-    cluster.expect_log("broker|unavailable|connect")
     assert f"pid: {cluster.pid('pageserver')}" in cluster.helium("pageserver", "status")
     assert "running" in cluster.helium("safekeeper", "status", "2")
     for group, which in (("pageserver", []), ("safekeeper", ["2"]), ("storage_broker", [])):
@@ -309,7 +307,6 @@ def dies_at(cluster, step, *arguments):
 
 def test_commands_that_are_killed_can_be_repeated(make_cluster):
     cluster = make_cluster(start=False)
-    cluster.expect_log("broker|unavailable|connect")
     cluster.init()
     # start: each daemon that runs is found, whenever its starter died.
     for step in (2, 4, 10):
@@ -363,7 +360,6 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
 
 
 def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
     # A restart that fails for want of storage is made up for.
@@ -382,7 +378,6 @@ def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
 
 
 def test_start_brings_back_the_endpoints_that_ran(cluster):
-    cluster.expect_log(".")
     one = cluster.endpoint()
     two = cluster.endpoint("two", branch="main", start=False)
     cluster.branch("dev")

@@ -41,7 +41,6 @@ def test_scans_do_not_ask_block_by_block(small, version):
 def test_status_says_who_waits_while_the_pageserver_is_away(small, size):
     endpoint = small()
     cluster = endpoint.cluster
-    cluster.expect_log(".")
     with endpoint.connect() as session:
         for table in ("t", "u"):
             wide_table(session, table, PAGES)

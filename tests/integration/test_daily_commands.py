@@ -26,6 +26,7 @@ def served():
         try:
             assert "Helium runs\n" in service.stdout
             yield cluster
+            cluster.check_logs()
             pageserver = cluster.pid("pageserver")
             service.terminate()
             assert service.wait(120) == 0 and not pid_alive(pageserver)

@@ -38,7 +38,6 @@ def start(make_cluster):
     def start_with(extension, settings=None, **options):
         cluster = make_cluster(**options)
         clusters.append(cluster)
-        cluster.expect_log("connection|feed|closed")
         endpoint = cluster.endpoint(settings={"shared_buffers": "4MB", "autovacuum": "off"} | (settings or {}))
         if extension:
             endpoint.sql(f"CREATE EXTENSION {extension}")

@@ -52,7 +52,6 @@ def test_a_queue_does_not_grow_over_stops(cluster_of_version):
 @each_version_15_daily
 def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     cluster = cluster_of_version
-    cluster.expect_log("connection|feed|closed")
     endpoint = cluster.endpoint(settings=QUIET | {"shared_preload_libraries": "pg_stat_statements"}, start=False)
     cluster.helium("endpoint", "start", "main", env={"HELIUM_STATE_SECONDS": "0"})
     endpoint.sql("CREATE EXTENSION pg_stat_statements")

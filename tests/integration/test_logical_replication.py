@@ -66,7 +66,6 @@ def progress(subscriber):
 
 
 def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     publisher, subscriber = make_pair(cluster)
     stop = threading.Event()
 
@@ -108,7 +107,6 @@ def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(c
 
 
 def test_a_publisher_that_is_killed_and_begun_from_nothing_keeps_its_subscriber(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     publisher, subscriber = make_pair(cluster)
     for round_number in range(3):
         with publisher.connect() as connection:
@@ -124,7 +122,6 @@ def test_a_publisher_that_is_killed_and_begun_from_nothing_keeps_its_subscriber(
 
 
 def test_prepared_transactions_are_applied_once_across_kills(cluster):
-    cluster.expect_log("connection|compute|feed|closed")
     publisher, subscriber = make_pair(cluster, "two_phase = true")
     wait_until(lambda: subscriber.value("SELECT subtwophasestate = 'e' FROM pg_subscription"), 60, "two-phase mode")
     for i in range(4):

@@ -12,10 +12,8 @@ import urllib.error
 import psycopg
 import pytest
 
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import HeliumError, http, wait_until
-
-# Whoever talks to a daemon that was killed, or is no member any more, says so.
-AFTER_A_KILL = "."
 
 
 def membership(cluster, number, timeline_id=None):
@@ -83,7 +81,7 @@ def check_rows(endpoint, acknowledged):
 
 
 def test_a_living_safekeeper_is_replaced_under_load(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
     load = endpoint.start_pgbench(15, 4)
@@ -115,7 +113,7 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
 
 def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
     """Dead, its disk gone; one after the other, until none of the first three is left. Idle branches as well."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     branch_id, _ = cluster.branch("idle")
@@ -155,7 +153,7 @@ def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
 
 def test_the_command_may_die_at_any_message(cluster):
     """kill -9 of the command line; each next one goes on, until one comes to the end."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     writer = Writer(endpoint)
     cluster.helium("safekeeper", "add")
@@ -182,7 +180,7 @@ def test_the_command_may_die_at_any_message(cluster):
 
 
 def test_two_commands_at_once_agree_on_one_outcome(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     writer = Writer(endpoint)
     for _ in range(2):
@@ -214,7 +212,7 @@ def test_two_commands_at_once_agree_on_one_outcome(cluster):
 
 def test_a_member_without_its_memory_never_votes(cluster):
     """Its disk is wiped and it comes up again under its own number: no election, no commit counts on it."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 100) AS x")
     endpoint.stop()
@@ -243,7 +241,7 @@ def test_a_member_without_its_memory_never_votes(cluster):
 
 def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
     """Generation 1 has the same members for everybody, though a safekeeper is replaced before the start is repeated."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     for step in range(1, 10):
         timeline_id = cluster.branch(f"b{step}")[0]
         endpoint = cluster.endpoint(f"b{step}", start=False)
@@ -260,7 +258,7 @@ def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
 
 
 def test_an_unfinished_replacement_is_undone(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.helium("safekeeper", "add")

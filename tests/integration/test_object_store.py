@@ -9,6 +9,7 @@ import tarfile
 
 import pytest
 
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import ROOT, wait_until
 
 
@@ -20,7 +21,7 @@ def metric(cluster, name):
 def test_the_pageservers_disk_is_lost_under_load(request, backend, scale, budget_mb):
     make = request.getfixturevalue("make_s3_cluster" if backend == "s3" else "make_cluster")
     cluster = make(init_options=["--disk-budget", f"{budget_mb}MB", "--memory-budget", f"{4 * budget_mb}MB"])
-    cluster.expect_log("pageserver|storage")  # the compute may say that it waits
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint()
     main.pgbench_init(scale)
     cluster.branch("kid")

@@ -182,7 +182,7 @@ def test_a_tenant_stays_where_the_only_copy_of_something_is(two, kind):
 
 
 def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two):
-    two.expect_log("missing")
+    two.expect_log("is missing")
     two.kill("ps1")
     two.helium("pageserver", "drain", "1")
     for path in two.stored("layers", two.main_id):
@@ -313,7 +313,6 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
 
 @pytest.mark.parametrize("obstacle", ["folder", pytest.param("port", marks=pytest.mark.long)])
 def test_a_pageserver_that_cannot_start_keeps_no_other_tenant_down(two, obstacle):
-    two.expect_log("pageserver_2")
     main = two.endpoint()
     two.stop()
     with socket.create_server(("127.0.0.1", two.pageserver_port + 1 if obstacle == "port" else 0)):

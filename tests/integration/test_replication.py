@@ -10,6 +10,7 @@ import time
 import pytest
 from psycopg import pq
 
+from expected_logs import TAKE_OVER
 from harness import PG_BIN, USER, parse_lsn, wait_until
 from stock_standby import StockStandby, connection_string
 
@@ -62,7 +63,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
 
     With "none" the backup holds no WAL at all: the standby gets its first segment from the safekeeper as well.
     """
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     fill(first)
     load = first.start_pgbench(20)
@@ -116,7 +117,6 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
 
 def test_a_standby_changes_its_safekeeper(cluster, standby_of):
     """Its safekeeper dies; pointed at another one it goes on where it was, and nothing is missing."""
-    cluster.expect_log("safekeeper|connection|broker|unavailable|append|push")
     endpoint = cluster.endpoint("main")
     fill(endpoint)
     standby = standby_of(endpoint, "-X", "stream")
@@ -208,7 +208,7 @@ def test_receivewal_stops_at_its_end_position(cluster, folder):
 
 
 def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster, folder):
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     endpoint = cluster.endpoint("first", branch="main")
     endpoint.pgbench_init(1)
     with Receiver(cluster, folder / "received", "--synchronous", safekeeper=3):

@@ -132,7 +132,7 @@ def test_verify_beside_a_running_writer(cluster):
 
 
 def test_verify_and_dump_say_what_is_wrong_with_the_wish(cluster):
-    assert "no timelines" in cluster.helium("safekeeper", "verify", "1") or cluster.main_id in cluster.helium("safekeeper", "verify", "1")
+    assert cluster.main_id in cluster.helium("safekeeper", "verify", "1")
     assert "no branch 'nope'" in cluster.refused("safekeeper", "dump", "1", "--timeline", "nope")
     assert "no such timeline" in cluster.refused("safekeeper", "dump", "1", "--timeline", "0" * 31 + "1")
     assert "this cluster has 1, 2 and 3" in cluster.refused("safekeeper", "verify", "7")

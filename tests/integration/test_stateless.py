@@ -72,7 +72,6 @@ def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster, siz
 
 def test_the_agent_is_killed(cluster):
     """kill -9 of compute_ctl takes PostgreSQL along; the next start has everything."""
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
     with Writers(endpoint) as writers:
@@ -92,7 +91,6 @@ def system_v_segments():
 
 
 def test_a_killed_compute_leaves_no_shared_memory(cluster):
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     for kill_the_agent in (False, True):
         postmaster = endpoint.status()["postgres_pid"]
@@ -115,7 +113,6 @@ def test_a_killed_compute_leaves_no_shared_memory(cluster):
 
 
 def test_postgres_is_linked_beside_the_election_and_finds_its_first_catalogs_in_the_cache(cluster):
-    cluster.expect_log(".")
     endpoint = cluster.endpoint()
     first = endpoint.status()["postgres_pid"]
     for daemon in ("sk1", "sk2"):

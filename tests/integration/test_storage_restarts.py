@@ -5,14 +5,12 @@ import time
 import psycopg
 import pytest
 
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import parse_lsn, wait_until
-
-# Whoever talks to a daemon that was killed says so.
-AFTER_A_KILL = "."
 
 
 def test_every_daemon_is_killed_under_pgbench(cluster, size):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings={"shared_buffers": "8MB"})
     endpoint.pgbench_init(size(2, 10))
     load = endpoint.start_pgbench(size(22, 36), 6)
@@ -32,7 +30,7 @@ def test_every_daemon_is_killed_under_pgbench(cluster, size):
 
 def test_pageserver_and_safekeepers_killed_together(cluster):
     """Power loss of everything but the compute, then of everything."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
     load = endpoint.start_pgbench(15, 4)
@@ -53,14 +51,13 @@ def test_pageserver_and_safekeepers_killed_together(cluster):
 
 
 def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x int)")
     cluster.helium("safekeeper", "stop", "2")
     for x in range(20):
         endpoint.sql("INSERT INTO t VALUES (%s)", x)
 
-    load_started = time.monotonic()
     cluster.helium("safekeeper", "stop", "3", "-m", "immediate")
     connection = endpoint.connect()
     connection.execute("SELECT pg_backend_pid()")
@@ -74,7 +71,6 @@ def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
     writer = threading.Thread(target=insert)
     writer.start()
     assert not done.wait(3), "a commit was acknowledged by a minority"
-    assert time.monotonic() - load_started >= 3
     cluster.helium("safekeeper", "start", "2")
     assert done.wait(20), "the commit did not go on when a majority was back"
     writer.join()
@@ -90,7 +86,7 @@ def test_commits_go_on_with_one_safekeeper_stopped_and_wait_with_two(cluster):
 
 
 def test_the_one_safekeeper_that_stays_is_not_enough_to_start_or_branch(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     endpoint.stop()
@@ -106,7 +102,7 @@ def test_the_one_safekeeper_that_stays_is_not_enough_to_start_or_branch(cluster)
 
 def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
     """Another one is down at each restart of the compute: the newest rows are always on the other two."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (round int)")
     for round_number in range(6):
@@ -124,7 +120,7 @@ def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
 
 def test_the_pageserver_forgets_nothing_that_it_had_not_written_yet(cluster):
     """kill -9 before any layer was written: it reads the WAL again from where its files end."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     cluster.checkpoint()
@@ -139,7 +135,7 @@ def test_the_pageserver_forgets_nothing_that_it_had_not_written_yet(cluster):
 
 
 def test_connections_stay_when_the_pageserver_is_away_for_a_while(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
     endpoint.pgbench_init(3)
     endpoint.stop()
@@ -157,7 +153,7 @@ def test_connections_stay_when_the_pageserver_is_away_for_a_while(cluster):
 
 def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
     """What the branch had is on disk, what its parent had at the branch point is not: the branch must not take WAL before."""
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE a (i int)")
     main.sql("CREATE TABLE b AS SELECT g AS i, repeat('b', 500) AS pad FROM generate_series(1, 100) g")
@@ -187,7 +183,7 @@ def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
 
 
 def test_a_safekeeper_that_missed_wal_catches_up_with_no_compute(cluster):
-    cluster.expect_log(AFTER_A_KILL)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     cluster.kill("sk3")

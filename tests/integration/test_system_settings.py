@@ -30,7 +30,7 @@ def refused(endpoint, statement):
 
 
 def test_alter_system_is_kept(cluster):
-    cluster.expect_log("connection|compute|feed|closed|ALTER SYSTEM")
+    cluster.expect_log("ALTER SYSTEM")
     endpoint = cluster.endpoint(settings={"work_mem": "5MB"})
     for statement in ("work_mem = '77MB'", "max_connections = 60", "log_min_duration_statement = '3210ms'"):
         endpoint.sql(f"ALTER SYSTEM SET {statement}")

@@ -12,11 +12,12 @@ import psycopg
 import pytest
 
 from by_hand import Push
+from expected_logs import TAKE_OVER
 from harness import PG_BIN, pid_alive, wait_until
 
 
 def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(cluster):
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.pgbench_init(1)
     first.sql("CREATE TABLE t (who text, n int)")
@@ -44,7 +45,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
 
 
 def test_takeover_under_load_loses_nothing_acknowledged(cluster):
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     from test_stateless import Writers
     endpoint = cluster.endpoint("first", branch="main")
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
@@ -58,7 +59,7 @@ def test_takeover_under_load_loses_nothing_acknowledged(cluster):
 
 
 def test_two_endpoints_taking_turns(cluster):
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     one = cluster.endpoint("one", branch="main")
     two = cluster.endpoint("two", branch="main", start=False)
     one.sql("CREATE TABLE turns (n int)")
@@ -73,7 +74,7 @@ def test_two_endpoints_taking_turns(cluster):
 
 def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster):
     """SIGSTOP of the whole compute: it cannot notice. When it wakes up, nothing it does is acknowledged."""
-    cluster.expect_log("fenced|term|compute|connection")
+    cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t (who text)")
     session = first.connect()
@@ -113,7 +114,7 @@ def failing(endpoint):
 
 
 def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster):
-    cluster.expect_log("nosuch|postgres|exit|start")
+    cluster.expect_log("cannot start anew")
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
@@ -137,7 +138,7 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
 
 def test_a_take_over_that_fails_behind_its_election_brings_the_other_one_back(cluster):
     """PostgreSQL passes the trial of its settings, and then does not start. By then the first endpoint is ended, or about to be."""
-    cluster.expect_log("fenced|term|compute|connection|exit|start")
+    cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
@@ -163,7 +164,7 @@ exit 1
 
 
 def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluster):
-    cluster.expect_log("fenced|term|compute|connection|start anew")
+    cluster.expect_log(*TAKE_OVER, "cannot start anew")
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t (who text)")
     agent = first.agent_pid
@@ -183,7 +184,7 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
 @pytest.mark.auth_off
 def test_a_dead_take_over_and_a_dead_safekeeper_stop_commits_for_seconds_only(cluster):
     """Two of three safekeepers live, and one of these has promised its vote to nobody any more."""
-    cluster.expect_log(".")
+    cluster.expect_log(*TAKE_OVER)
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     agent, postgres = endpoint.agent_pid, endpoint.status()["postgres_pid"]

@@ -178,7 +178,6 @@ def test_two_clusters_live_side_by_side(make_cluster):
 def test_a_reused_pid_is_never_signalled(make_cluster):
     """The pid file of a dead daemon names a process of ours: stop must leave it alone."""
     cluster = make_cluster(tenant=False)
-    cluster.expect_log("broker|unavailable|connect")
     cluster.kill("storage_broker")
     bystander = subprocess.Popen(["sleep", "100"])
     try:

@@ -53,7 +53,6 @@ def multixact_only(connection):
 
 @pytest.mark.parametrize("open_transaction", [plain, sub, prepared, multixact_only])
 def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
-    cluster.expect_log("connection|compute|feed|closed")
     endpoint = cluster.endpoint(settings={"max_prepared_transactions": "5"})
     endpoint.sql("CREATE TABLE t (x text)")
     endpoint.sql("CREATE TABLE locked AS SELECT 1 AS x")

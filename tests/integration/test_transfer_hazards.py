@@ -103,7 +103,7 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
 
 def begin_stuck_import(cluster):
     """The file that keeps its layers out of the object store, and a function for its state."""
-    cluster.expect_log("upload", "an import waits")
+    cluster.expect_log("uploading layers failed", "an import waits")
     timeline = "ab" * 16
     path = cluster.timeline_path(timeline) + "/import"
     shutil.copytree(export(cluster, "source").data, cluster.repo / f"pageserver_1/imports/{cluster.tenant_id}-{timeline}/pgdata")

@@ -11,6 +11,7 @@ import urllib.request
 import psycopg
 import pytest
 
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import HeliumError, parse_lsn
 from wal_surgery import change_record
 
@@ -176,7 +177,7 @@ def test_a_database_copied_from_a_users_template_is_no_difference(cluster):
 
 
 def test_what_was_acknowledged_is_verified_though_the_pageserver_lags(cluster):
-    cluster.expect_log("pageserver|storage")  # the compute may say that it waits
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings=CHECKED)
     commit = "SELECT pg_logical_emit_message(true, 'test', '')::text"
     with endpoint.connect() as connection:

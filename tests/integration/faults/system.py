@@ -14,6 +14,7 @@ import time
 
 import psycopg
 
+from expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness import HeliumError, http, pid_alive
 from network import ProxiedCluster
 
@@ -46,7 +47,7 @@ def wait_for_progress(count, wanted, what, stuck=None):
 class System:
     def __init__(self, make_cluster_of, settings=None):
         self.cluster = make_cluster_of(ProxiedCluster, endpoints=ENDPOINTS)
-        self.cluster.expect_log(".")  # whoever loses somebody says so
+        self.cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
         self.network = self.cluster.network
         self.endpoints = [self.cluster.proxied_endpoint(name, settings=settings) for name in ENDPOINTS]
         self.endpoints[0].start()

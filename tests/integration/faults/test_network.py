@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import wait_until
 from network import Network
 from proxy import Programs
@@ -182,7 +183,7 @@ def test_connections_from_one_port_to_two_are_told_apart(network):
 
 def test_all_daemons_of_a_cluster_speak_through_their_proxies(make_proxied_cluster):
     cluster = make_proxied_cluster(endpoints=("a",))
-    cluster.expect_log("connection|closed|safekeeper|stream")
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.proxied_endpoint("a", start=True)
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     cluster.wait_for_ingest(endpoint.lsn())

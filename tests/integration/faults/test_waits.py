@@ -6,6 +6,7 @@ import signal
 import subprocess
 import threading
 
+from expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness import pid_alive, wait_until
 from network import ProxiedCluster
 
@@ -35,7 +36,7 @@ def runs(endpoint):
 
 def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
     cluster = make_cluster_of(ProxiedCluster, endpoints=("a",))
-    cluster.expect_log(".")
+    cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     endpoint = cluster.proxied_endpoint("a", start=True)
     connection = endpoint.connect()
     connection.execute("CREATE TABLE before AS SELECT 1 AS x")  # nothing but the commit is left to wait for
@@ -76,7 +77,7 @@ def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
 
 def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
     cluster = make_cluster_of(ProxiedCluster, endpoints=("a", "b", "c"))
-    cluster.expect_log(".")
+    cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     serving = cluster.proxied_endpoint("a", start=True)
     other = cluster.proxied_endpoint("b")
     postgres = serving.status()["postgres_pid"]
