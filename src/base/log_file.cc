@@ -45,7 +45,8 @@ bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
   if (::fstat(STDERR_FILENO, &mine) != 0 || !S_ISREG(mine.st_mode) || static_cast<uint64_t>(mine.st_size) < bytes_max) return false;
   if (::stat(path.c_str(), &named) != 0 || !same_log_file(mine, named)) return false;  // somebody else rotates it
   const std::string next = path + ".new";
-  const int fd = ::open(next.c_str(), O_CREAT | O_TRUNC | O_WRONLY | O_APPEND | O_CLOEXEC, mine.st_mode & 0777);
+  ::unlink(next.c_str());  // in another user's directory it may be a link
+  const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, mine.st_mode & 0777);
   if (fd < 0) return false;
   shift_older_logs(path);
   const bool renamed = ::rename(path.c_str(), older_log(path, 1).c_str()) == 0 && ::rename(next.c_str(), path.c_str()) == 0;

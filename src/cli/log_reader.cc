@@ -6,17 +6,29 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "base/log_file.h"
+#include "io/untrusted_file.h"
+
 namespace helium::cli {
 namespace {
 
 // An endpoint's folder is PostgreSQL's user's, who might put a link or a pipe there.
-Fd open_log(const std::string& path) { return Fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)); }
+Fd open_log(const std::string& path) { return open_untrusted_file(path, O_RDONLY).value_or(Fd()); }
+
+// A log is rotated long before it reaches these limits. Of a larger file, only the end is read.
+constexpr size_t kUnreadBytesMax = 2 * kLogFileBytes;
+constexpr ptrdiff_t kUnreadLinesMax = 500'000;
 
 }  // namespace
 
 void LogReader::take(const Fd& file) {
+  struct stat status {};
+  if (!file || ::fstat(file.get(), &status) != 0) return;
+  offset_ = std::max<off_t>(offset_, status.st_size - static_cast<off_t>(kUnreadBytesMax));
   char bytes[65536];
-  for (ssize_t got; (got = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0; offset_ += got) unfinished_.append(bytes, got);
+  for (ssize_t got; offset_ < status.st_size && (got = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0; offset_ += got)
+    unfinished_.append(bytes, got);
+  if (unfinished_.size() > kUnreadBytesMax) unfinished_.erase(0, unfinished_.size() - kUnreadBytesMax);
 }
 
 std::vector<std::string> LogReader::read() {
@@ -36,6 +48,8 @@ std::vector<std::string> LogReader::read() {
   take(file_);
   std::vector<std::string> lines;
   size_t begin = 0;
+  for (ptrdiff_t count = std::ranges::count(unfinished_, '\n'); count > kUnreadLinesMax; --count)
+    begin = unfinished_.find('\n', begin) + 1;
   for (size_t end; (end = unfinished_.find('\n', begin)) != std::string::npos; begin = end + 1)
     lines.push_back(unfinished_.substr(begin, end - begin));
   unfinished_.erase(0, begin);

@@ -16,8 +16,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
-#include <fstream>
 #include <mutex>
+#include <sstream>
 #include <thread>
 
 #include "base/log_file.h"
@@ -25,6 +25,7 @@
 #include "cluster/failpoint.h"
 #include "cluster/output.h"
 #include "io/durable_file.h"
+#include "io/untrusted_file.h"
 
 namespace helium::cluster {
 namespace {
@@ -32,6 +33,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr Timeout kDeathTimeout = std::chrono::seconds(10);
+constexpr size_t kPidFileBytesMax = 4096;
 
 struct ProcessStat {
   char state = '?';
@@ -108,7 +110,7 @@ std::string describe_identity(pid_t pid, uint64_t start_ticks) {
 }
 
 std::optional<pid_t> read_pid(const fs::path& pid_file) {
-  const Result<std::string> text = read_text_file(pid_file);
+  const Result<std::string> text = read_untrusted_file(pid_file, kPidFileBytesMax);
   if (!text) return std::nullopt;
   pid_t pid = 0;
   std::from_chars(text->data(), text->data() + text->size(), pid);
@@ -133,10 +135,7 @@ std::vector<char*> c_strings(const std::vector<std::string>& texts) {
   return pointers;
 }
 
-// An endpoint's folder is PostgreSQL's user's, who may put a link or a pipe in the place of a file.
-constexpr int kNoTricks = O_NOFOLLOW | O_NONBLOCK;
-
-// That user can also read the environment of the programs that step down to it.
+// PostgreSQL's user can read the environment of the programs that step down to it.
 bool is_secret_from(std::string_view program, std::string_view variable) {
   const std::string_view name = variable.substr(0, variable.find('='));
   const bool opens_store = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
@@ -158,7 +157,7 @@ std::vector<std::string> daemon_environment(std::string_view program, const Daem
 
 // Pid files need not survive a power loss: no process does.
 Status write_small_file(const fs::path& path, std::string_view content) {
-  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY | kNoTricks));
+  HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_CREAT | O_TRUNC | O_WRONLY));
   return pwrite_all(file, as_bytes(content), 0);
 }
 
@@ -186,7 +185,11 @@ bool take_pid_file(const char* path) {
   constexpr timespec kPause{0, 5'000'000};
   int error = EAGAIN;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
-    const int file = open(path, O_RDWR | O_CREAT | kNoTricks, 0600);
+    const int file = open_untrusted(AT_FDCWD, path, O_RDWR | O_CREAT, 0600);
+    if (file < 0 && errno == ENOENT) {  // a stale file was removed while it was being checked
+      error = ENOENT;
+      continue;
+    }
     if (file < 0) return false;
     struct flock lock = whole_file(F_WRLCK);
     struct stat opened {};
@@ -230,7 +233,7 @@ bool take_pid_file(const char* path) {
 
 // Who holds the lock of a pid file: a daemon from its first moment on.
 std::optional<pid_t> lock_holder(const fs::path& pid_file) {
-  const Result<Fd> file = open_file(pid_file, O_RDONLY | kNoTricks);
+  const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return std::nullopt;
   struct flock lock = whole_file(F_WRLCK);
   // A read lock is somebody's who takes a stale file away.
@@ -238,15 +241,31 @@ std::optional<pid_t> lock_holder(const fs::path& pid_file) {
   return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
 }
 
+// The owner of a directory can write any pid into a pid file there. Returns whether that owner could signal the process
+// without our help.
+bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
+  struct stat directory {};
+  if (::stat((pid_file.parent_path() / ".").c_str(), &directory) != 0) return false;
+  if (directory.st_uid == ::geteuid() || directory.st_uid == 0) return true;
+  const Result<std::string> status = read_text_file(fmt::format("/proc/{}/status", pid));
+  return status && status->contains(fmt::format("\nUid:\t{}\t", directory.st_uid));
+}
+
+// An agent runs as root for a moment after it has given its directory to PostgreSQL's user.
+bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
+  std::error_code error;
+  return lock_holder(pid_file) == pid && fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
+}
+
 // Of an earlier release, or adopted.
 bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
-  const Result<std::string> identity = read_text_file(identity_file(pid_file));
-  return identity && *identity == describe_identity(pid, stat.start_ticks);
+  const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
+  return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);
 }
 
 // The file of a process that has ended; not one that a new process took meanwhile.
 void remove_pid_file(const fs::path& pid_file) {
-  const Result<Fd> file = open_file(pid_file, O_RDONLY | kNoTricks);
+  const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return;
   struct flock lock = whole_file(F_RDLCK);
   struct stat opened {};
@@ -260,7 +279,7 @@ void remove_pid_file(const fs::path& pid_file) {
 }  // namespace
 
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
-  HELIUM_ASSIGN(const Fd log, open_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND | kNoTricks));
+  HELIUM_ASSIGN(const Fd log, open_untrusted_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
   HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
@@ -369,6 +388,7 @@ bool signal_daemon(const fs::path& pid_file, int signal) {
   // Hold the process first, then look whether it is the right one: the pid cannot change hands in between.
   const Fd handle(static_cast<int>(syscall(SYS_pidfd_open, *candidate, 0)));
   if (running_pid(pid_file) != candidate) return false;
+  if (!holds_lock_in_directory(pid_file, *candidate) && !directory_owner_may_signal(pid_file, *candidate)) return false;
   if (handle) return syscall(SYS_pidfd_send_signal, handle.get(), signal, nullptr, 0) == 0;
   return kill(*candidate, signal) == 0;
 }
@@ -395,14 +415,15 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
 }
 
 std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
-  std::ifstream file(log_file, std::ios::binary);
-  if (!file) return "";
-  constexpr uintmax_t kBytesMax = 64 * 1024;
-  std::error_code ignored;
-  const uintmax_t size = fs::file_size(log_file, ignored);
-  if (!ignored && size < from) from = 0;  // begun anew meanwhile
-  if (!ignored && size > kBytesMax) from = std::max(from, size - kBytesMax);
-  file.seekg(static_cast<std::streamoff>(from));
+  constexpr size_t kBytesMax = 64 * 1024;
+  const Result<Fd> log = open_untrusted_file(log_file, O_RDONLY);
+  struct stat status {};
+  if (!log || ::fstat(log->get(), &status) != 0) return "";
+  if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // it was rotated meanwhile
+  std::string text = read_file_tail(*log, kBytesMax, from);
+  // The text is printed on the operator's terminal.
+  std::ranges::replace_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; }, '?');
+  std::istringstream file(text);
   std::vector<std::string> all;
   for (std::string line; std::getline(file, line);) all.push_back(std::move(line));
   std::string tail;

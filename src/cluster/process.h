@@ -6,6 +6,7 @@
 //
 // Daemons of an earlier release hold no lock. FILE.identity says when such a process started (clock ticks since boot,
 // from /proc/PID/stat) and in which boot, so that a pid that came to belong to somebody else is never signalled.
+// In a directory of another user, that file is believed only for a process of the same user.
 // A zombie counts as ended: in containers nobody may reap it.
 
 #pragma once

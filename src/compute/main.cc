@@ -34,6 +34,7 @@
 #include "compute/shared_memory_folder.h"
 #include "io/durable_file.h"
 #include "io/privileges.h"
+#include "io/untrusted_file.h"
 
 namespace helium::compute {
 namespace {
@@ -42,6 +43,7 @@ namespace fs = std::filesystem;
 
 constexpr std::chrono::seconds kDiscardPatience{3};
 constexpr const char* kPostgresLog = "postgres.log";
+constexpr size_t kSpecBytesMax = 1 << 20;
 
 Result<fs::path> own_folder() {
   std::error_code error;
@@ -66,7 +68,7 @@ Result<Fd> open_library() {
 
 // One compute_ctl per folder. The lock lasts as long as the process.
 Result<Fd> lock_folder() {
-  HELIUM_ASSIGN(Fd lock, open_file("compute_ctl.lock", O_CREAT | O_RDWR | O_NOFOLLOW, 0600));
+  HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return fail(ErrorCode::kExists, "another compute_ctl runs in this folder: stop the endpoint first");
   }
@@ -181,7 +183,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(Fd library, open_library());
   if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("enter the endpoint's folder '{}'", endpoint_dir), errno);
   const FolderWatch folder(endpoint_dir);
-  HELIUM_ASSIGN(const std::string text, read_text_file("endpoint.json"));
+  HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
   spec.warmth = warmth;
   set_own_cluster(spec.cluster);

@@ -22,6 +22,7 @@
 #include "io/durable_file.h"
 #include "io/fd.h"
 #include "io/privileges.h"
+#include "io/untrusted_file.h"
 
 namespace helium::compute {
 namespace {
@@ -99,7 +100,7 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
       trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
       return trial;
     }
-    if (const auto lock_file = read_text_file(std::filesystem::path(kTrialFolder) / "postmaster.pid");
+    if (const auto lock_file = read_untrusted_file(std::filesystem::path(kTrialFolder) / "postmaster.pid", 64 << 10);
         lock_file && !postmaster_status(*lock_file).empty()) {
       trial.would_run = true;
       let_trial_end(pid);

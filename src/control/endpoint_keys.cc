@@ -8,6 +8,7 @@
 #include "cluster/output.h"
 #include "cluster/pgpass.h"
 #include "io/durable_file.h"
+#include "io/untrusted_file.h"
 #include "wire/term_range.h"
 
 namespace helium::control {
@@ -73,17 +74,16 @@ bool is_outbid(const Cluster& cluster, const Endpoint& endpoint) {
 }
 
 Result<std::string> read_registration(const Cluster& cluster, const std::filesystem::path& path) {
-  if (!cluster.config.auth) return read_text_file(path);
-  HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
+  constexpr size_t kRegistrationBytesMax = 1 << 20;
+  if (!cluster.config.auth) return read_untrusted_file(path, kRegistrationBytesMax);
+  HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_RDONLY));
   struct stat status {}, folder {};
   if (::fstat(file.get(), &status) != 0 || ::stat(cluster.folder().c_str(), &folder) != 0)
     return fail_errno("look at a registration", errno);
   if (status.st_uid != folder.st_uid && status.st_uid != ::geteuid())
     return fail(ErrorCode::kInvalid,
                 fmt::format("another user has written '{}': remove its folder and create the endpoint anew", path.string()));
-  std::string text(static_cast<size_t>(status.st_size), '\0');
-  HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
-  return text;
+  return read_untrusted_file(file, kRegistrationBytesMax);
 }
 
 Status reclaim_registrations(const Cluster& cluster) {

@@ -105,7 +105,8 @@ std::string state_word(const std::string& body) {
 
 std::string compute_waits_for(const std::string& body) {
   const json status = json::parse(body, nullptr, false);
-  return status.is_object() ? status.value("waiting_for", "") : "";
+  const auto found = status.find("waiting_for");
+  return found != status.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
 Readiness compute_readiness(const std::string& body) {
@@ -291,7 +292,7 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
 Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
   HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, storage));
   const fs::path file = registration_file(cluster, endpoint.name);
-  if (read_text_file(file) != content) {
+  if (read_registration(cluster, file) != content) {
     HELIUM_TRY(make_folders(file.parent_path()));
     HELIUM_TRY(write_durable(file, as_bytes(content)));
   }

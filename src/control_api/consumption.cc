@@ -6,8 +6,10 @@ namespace {
 
 constexpr size_t kTimeframesMax = 200;
 
-// The timeframes in which something ran, by branch; or under "" for the whole project.
-std::map<std::string, json> timeframes_of(Call& call, const TenantId& tenant, bool by_branch) {
+// The timeframes in which something ran, by branch; or under "" for the whole project. Returns only the first
+// `limit` branches that are wanted, so that memory depends on the size of a page and not on the number of branches.
+std::map<std::string, json> timeframes_of(Call& call, const TenantId& tenant, bool by_branch, size_t limit,
+                                          const std::function<bool(const std::string&)>& is_wanted) {
   const std::string granularity = call.query["granularity"].required().one_of({"hourly", "daily", "monthly"});
   const Period period = granularity == "hourly" ? Period::kHour : granularity == "daily" ? Period::kDay : Period::kMonth;
   std::map<std::string, json> timeframes;
@@ -17,9 +19,11 @@ std::map<std::string, json> timeframes_of(Call& call, const TenantId& tenant, bo
     const auto [begin, end] = period_around(period, time);
     const UsageByBranch stored = must(load_usage(call.cluster, tenant, period, time));
     for (const auto& [branch, usage] : by_branch ? stored : UsageByBranch{{"", total_of(stored)}}) {
+      if (!is_wanted(branch)) continue;
       const json metric{{"metric_name", "compute_unit_seconds"}, {"value", std::llround(usage.compute_seconds)}};
       timeframes[branch].push_back(
           {{"timeframe_start", rfc3339(begin)}, {"timeframe_end", rfc3339(end)}, {"metrics", json::array({metric})}});
+      if (timeframes.size() > limit) timeframes.erase(std::prev(timeframes.end()));
     }
     time = end;
   }
@@ -37,8 +41,8 @@ json consumption(Call& call, bool by_branch) {
   json answer;
   json& list = answer[by_branch ? "branches" : "projects"] = json::array();
   for (auto at = tenants.lower_bound(cursor.substr(0, 32)); at != tenants.end() && list.size() < limit; ++at) {
-    for (const auto& [branch, timeframes] : timeframes_of(call, at->second, by_branch)) {
-      if (at->first + branch <= cursor || !is_asked("branch_ids", branch) || list.size() == limit) continue;
+    const auto is_wanted = [&](const std::string& id) { return at->first + id > cursor && is_asked("branch_ids", id); };
+    for (const auto& [branch, timeframes] : timeframes_of(call, at->second, by_branch, limit - list.size(), is_wanted)) {
       const json period{{"period_id", uuid_of(at->first)}, {"period_plan", "self_hosted"},
                         {"period_start", timeframes[0]["timeframe_start"]}, {"consumption", timeframes}};
       list.push_back({{"project_id", at->first}, {"periods", json::array({period})}});

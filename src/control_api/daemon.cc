@@ -9,6 +9,7 @@
 #include "base/daemon.h"
 #include "base/log.h"
 #include "cluster/output.h"
+#include "control/endpoint_keys.h"
 #include "control/housekeeper.h"
 #include "control/routes.h"
 #include "control_api/api.h"
@@ -70,8 +71,8 @@ class ControlMetrics {
 // The API renames branches: tenants that are still in config.json move, and endpoints that go by a branch's name get its id.
 Status upgrade_state(Cluster& cluster) {
   const auto is_earlier = [&](const Endpoint& endpoint) {
-    const auto stored =
-        decode_endpoint(read_text_file(cluster.endpoint_files(endpoint.name).folder / "endpoint.json").value_or(""));
+    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
+    const auto stored = decode_endpoint(read_registration(cluster, file).value_or(""));
     return stored && stored->branch_id.empty() && !endpoint.branch_id.empty();
   };
   for (const Endpoint& endpoint : load_endpoints(cluster)) {

@@ -2,6 +2,7 @@
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control/endpoint_start.h"
+#include "control/shared_memory_estimate.h"
 #include "control_api/views.h"
 #include "http/client.h"
 
@@ -102,6 +103,13 @@ bool is_api_setting(std::string_view name) {
 }
 
 void try_settings(const Call& call, Endpoint endpoint) {
+  // The trial itself would allocate this memory. What the operator has set on the endpoint before stays allowed.
+  const double limit = static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
+  const double before = estimate_shared_memory(find_endpoint(call.cluster, endpoint.name).value_or(Endpoint()).settings);
+  if (estimate_shared_memory(endpoint.settings) > std::max(limit, before)) {
+    refuse(ErrorCode::kInvalid, "pg_settings need more shared memory than one endpoint may have on this server: lower "
+                                "shared_buffers, max_connections or the locks per transaction");
+  }
   std::tie(endpoint.pg_port, endpoint.http_port) = must(choose_endpoint_ports(call.cluster));
   must(try_endpoint(call.cluster, endpoint));
 }

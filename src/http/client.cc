@@ -63,7 +63,19 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
     outgoing.set_header(kClusterIdName, ours.id);
     outgoing.set_header(kClusterFolderName, encode_folder(ours.folder));
   }
+  // PostgreSQL's user can answer in the place of an agent, and anybody on a free port.
+  constexpr size_t kUntrustedBodyBytesMax = 16 << 20;
+  const bool is_trusted = pass.server == ::geteuid() || (!pass.server && path != "/v1/status");
+  std::string body;
+  bool is_too_large = false;
+  outgoing.content_receiver = [&](const char* data, size_t size, uint64_t, uint64_t) {
+    is_too_large = !is_trusted && body.size() + size > kUntrustedBodyBytesMax;
+    if (!is_too_large) body.append(data, size);
+    return !is_too_large;
+  };
   const httplib::Result result = client.send(outgoing);
+  if (is_too_large)
+    return fail(ErrorCode::kCorrupt, fmt::format("{} http://{}{}: the response is too large", method, to_string(server), path));
   if (!client.checked)
     return fail(std::move(client.checked).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
   if (!result) {
@@ -72,7 +84,7 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
     return fail(code, fmt::format("{} http://{}{}: {}", method, to_string(server), path,
                                   result.error() == httplib::Error::Connection ? "no connection" : httplib::to_string(result.error())));
   }
-  return Response{result->status, result->body, result->get_header_value("Content-Type"),
+  return Response{result->status, std::move(body), result->get_header_value("Content-Type"),
                   {result->get_header_value(kClusterIdName), decode_folder(result->get_header_value(kClusterFolderName))}};
 }
 

@@ -25,6 +25,13 @@ std::optional<RunAs> find_user(const char* name) {
   return RunAs{entry->pw_name, entry->pw_uid, entry->pw_gid};
 }
 
+// A hard link could lead to any of root's files. The name is checked too, because it may be gone since it was opened.
+bool is_only_name(const fs::path& path, const struct stat& opened) {
+  struct stat named {};
+  return opened.st_nlink == 1 && ::lstat(path.c_str(), &named) == 0 && named.st_nlink == 1 &&
+         named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+}
+
 }  // namespace
 
 Result<std::optional<RunAs>> choose_user() {
@@ -55,6 +62,7 @@ Status give_folder(const std::string& folder, const RunAs& user, std::string_vie
     struct stat status {};
     // pgdata and the cache were made by this user: all below is his.
     if (name == kept || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
+    if (!S_ISDIR(status.st_mode) && !is_only_name(it->path(), status)) continue;
     if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
     else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
       return fail_errno(fmt::format("give '{}' to user '{}'", name, user.name), errno);

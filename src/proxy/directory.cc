@@ -5,6 +5,7 @@
 
 #include "io/durable_file.h"
 #include "io/unix_socket.h"
+#include "io/untrusted_file.h"
 
 namespace helium::proxy {
 namespace {
@@ -16,15 +17,9 @@ Result<Fd> open_below(const Fd& folder, const std::string& name, int flags) {
 }
 
 Result<std::string> read_below(const Fd& folder, const std::string& name) {
-  HELIUM_ASSIGN(const Fd file, open_below(folder, name, O_RDONLY));
-  struct stat status {};
-  if (::fstat(file.get(), &status) != 0 || !S_ISREG(status.st_mode) ||
-      static_cast<size_t>(status.st_size) > wire::kRolesCopyBytes) {
-    return fail(ErrorCode::kInvalid, name + " is no small file");
-  }
-  std::string text(static_cast<size_t>(status.st_size), '\0');
-  HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(text)), 0));
-  return text;
+  const Fd file(open_untrusted(folder.get(), name.c_str(), O_RDONLY | O_CLOEXEC, 0));
+  if (!file) return fail_errno("open " + name, errno);
+  return read_untrusted_file(file, wire::kRolesCopyBytes);
 }
 
 // Root steps down later, and must still pass through it then.
