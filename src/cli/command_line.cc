@@ -130,7 +130,7 @@ int run(int argc, char** argv) {
   }
   if (status) return 0;
   std::fflush(stdout);
-  fmt::print(stderr, "{} {}\n", error_word(), status.error().message);
+  fmt::print(stderr, "{} {}\n", error_word(), status.error().full_text());
   return 1;
 }
 

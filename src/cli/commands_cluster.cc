@@ -198,7 +198,7 @@ Status stop_cluster(StopMode mode) {
   Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == StopMode::kFast) {
     // Without a majority of safekeepers a compute cannot write its last record, and need not.
-    say("{}", computes.error().message);
+    say("{}", computes.error().full_text());
     computes = stop_computes(cluster, endpoints, StopMode::kImmediate, kImmediateStopTimeout);
   }
   HELIUM_TRY(std::move(computes));

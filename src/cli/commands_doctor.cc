@@ -35,7 +35,7 @@ struct Findings {
   }
   template <typename T>
   bool expect(const Result<T>& result) {
-    if (!result) problem(result.error().message);
+    if (!result) problem(result.error().full_text());
     return result.has_value();
   }
 };

@@ -1,6 +1,10 @@
 // status, branch, api-key, and the control plane and the proxy as daemons.
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <nlohmann/json.hpp>
 
+#include "base/quantity.h"
 #include "base/timestamp.h"
 #include "cli/arguments.h"
 #include "cli/text.h"
@@ -15,13 +19,42 @@
 namespace helium::cli {
 namespace {
 
-Status create_key_command(ApiKey key) {
+// Appends the audit line to the control plane's log, where the API writes its own. Log lines go to stderr.
+void log_key_command(const Cluster& cluster, std::string_view event, const ApiKey& key) {
+  const std::vector<Daemon> daemons = front_daemons(cluster);
+  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &Daemon::name)->files.log_file,
+                                   O_CREAT | O_WRONLY | O_APPEND);
+  if (!log) return tell("warning: this is not in the log: {}", log.error().full_text());
+  const Fd terminal(::dup(STDERR_FILENO));
+  ::dup2(log->get(), STDERR_FILENO);
+  log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
+  ::dup2(terminal.get(), STDERR_FILENO);
+}
+
+struct KeyExpiry {
+  std::string duration, time;  // at most one is given
+};
+
+Result<UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
+  constexpr uint64_t kSecondsMax = uint64_t{100} * 365 * 86400;
+  if (!expiry.time.empty()) {
+    HELIUM_ASSIGN(const Timestamp time, parse_timestamp(expiry.time));
+    return std::max<UnixMillis>(1, time.time_since_epoch().count() / 1000);
+  }
+  if (expiry.duration.empty()) return 0;
+  HELIUM_ASSIGN(const uint64_t seconds, parse_duration(expiry.duration));
+  return unix_millis() + 1000 * static_cast<UnixMillis>(std::min(seconds, kSecondsMax));
+}
+
+Status create_key_command(ApiKey key, const KeyExpiry& expiry) {
+  HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   if (!key.project.empty()) {
     HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, key.project));
     key.project = to_string(tenant->id);
   }
   HELIUM_ASSIGN(const std::string text, create_api_key(cluster, key));
+  log_key_command(cluster, "created", key);
   tell("Created API key {} for {}. It is shown this once:", key.id, api_url(cluster.config));
   say("{}", text);
   return {};
@@ -37,31 +70,40 @@ Status list_keys_command(bool as_json) {
   std::vector<std::vector<std::string>> rows;
   for (const ApiKey& key : keys) {
     rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all", key.project.empty() ? "all" : key.project,
-                    when(key.created_at), when(key.used_at)});
+                    when(key.created_at), when(key.used_at),
+                    key.has_expired(unix_millis()) ? "expired" : when(key.expires_at)});
     list.push_back({{"id", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
-                    {"created_at", when(key.created_at)}, {"last_used_at", when(key.used_at)}});
+                    {"created_at", when(key.created_at)}, {"last_used_at", when(key.used_at)},
+                    {"expires_at", when(key.expires_at)}, {"expired", key.has_expired(unix_millis())}});
   }
   if (as_json) say("{}", list.dump(2));
-  else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED"}, rows));
+  else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
   return {};
 }
 
 Status revoke_key_command(const std::string& id) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const ApiKey key, revoke_api_key(cluster, id));
+  log_key_command(cluster, "revoked", key);
   say("API key {} ('{}') opens nothing any more", key.id, key.name);
   return {};
 }
 
 void add_key_commands(CommandLine& line) {
   static ApiKey key;
+  static KeyExpiry expiry;
   static bool as_json = false;
   static std::string id;
   CLI::App& group = *add_group(line.app, "api-key", "keys for the API (docs/api.md)");
-  CLI::App* command = add_action(line, group, "create", "make a key, and print it once", [] { return create_key_command(key); });
+  CLI::App* command = add_action(line, group, "create", "make a key, and print it once",
+                                 [] { return create_key_command(key, expiry); });
   command->add_option("name", key.name, "whose it is, or what for")->required();
   command->add_flag("--read-only", key.is_read_only, "it changes nothing, and sees no password");
   not_empty(command->add_option("--project,--tenant-id", key.project, "it knows of this project alone"));
+  CLI::Option* duration = command->add_option("--expires-in", expiry.duration, "it stops working after this time, like 30d");
+  CLI::Option* time = command->add_option("--expires-at", expiry.time, "or at this time, like 2027-01-31T00:00:00Z");
+  not_empty(duration);
+  not_empty(time->excludes(duration));
   add_action(line, group, "list", "list keys", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "as JSON");
   add_action(line, group, "revoke", "end a key", [] { return revoke_key_command(id); })->add_option("id", id, "its id")->required();
 }

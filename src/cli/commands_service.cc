@@ -41,7 +41,7 @@ Status run_service() {
   if (!last && !std::ranges::all_of(storage_daemons(cluster), runs)) return last;  // one endpoint's failure is not the service's
   say("Helium runs");
   for (std::set<std::string> suspects;; last = restart_crashed(suspects)) {
-    if (!last) tell("warning: {}", last.error().message);
+    if (!last) tell("warning: {}", last.error().full_text());
     if (wait_for_stop(folder, last ? kLook : kAfterFailure) != 0) return stop_cluster(StopMode::kFast);
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }

@@ -124,7 +124,7 @@ void create_where_it_was_interrupted(Cluster& cluster, uint64_t old_id) {
   const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const SafekeeperConfig& each : safekeepers) {
     if (each.id == old_id || each.role != SafekeeperRole::kActive) continue;
-    if (const Status created = create_missed_timelines(cluster, each.id); !created) say("{}", created.error().message);
+    if (const Status created = create_missed_timelines(cluster, each.id); !created) say("{}", created.error().full_text());
   }
 }
 
@@ -162,7 +162,7 @@ Outcome replace_everywhere(Cluster& cluster, const SafekeeperReplaceOptions& opt
       if (const Status done = replace_at(cluster, options, tenant.id, timeline, name)) {
         ++outcome.changed;
       } else {
-        outcome.failed.push_back(fmt::format("{}: {}", name, done.error().message));
+        outcome.failed.push_back(fmt::format("{}: {}", name, done.error().full_text()));
         if (done.error().code != ErrorCode::kInvalid) outcome.is_refused = false;
       }
     }

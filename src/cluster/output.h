@@ -35,7 +35,7 @@ inline void keep_first(Status& first, Status next) {
   if (first) {
     first = std::move(next);
   } else {
-    say("{}", next.error().message);
+    say("{}", next.error().full_text());
   }
 }
 

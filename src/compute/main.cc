@@ -261,7 +261,7 @@ int main(int argc, char** argv) {
   const helium::Result<int> status =
       only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, credentials, takes_over, warmth);
   if (!status) {
-    std::fprintf(stderr, "compute_ctl: %s\n", status.error().message.c_str());
+    std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
     return helium::compute::kExitFailed;
   }
   return *status;

@@ -1,14 +1,26 @@
 #include "control/api_keys.h"
 
 #include "auth/random.h"
+#include "base/log.h"
 #include "base/sha256.h"
 #include "cluster/names.h"
 #include "control/documents.h"
-#include "control/refusals.h"
+#include "control/public_error.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ApiKey, name, is_read_only, project, created_at)
+void to_json(nlohmann::json& out, const ApiKey& key) {
+  out = {{"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
+  if (key.expires_at != 0) out["expires_at"] = key.expires_at;
+}
+
+void from_json(const nlohmann::json& in, ApiKey& key) {
+  in.at("name").get_to(key.name);
+  in.at("is_read_only").get_to(key.is_read_only);
+  in.at("project").get_to(key.project);
+  in.at("created_at").get_to(key.created_at);
+  key.expires_at = in.value("expires_at", UnixMillis{0});
+}
 
 namespace {
 
@@ -29,7 +41,8 @@ Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) 
 }  // namespace
 
 Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
-  HELIUM_TRY(check_label("key", key.name));
+  HELIUM_TRY(made_public(check_label("key", key.name)));
+  if (key.has_expired(unix_millis())) return fail(kBadRequest, "the key's expiry has passed: name a time in the future");
   HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
   if (all.size() >= kKeysMax) return fail(kNotAllowed, fmt::format("there are {} API keys: revoke some", all.size()));
   const std::string text = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
@@ -43,8 +56,8 @@ Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
 Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const std::string& address) {
   HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
-  if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000)  // on a full disk reading goes on
-    (void)cluster.state().put({{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});
+  if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
+    (void)cluster.state().put({{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});  // the disk may be full
   return key;
 }
 
@@ -65,7 +78,13 @@ Result<ApiKey> revoke_api_key(const Cluster& cluster, const std::string& id) {
     HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}}));
     return key;
   }
-  return fail(ErrorCode::kNotFound, fmt::format("no API key has the id '{}': 'helium api-key list' shows them", id));
+  return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows them"});
+}
+
+void log_key_event(std::string_view event, const ApiKey& key, const std::string& by, const std::string& from) {
+  log::info(fmt::format("an API key was {}", event),
+            {{"key", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
+             {"expires_at_ms", key.expires_at}, {"by", by}, {"from", from}});
 }
 
 }  // namespace helium::control

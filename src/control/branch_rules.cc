@@ -80,7 +80,7 @@ Status check_may_start(const TenantConfig& tenant, const TimelineConfig& timelin
   if (timeline.branch.is_snapshot()) return refuse_branch(timeline, "is a snapshot: make a branch of it");
   if (!timeline.branch.is_closed) return {};
   return fail(kLocked,
-              fmt::format("branch '{}' is being restored: try again when helium_control has done that", timeline.branch_name));
+              fmt::format("branch '{}' is being restored: try again when that has finished", timeline.branch_name));
 }
 
 Status check_unprotected(const TimelineConfig& timeline) {

@@ -5,6 +5,7 @@
 #include "control/catalog.h"
 #include "control/documents.h"
 #include "control/endpoint_start.h"
+#include "control/public_error.h"
 #include "control/turn.h"
 #include "control/usage.h"
 #include "storage_client/pageserver_call.h"
@@ -95,7 +96,7 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
   HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));  // it may have got other ports
-  return sync_catalog(cluster, running, change);
+  return made_public(sync_catalog(cluster, running, change));  // PostgreSQL's refusal is for the tenant
 }
 
 Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const Step& step) {

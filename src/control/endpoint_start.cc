@@ -225,7 +225,7 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
     }
     const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
-    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().message);
+    say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().full_text());
   }
 }
 
@@ -245,7 +245,7 @@ Status no_longer_want(const Cluster& cluster, const std::string& name) {
   Result<Endpoint> endpoint = load_endpoint(cluster, name);
   if (!endpoint || !endpoint->wanted) return {};
   endpoint->wanted = false;
-  if (Status stored = store_endpoint(cluster, *endpoint); !stored) say("{}", stored.error().message);
+  if (Status stored = store_endpoint(cluster, *endpoint); !stored) say("{}", stored.error().full_text());
   return {};
 }
 

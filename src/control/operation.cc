@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "control/branch_rules.h"
+#include "control/public_error.h"
 
 namespace helium::control {
 namespace {
@@ -66,7 +67,7 @@ Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& 
   for (const Operation& other : open) {
     if (other.tenant != wanted.tenant || (!excludes(wanted, other) && !excludes(other, wanted))) continue;
     return fail(kLocked, fmt::format("operation {} ({}) is not finished{}: try again when it is", other.id, other.action,
-                                     other.error.message.empty() ? "" : " (" + other.error.message + ")"));
+                                     other.error.message.empty() ? "" : " (" + public_text(other.error) + ")"));
   }
   return {};
 }

@@ -36,12 +36,16 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredOperation, id, action, tenant_id, branc
 std::string encode_operation(const Operation& operation) {
   nlohmann::json out = StoredOperation{operation, to_string(operation.tenant)};
   if (!operation.is_open()) out["ended_at"] = operation.updated_at;
+  if (!operation.error.detail.empty()) out["error.detail"] = operation.error.detail;
   return json_text(out);
 }
 
 Result<Operation> decode_operation(std::string_view text) {
   HELIUM_ASSIGN(StoredOperation stored, decode_document<StoredOperation>(kOperationKind, text));
   HELIUM_ASSIGN(stored.tenant, parse_tenant_id(stored.tenant_id));
+  const nlohmann::json fields = nlohmann::json::parse(text, nullptr, false);
+  if (const auto detail = fields.find("error.detail"); detail != fields.end() && detail->is_string())
+    detail->get_to(stored.error.detail);
   return Operation(std::move(stored));
 }
 
@@ -73,7 +77,7 @@ Result<std::vector<Operation>> open_operations(const Cluster& cluster, const Ten
 Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline) {
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
   Status free = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
-  if (!free) free.error().message += "; helium_control does it, which 'helium start' starts";
+  if (!free) free.error().detail = "helium_control does it, which 'helium start' starts";
   return free;
 }
 

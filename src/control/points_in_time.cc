@@ -4,6 +4,7 @@
 
 #include "control/effects.h"
 #include "control/endpoint_start.h"
+#include "control/public_error.h"
 #include "control/refusals.h"
 #include "control/turn.h"
 
@@ -64,7 +65,7 @@ Status register_point(Cluster& cluster, Endpoint endpoint) {
 }  // namespace
 
 Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
-  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
+  HELIUM_ASSIGN(const Endpoint endpoint, made_public(find_point(cluster, branch_id, moment)));
   const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
   if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
   HELIUM_TRY(register_point(cluster, endpoint));

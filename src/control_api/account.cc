@@ -26,6 +26,7 @@ json key_view(const Call& call, const ApiKey& key, const char* extra, json value
   json view{{"id", key.id}, {"name", key.name}, {"created_at", rfc3339(key.created_at)}, {"created_by", account_id(call)},
             {"last_used_from_addr", key.used_from}, {"read_only", key.is_read_only}};
   if (key.used_at != 0) view["last_used_at"] = rfc3339(key.used_at);
+  if (key.expires_at != 0) view["expires_at"] = rfc3339(key.expires_at);
   if (!key.project.empty()) view["project_id"] = key.project;
   view[extra] = std::move(value);
   return view;
@@ -44,11 +45,20 @@ json create_key(Call& call) {
     call.path["project"] = project.text();
     key.project = to_string(call.project().id);
   }
+  // Otherwise the holder of an expiring key could replace it with one that lasts.
+  key.expires_at = call.body["expires_at"].time(call.key.expires_at);
+  if (call.key.expires_at != 0 && key.expires_at > call.key.expires_at)
+    refuse(kForbidden, fmt::format("this API key expires at {}, and cannot create one that lasts longer", rfc3339(call.key.expires_at)));
   const std::string text = must(create_api_key(call.cluster, key));
+  log_key_event("created", key, fmt::format("key {}", call.key.id), call.request.peer);
   return key_view(call, key, "key", text);
 }
 
-json revoke_key(Call& call) { return key_view(call, must(revoke_api_key(call.cluster, call.path["key"])), "revoked", true); }
+json revoke_key(Call& call) {
+  const ApiKey key = must(revoke_api_key(call.cluster, call.path["key"]));
+  log_key_event("revoked", key, fmt::format("key {}", call.key.id), call.request.peer);
+  return key_view(call, key, "revoked", true);
+}
 
 }  // namespace
 

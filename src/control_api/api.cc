@@ -4,38 +4,45 @@
 
 #include "base/log.h"
 #include "control/effects.h"
+#include "control/log_limiter.h"
 #include "control/points_in_time.h"
 #include "control_api/call.h"
+#include "control_api/protection.h"
 
 namespace helium::control_api {
 namespace {
 
-int status_of(const Error& error) {
-  for (const ErrorCode own : {kNoKey, kForbidden, kNotKept, kNotAllowed, kLocked}) {
-    if (error.code == own) return static_cast<int>(own);
-  }
-  switch (error.code) {
-    case ErrorCode::kInvalid:
-    case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture: return 400;
-    case ErrorCode::kNotFound: return 404;
-    case ErrorCode::kExists: return 409;
-    default: return is_passing(error) ? 503 : 500;
-  }
+// Refusals are logged for the audit, and other errors if the log has more to say than the response.
+void log_failure(const Error& error, const RequestFacts& request) {
+  static LogLimiter refusals(60), failures(600);
+  const ErrorCode code = public_code(error);
+  const bool is_refusal = code == kNoKey || code == kForbidden;
+  if (!is_refusal && is_public(error) && error.detail.empty() && code != kServerError) return;
+  const std::string source = request.key_id != 0 ? std::to_string(request.key_id) : request.peer;
+  const std::optional<uint64_t> left_out = (is_refusal ? refusals : failures).admit(source);
+  if (!left_out) return;
+  log::write(code == kServerError ? log::Level::kError : log::Level::kInfo,
+             is_refusal ? "a request was refused" : "a request failed",
+             {{"request", request.id}, {"status", static_cast<int>(code)}, {"route", request.route},
+              {"project", request.project}, {"key", request.key_id}, {"from", request.peer}, {"error", error},
+              {"lines_left_out", *left_out}});
 }
 
-net::HttpResponse or_refusal(const std::function<net::HttpResponse()>& serve) {
+// `serve` adds what it learns about the request to its argument.
+net::HttpResponse or_refusal(const std::string& peer, const std::function<net::HttpResponse(RequestFacts&)>& serve) {
+  RequestFacts request{.id = uuid_of(hex(random_id_bytes())), .peer = peer};
   Error error;
   try {
-    return serve();
+    return serve(request);
   } catch (const Error& refusal) {
     error = refusal;
   } catch (const std::exception& surprise) {
     error.message = surprise.what();
   }
-  const std::string id = uuid_of(hex(random_id_bytes()));
-  if (status_of(error) == 500) log::error("a request failed", {{"request", id}, {"error", error}});
-  return {status_of(error), json_text({{"code", ""}, {"message", error.message}, {"request_id", id}})};
+  log_failure(error, request);
+  std::string message = public_text(error);
+  if (!is_public(error)) message += fmt::format(" (the server's log has the cause under request {})", request.id);
+  return {static_cast<int>(public_code(error)), json_text({{"code", ""}, {"message", message}, {"request_id", request.id}})};
 }
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
@@ -76,8 +83,8 @@ ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
   const std::string header = header_of(request, "authorization");
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
-  if (!header.empty()) refuse(kNoKey, "this API key is unknown, or was revoked: 'helium api-key create NAME' makes one");
-  refuse(kNoKey, "send 'Authorization: Bearer KEY' with a key of 'helium api-key create NAME'");
+  if (!header.empty()) refuse(kNoKey, "this API key is unknown, or was revoked: ask the owner of the server for a new one");
+  refuse(kNoKey, "send 'Authorization: Bearer KEY' with an API key");
 }
 
 void check_scope(const ApiKey& key, const Route& route) {
@@ -92,7 +99,7 @@ bool place_order(Call& call, const Route& route) {
     route.order(call);
     return true;
   } catch (const Error& error) {
-    if (route.method != "DELETE" || route.status != 200 || error.code != ErrorCode::kNotFound) throw;
+    if (route.method != "DELETE" || route.status != 200 || public_code(error) != kNoSuchObject) throw;
     call.project();
     return false;
   }
@@ -120,13 +127,20 @@ bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) 
 }  // namespace
 
 net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
-  return or_refusal([&]() -> net::HttpResponse {
+  return or_refusal(request.peer, [&](RequestFacts& facts) -> net::HttpResponse {
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const ApiKey key = key_of(*cluster, request);
+    facts.key_id = key.id;
+    if (key.has_expired(unix_millis())) refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
     const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);  // both are UTF-8 now
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);
+    facts.route = fmt::format("{} {}", route.method, route.pattern);
+    if (call.path.contains("project") && parse_tenant_id(call.path["project"])) facts.project = call.path["project"];
+    call.request = facts;
     check_scope(key, route);
+    call.check_rights = [&] { check_protected_target(call, route); };
+    call.check_rights();
     if (route.order != nullptr && !carry_out(call, route, request)) return {204, ""};
     const json answer = route.answer(call);
     return answer.is_null() ? net::HttpResponse{204, ""} : net::HttpResponse{route.status, json_text(answer)};
@@ -134,13 +148,14 @@ net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
 }
 
 net::HttpResponse serve_proxy(Engine& engine, const net::HttpRequest& request) {
-  return or_refusal([&]() -> net::HttpResponse {
+  return or_refusal("the proxy", [&](RequestFacts& facts) -> net::HttpResponse {
     if (request.method != "POST" || request.target.path != std::vector<std::string>{"wake"})
       refuse(ErrorCode::kNotFound, "only POST /wake");
     const json body = parse_body(request.body);
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const Input wanted(&body, "");
     const std::string id = wanted["id"].text();
+    facts.route = "wake " + id;
     const Moment moment{wanted["lsn"].text(), wanted["timestamp"].text()};
     if (id.starts_with("br-")) return {200, json_text({{"folder", must(wake_point_in_time(*cluster, id, moment))}})};
     const Endpoint endpoint = must(find_endpoint_by_id(*cluster, id));

@@ -1,6 +1,7 @@
 // Branches.
 #include "auth/base64.h"
 #include "control/effects.h"
+#include "control_api/protection.h"
 #include "control_api/views.h"
 #include "storage_client/branch_point.h"
 #include "storage_client/pageserver_call.h"
@@ -65,8 +66,8 @@ json get_branch(Call& call) {
 
 void read_branch_options(TenantConfig& tenant, TimelineConfig& timeline, const Input& wanted, Instant now) {
   const UnixMillis expires_at = wanted["expires_at"].is_null() ? 0 : wanted["expires_at"].time(timeline.branch.expires_at);
-  must(rename_branch(tenant, timeline, wanted["name"].text(timeline.branch_name)));
-  must(set_lifetime(tenant, timeline, wanted["protected"].flag(timeline.branch.is_protected), expires_at, now));
+  must(made_public(rename_branch(tenant, timeline, wanted["name"].text(timeline.branch_name))));
+  must(made_public(set_lifetime(tenant, timeline, wanted["protected"].flag(timeline.branch.is_protected), expires_at, now)));
   timeline.branch.updated_at = now.at;
 }
 
@@ -102,6 +103,7 @@ void update_branch(Call& call) {
 void make_default(Call& call) {
   call.submit([&](Operation& operation, Instant) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
+    require_owner_if_protected(call, default_branch(call.project()));  // its clients would be sent to another branch
     must(set_default_branch(call.project(), call.branch()));
   });
 }
@@ -140,7 +142,7 @@ void restore_branch(Call& call) {
   call.patience = std::chrono::seconds(8);  // who does not wait would write to what is about to be left behind
   call.submit([&](Operation& operation, Instant now) {
     const TimelineId target = call.branch().id;
-    must(order_restore(call.project(), operation, target, source.offshoot, call.body["preserve_under_name"].text(), now));
+    must(made_public(order_restore(call.project(), operation, target, source.offshoot, call.body["preserve_under_name"].text(), now)));
     admit_timeline(call, source, target);
   });
 }
@@ -152,15 +154,17 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
   if (lsn && lsn.text().empty()) lsn.reject("is empty");
   time.time();  // refuses what is no RFC 3339
   if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored: try again");
+  check_may_copy(call, ancestor, ancestor.start_lsn);  // before storage is asked anything about it
   Catalog catalog = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
   const ClusterConfig& config = call.cluster.config;
-  const BranchPoint point = must(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()}));
+  const BranchPoint point = must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));
   return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point.lsn, point.exact}}, std::move(catalog)};
 }
 
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced) {
   check_branch_quota(call);
   TenantConfig& tenant = call.project();
+  check_may_copy(call, *tenant.find_timeline(source.offshoot.ancestor), source.offshoot.creation.ancestor_lsn);
   const std::vector<Operation> open = must(open_operations(call.cluster, tenant.id));
   const bool may_differ =
       !source.offshoot.creation.exact || must(load_catalog(call.cluster, source.offshoot.ancestor)) != source.catalog ||

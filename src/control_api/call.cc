@@ -23,7 +23,8 @@ TimelineConfig& Call::branch(const std::string& id) {
 
 Endpoint Call::endpoint(const std::string& id) {
   const TenantId tenant = project().id;
-  Endpoint found = must(find_endpoint_by_id(cluster, id));
+  // An endpoint of another project gets the same response as one that does not exist.
+  Endpoint found = find_endpoint_by_id(cluster, id).value_or(Endpoint());
   if (found.tenant != tenant) refuse(ErrorCode::kNotFound, "endpoint not found");
   branch(found.branch_id);
   return found;
@@ -40,6 +41,7 @@ void Call::submit(const std::function<void(Operation&, Instant)>& order) {
   if (path.contains("project")) operation.tenant = project(true).id;
   operation.action = "apply_config";
   operation = must(engine.submit(cluster, operation, [&](Operation& fresh, Instant now) {
+    if (check_rights) check_rights();
     order(fresh, now);
     return Status();
   }));

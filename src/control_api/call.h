@@ -12,6 +12,14 @@
 
 namespace helium::control_api {
 
+// What the log says about a request. It has no text that the caller chose freely, so it cannot hold a secret.
+struct RequestFacts {
+  std::string id{};  // the `request_id` of an error response
+  std::string peer{};
+  int64_t key_id = 0;  // 0 if no known key was sent
+  std::string route{}, project{};
+};
+
 struct Call {
   Engine& engine;
   Cluster& cluster;  // loaded anew by submit() and before `answer`: no reference into it lasts beyond these
@@ -21,6 +29,9 @@ struct Call {
   Operation operation;
   Timeout patience = std::chrono::seconds(2);  // then it is answered as running
   std::string new_password;                    // of the role that this request makes or resets
+  RequestFacts request{};
+  // Refuses what the key may not do. submit() repeats it under the lock, because a branch may have become protected.
+  std::function<void()> check_rights{};
 
   // What the path names; kNotFound also for what is deleted, or not the key's.
   TenantConfig& project(bool even_deleted = false);
@@ -38,8 +49,9 @@ struct Call {
   void submit(const std::function<void(Operation&, Instant now)>& order);
 };
 
-// Beyond a key that may change things, which all but GET needs.
-enum class Needs { kNothing, kPasswords, kAllProjects };
+// Beyond a key that may change things, which all but GET needs. On a protected branch, changes and kPasswords also need
+// an owner key, except for kAnyWriter.
+enum class Needs { kNothing, kPasswords, kAllProjects, kAnyWriter };
 
 struct Route {
   std::string_view method;

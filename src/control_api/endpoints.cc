@@ -3,6 +3,7 @@
 #include "control/effects.h"
 #include "control/endpoint_start.h"
 #include "control/shared_memory_estimate.h"
+#include "control_api/protection.h"
 #include "control_api/views.h"
 #include "http/client.h"
 
@@ -21,7 +22,7 @@ void read_own_options(Call& call, const Input& wanted, Endpoint& endpoint) {
   const auto before = endpoint.settings;
   read_endpoint_options(wanted, wanted["settings"]["pg_settings"], endpoint);
   wanted["settings"]["preload_libraries"]["enabled_libraries"].unsupported();
-  if (wanted["name"]) must(check_label("endpoint", endpoint.service.label = wanted["name"].text()));
+  if (wanted["name"]) must(made_public(check_label("endpoint", endpoint.service.label = wanted["name"].text())));
   endpoint.service.is_disabled = wanted["disabled"].flag(endpoint.service.is_disabled);
   endpoint.service.updated_at = unix_millis();
   if (endpoint.settings != before) try_settings(call, endpoint);
@@ -31,6 +32,7 @@ void create_endpoint(Call& call) {
   call.submit([&](Operation& operation, Instant) {
     const Input wanted = call.body["endpoint"];
     const TimelineConfig& timeline = call.branch(wanted["branch_id"].required().text());
+    require_owner_if_protected(call, timeline);
     operation.action = "create_compute";
     operation.shares = {operation.branch_id = timeline.branch.id};
     order_endpoint(call, operation, timeline, wanted);
@@ -111,7 +113,7 @@ void try_settings(const Call& call, Endpoint endpoint) {
                                 "shared_buffers, max_connections or the locks per transaction");
   }
   std::tie(endpoint.pg_port, endpoint.http_port) = must(choose_endpoint_ports(call.cluster));
-  must(try_endpoint(call.cluster, endpoint));
+  must(made_public(try_endpoint(call.cluster, endpoint)));
 }
 
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint) {
@@ -123,7 +125,7 @@ void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoi
   if (!pg_settings) return;
   std::erase_if(endpoint.settings, [](const auto& each) { return is_api_setting(each.first); });
   for (const auto& [name, value] : pg_settings.texts()) {
-    if (!is_api_setting(name)) pg_settings[name].reject("is for the cluster's owner to set, with 'helium endpoint set'");
+    if (!is_api_setting(name)) pg_settings[name].reject("can only be set by the owner of the server");
     if (!check_label("", value)) pg_settings[name].reject("must be one short line");
     endpoint.settings[name] = value;
   }
@@ -161,7 +163,8 @@ Routes endpoint_routes() {
       {"GET", "P/endpoints/:endpoint", get_endpoint},
       {"PATCH", "P/endpoints/:endpoint", changed_endpoint_answer, update_endpoint},
       {"DELETE", "P/endpoints/:endpoint", changed_endpoint_answer, delete_endpoint},
-      {"POST", "P/endpoints/:endpoint/start", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, false, true); }},
+      {"POST", "P/endpoints/:endpoint/start", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, false, true); },
+       200, Needs::kAnyWriter},
       {"POST", "P/endpoints/:endpoint/suspend", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, true, false); }},
       {"POST", "P/endpoints/:endpoint/restart", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, true, true); }},
   };

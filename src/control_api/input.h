@@ -4,15 +4,19 @@
 #pragma once
 
 #include "control/documents.h"
-#include "control/refusals.h"
+#include "control/public_error.h"
 
 namespace helium::control_api {
 
 using namespace control;
 using nlohmann::json;
 
-[[noreturn]] inline void refuse(ErrorCode code, std::string message) { throw Error{code, std::move(message)}; }
+// The caller reads `message`, so it must not quote an error of a lower layer. That belongs in `detail`, which is logged.
+[[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string detail = "") {
+  throw Error{public_code({code, "", ""}), std::move(message), std::move(detail)};
+}
 
+// Throws the error as it is. The caller of the API gets a fixed text for it unless it is public (public_error.h).
 template <typename T>
 T must(Result<T> result) {
   if (!result) throw std::move(result).error();

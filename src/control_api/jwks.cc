@@ -1,6 +1,7 @@
 // The JWKS that a project trusts: a list, for whoever checks tokens in front of its databases. Helium itself fetches none of them.
 #include <regex>
 
+#include "control_api/protection.h"
 #include "control_api/views.h"
 
 namespace helium::control_api {
@@ -33,6 +34,13 @@ json jwks_of(Call& call, const std::string& id) {
   return json::parse(found->body);
 }
 
+// A JWKS without a branch counts for all branches.
+void check_jwks_rights(Call& call, const json& view) {
+  for (const TimelineConfig& each : call.project().timelines) {
+    if (view.value("branch_id", each.branch.id) == each.branch.id) require_owner_if_protected(call, each);
+  }
+}
+
 json list_jwks(Call& call) {
   json views = json::array();
   for (const Document& each : must(call.cluster.state().list(kJwksKind, to_string(call.project().id))))
@@ -53,6 +61,7 @@ void add_jwks(Call& call) {
               {"updated_at", rfc3339(now.at)}};
     if (const Input branch = call.body["branch_id"]) view["branch_id"] = call.branch(branch.text()).branch.id;
     if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
+    check_jwks_rights(call, view);
     call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), json_text(view)});
   });
 }
@@ -61,6 +70,7 @@ json added_jwks_answer(Call& call) { return with_operation(call, "jwks", jwks_of
 
 json delete_jwks(Call& call) {
   json view = jwks_of(call, call.path["jwks"]);
+  check_jwks_rights(call, view);
   must(call.cluster.state().put({{kJwksKind, call.path["jwks"]}}));
   return view;
 }

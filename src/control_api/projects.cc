@@ -1,6 +1,7 @@
 // Projects and their operations.
 #include "cluster/names.h"
 #include "control/effects.h"
+#include "control_api/protection.h"
 #include "control_api/views.h"
 #include "io/pg_distribution.h"
 #include "storage_client/pageserver_call.h"
@@ -27,6 +28,7 @@ void read_project_settings(const Input& wanted, json& settings) {
   for (const char* name : {"active_time_seconds", "compute_time_seconds", "logical_size_bytes"}) {
     if (const Input limit = wanted["quota"][name]) settings["quota"][name] = limit.integer(0, kLargest, 0);
   }
+  if (const Input copies = wanted[kCopySetting]) settings[kCopySetting] = copies.flag();
   json& allowed = settings.emplace("allowed_ips", json{{"ips", json::array()}, {"protected_branches_only", false}}).first.value();
   if (const Input only = wanted["allowed_ips"]["protected_branches_only"]) allowed["protected_branches_only"] = only.flag();
   if (const Input ips = wanted["allowed_ips"]["ips"]) {
@@ -37,7 +39,7 @@ void read_project_settings(const Input& wanted, json& settings) {
 
 void change_project(const Call& call, TenantConfig& tenant, Operation& operation, const Input& wanted) {
   Project& project = tenant.project;
-  if (wanted["name"]) must(check_label("project", project.name = wanted["name"].text()));
+  if (wanted["name"]) must(made_public(check_label("project", project.name = wanted["name"].text())));
   json stored = stored_settings(project);
   read_project_settings(wanted["settings"], stored["settings"]);
   json& defaults = stored["default_endpoint_settings"];
@@ -122,7 +124,7 @@ void create_project(Call& call) {
     TimelineConfig& root = tenant.timelines.emplace_back(
         TimelineConfig{.id = random_id<TimelineId>(), .pg_version = version, .creation = Creation()});
     operation.branch_id = root.branch_name = root.branch.id = readable_id("br", to_string(root.id));
-    must(rename_branch(tenant, root, wanted["branch"]["name"].text("main")));
+    must(made_public(rename_branch(tenant, root, wanted["branch"]["name"].text("main"))));
     operation.action = "create_timeline";
     operation.holds = {to_string(tenant.id)};
     operation.steps = {{StepKind::kCreateTimeline, root.id}};
@@ -185,7 +187,8 @@ json list_operations(Call& call) {
 
 json get_operation(Call& call) {
   const TenantId tenant = call.project(true).id;
-  const Operation operation = must(load_operation(call.cluster, call.path["operation"]));
+  const Result<Operation> found = load_operation(call.cluster, call.path["operation"]);
+  const Operation operation = !found && found.error().code == ErrorCode::kNotFound ? Operation() : must(found);
   if (operation.tenant != tenant) refuse(ErrorCode::kNotFound, "operation not found");
   return {{"operation", operation_view(operation)}};
 }

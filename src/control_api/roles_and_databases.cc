@@ -2,6 +2,7 @@
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control/points_in_time.h"
+#include "control_api/protection.h"
 #include "control_api/views.h"
 #include "io/pg_distribution.h"
 #include "wire/proxy_link.h"
@@ -149,6 +150,7 @@ json connection_uri(Call& call) {
                                   : call.primary_of(branch ? call.branch(branch.text()) : default_branch(call.project()));
   if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("is of another branch");
   call.path["branch"] = endpoint.branch_id;
+  require_owner_if_protected(call, call.branch());
   const Catalog catalog = current_catalog(call);
   if (database != "postgres") entry_of(catalog.databases, database);
   const Role found = entry_of(catalog.roles, role);
@@ -199,7 +201,7 @@ json dump_schema(Call& call) {
 
 std::string read_role_name(const Input& input, const std::string& otherwise) {
   const std::string name = input.text(otherwise);
-  must(check_label("role", name, kNameLengthMax));
+  must(made_public(check_label("role", name, kNameLengthMax)));
   if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
     input.reject("is reserved: choose another");
   return name;
@@ -207,7 +209,7 @@ std::string read_role_name(const Input& input, const std::string& otherwise) {
 
 std::string read_database_name(const Input& input, const std::string& otherwise) {
   const std::string name = input.text(otherwise);
-  must(check_label("database", name, kNameLengthMax));
+  must(made_public(check_label("database", name, kNameLengthMax)));
   if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved: choose another");
   return name;
 }

@@ -109,7 +109,7 @@ Status Scheduler::tick() {
       Call call{engine_, *cluster, {}, {{"project", each.owner}, {"branch", each.id}}, {nullptr, ""}, {nullptr, ""}};
       take_if_due(call);
     } catch (const Error& error) {
-      complain(error.message);
+      complain(error.full_text());
     } catch (const std::exception& surprise) {
       complain(surprise.what());
     }

@@ -1,6 +1,7 @@
 // Snapshots: branches that are not listed, and get no endpoint. To restore one is to branch from it; to finalize that, to swap
 // the new branch with the one that it is meant to replace.
 #include "cluster/names.h"
+#include "control_api/protection.h"
 #include "control_api/views.h"
 
 namespace helium::control_api {
@@ -32,9 +33,9 @@ json list_snapshots(Call& call) {
 
 void read_snapshot_options(Call& call, TimelineConfig& timeline, const Input& wanted, Instant now) {
   Branch& branch = timeline.branch;
-  must(check_label("snapshot", branch.label = wanted["name"].text(branch.label.empty() ? branch.id : branch.label)));
-  must(set_lifetime(call.project(), timeline, false,
-                    wanted["expires_at"].is_null() ? 0 : wanted["expires_at"].time(branch.expires_at), now));
+  must(made_public(check_label("snapshot", branch.label = wanted["name"].text(branch.label.empty() ? branch.id : branch.label))));
+  must(made_public(set_lifetime(call.project(), timeline, false,
+                    wanted["expires_at"].is_null() ? 0 : wanted["expires_at"].time(branch.expires_at), now)));
 }
 
 void create_snapshot(Call& call) {
@@ -69,7 +70,8 @@ void restore_snapshot(Call& call) {
   call.submit([&](Operation& operation, Instant now) {
     if (call.body["finalize_restore"].flag()) {
       const TimelineConfig target = call.branch(target_id);
-      must(order_restore(call.project(), operation, target.id, source.offshoot, name_for_the_old(target, now), now));
+      require_owner_if_protected(call, target);
+      must(made_public(order_restore(call.project(), operation, target.id, source.offshoot, name_for_the_old(target, now), now)));
       admit_timeline(call, source, target.id);
       return;
     }
@@ -77,7 +79,7 @@ void restore_snapshot(Call& call) {
     must(order_branch(call.project(), operation, source.offshoot));
     TimelineConfig& timeline = admit_timeline(call, source);
     timeline.branch.meant_to_replace = target_id;
-    must(rename_branch(call.project(), timeline, name.text(timeline.branch_name)));
+    must(made_public(rename_branch(call.project(), timeline, name.text(timeline.branch_name))));
     order_endpoint(call, operation, timeline, none);
   });
 }
@@ -88,8 +90,9 @@ void finalize_restore(Call& call) {
     if (restored.branch.meant_to_replace.empty())
       refuse(kNotAllowed, "this branch is no restored snapshot, or is finalized already");
     const TimelineConfig& target = call.branch(std::exchange(restored.branch.meant_to_replace, ""));
+    require_owner_if_protected(call, target);
     must(order_swap(operation, target, restored));
-    must(rename_branch(call.project(), restored, call.body["name"].text(name_for_the_old(target, now))));
+    must(made_public(rename_branch(call.project(), restored, call.body["name"].text(name_for_the_old(target, now)))));
     restored.branch.expires_at = 0;
     must(inherit_catalog(call.cluster, call.project(), restored, must(load_catalog(call.cluster, restored.id)), false, target.id));
   });
@@ -112,10 +115,10 @@ TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& s
 Routes snapshot_routes() {
   return {
       {"GET", "P/snapshots", list_snapshots},
-      {"POST", "B/snapshot", changed_snapshot_answer, create_snapshot},
+      {"POST", "B/snapshot", changed_snapshot_answer, create_snapshot, 200, Needs::kAnyWriter},
       {"PATCH", "P/snapshots/:snapshot", changed_snapshot_answer, update_snapshot},
       {"DELETE", "P/snapshots/:snapshot", operations_answer, delete_snapshot, 202},
-      {"POST", "P/snapshots/:snapshot/restore", new_branch_answer, restore_snapshot},
+      {"POST", "P/snapshots/:snapshot/restore", new_branch_answer, restore_snapshot, 200, Needs::kAnyWriter},
       {"POST", "B/finalize_restore", operations_answer, finalize_restore},
   };
 }

@@ -1,7 +1,10 @@
 #include "control_api/views.h"
 
+#include "base/log.h"
 #include "cluster/front.h"
+#include "control/log_limiter.h"
 #include "control/sealing.h"
+#include "control_api/protection.h"
 #include "net/target.h"
 
 namespace helium::control_api {
@@ -28,6 +31,17 @@ json recovery_view(const Call& call, Instant deleted) {
 
 // Clients make connection strings of a host alone, so it brings its port.
 std::string port_suffix(const ProxyConfig& proxy) { return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port); }
+
+// Each role has its own allowance, so that a flood of requests for one password cannot hide the reveal of another.
+void log_password_reveal(Call& call, const std::string& role) {
+  static LogLimiter reveals(60);
+  const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;
+  const std::optional<uint64_t> left_out = reveals.admit(fmt::format("{} {} {}", call.key.id, branch, role));
+  if (!left_out) return;
+  log::info("a password was revealed", {{"request", call.request.id}, {"route", call.request.route},
+                                        {"project", call.project().id}, {"branch", branch}, {"role", role},
+                                        {"key", call.key.id}, {"from", call.request.peer}, {"lines_left_out", *left_out}});
+}
 
 }  // namespace
 
@@ -141,7 +155,7 @@ json operation_view(const Operation& operation) {
   add_times(view, operation.created_at, operation.updated_at);
   if (!operation.branch_id.empty()) view["branch_id"] = operation.branch_id;
   if (!operation.endpoint_id.empty()) view["endpoint_id"] = operation.endpoint_id;
-  if (!operation.error.message.empty()) view["error"] = operation.error.message;
+  if (!operation.error.message.empty()) view["error"] = public_text(operation.error);
   return view;
 }
 
@@ -181,10 +195,15 @@ std::vector<Endpoint> ordered_endpoints(const Call& call) {
 }
 
 Result<std::string> password_of(Call& call, const std::string& name, const Role& role) {
-  if (!call.new_password.empty()) return call.new_password;
-  if (role.sealed_password.empty())
+  if (call.new_password.empty() && role.sealed_password.empty())
     return fail(kNotKept, fmt::format("the password of role '{}' is not stored: reset it to get one", name));
-  return unseal_password(call.cluster, call.project().id, name, role.sealed_password);
+  std::string password = call.new_password;
+  if (password.empty()) {
+    HELIUM_ASSIGN(password, unseal_password(call.cluster, call.project().id, name, role.sealed_password));
+    HELIUM_TRY(check_password_not_protected(call, name, password));
+  }
+  log_password_reveal(call, name);
+  return password;
 }
 
 json connection_view(const Call& call, const Endpoint& endpoint, const std::string& role, const std::string& password,

@@ -86,12 +86,12 @@ Status export_to(const std::vector<std::string>& words) {
 int run(const std::vector<std::string>& words) {
   if (words.size() == 5 && words[0] == "stage") {
     const Status done = stage(words[1] == "server", words[2], words[3], words[4]);
-    if (!done) fmt::print("{}", done.error().message);
+    if (!done) fmt::print("{}", done.error().full_text());
     return done ? 0 : 1;
   }
   if (words.size() == 10 && words[0] == "export") {
     const Status done = export_to(words);
-    if (!done) fmt::print(stderr, "error: {}\n", done.error().message);
+    if (!done) fmt::print(stderr, "error: {}\n", done.error().full_text());
     return done ? 0 : 1;
   }
   fmt::print(stderr, "error: this program is run by 'helium timeline import' and 'helium timeline export'\n");

@@ -1,0 +1,45 @@
+// Limits how many lines a source may write to the log per minute, so that a flood cannot push other lines out of it.
+//
+// Memory is bounded: when there are too many sources, new ones share one allowance. Safe from any thread.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+
+namespace helium::control {
+
+class LogLimiter {
+ public:
+  using Clock = std::chrono::steady_clock;
+  static constexpr size_t kSourcesMax = 256;
+
+  explicit LogLimiter(uint64_t lines_per_minute) : lines_per_minute_(lines_per_minute) {}
+
+  // Returns nothing if the line must be left out. Otherwise returns how many lines were left out since the last one that
+  // was admitted, of all sources together.
+  std::optional<uint64_t> admit(const std::string& source, Clock::time_point now = Clock::now()) {
+    const std::lock_guard lock(mutex_);
+    if (now - minute_start_ >= std::chrono::minutes(1)) {
+      minute_start_ = now;
+      lines_.clear();
+    }
+    uint64_t& lines = lines_[lines_.size() < kSourcesMax || lines_.contains(source) ? source : ""];
+    if (++lines <= lines_per_minute_) return std::exchange(left_out_, 0);
+    ++left_out_;
+    return std::nullopt;
+  }
+
+ private:
+  const uint64_t lines_per_minute_;
+  std::mutex mutex_;
+  Clock::time_point minute_start_{};
+  std::map<std::string, uint64_t> lines_;
+  uint64_t left_out_ = 0;
+};
+
+}  // namespace helium::control
