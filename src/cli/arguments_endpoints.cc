@@ -10,6 +10,10 @@ void add_cache_size(CLI::App* command, std::string& size) {
                       "disk for its cache of pages, like 1GB; 'auto' (the default): a quarter of what is free");
 }
 
+void add_temp_limit(CLI::App* command, std::string& size) {
+  command->add_option("--temp-limit", size, "disk for all its temporary files, like 1GB; 'auto' (the default): as set by 'init'");
+}
+
 void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
   command
       ->add_option("--backpressure", limits,
@@ -43,6 +47,7 @@ void add_endpoint_commands(CommandLine& line) {
       ->allow_extra_args(false);
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
+  add_temp_limit(command, create.temp_limit);
   command->callback([&line] { line.action = [] { return on_the_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
@@ -54,6 +59,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("--http-port", set.http_port, "port for status and metrics")->check(CLI::Range(1, 65535).description("PORT"));
   add_backpressure(command, set.backpressure);
   add_cache_size(command, set.cache_size);
+  add_temp_limit(command, set.temp_limit);
   command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
 
   static bool all = false;

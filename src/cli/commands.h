@@ -110,6 +110,7 @@ struct EndpointCreateOptions {
   std::vector<std::string> settings;  // "name=value"
   std::vector<std::string> backpressure;  // "received=64MB:512MB"
   std::string cache_size;                 // "1GB", "auto"
+  std::string temp_limit{};               // the same
 };
 Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options);
 struct EndpointSetOptions {
@@ -118,6 +119,7 @@ struct EndpointSetOptions {
   std::vector<std::string> unset;     // names
   std::vector<std::string> backpressure;
   std::string cache_size;
+  std::string temp_limit{};
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
 };

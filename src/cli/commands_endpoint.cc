@@ -42,13 +42,14 @@ Status add_settings(Endpoint& endpoint, const std::vector<std::string>& texts) {
   return {};
 }
 
-Status set_cache_size(Endpoint& endpoint, const std::string& text) {
+// An empty text changes nothing, and "auto" is stored as 0.
+Status set_disk_size(std::string_view option, const std::string& text, uint64_t& stored_bytes) {
   constexpr uint64_t kLeast = 4 << 20;
   if (text.empty()) return {};
   const Result<uint64_t> bytes = text == "auto" ? 0 : parse_size(text);
   if (text != "auto" && (!bytes || *bytes < kLeast || *bytes > INT64_MAX))
-    return fail(ErrorCode::kInvalid, fmt::format("--cache-size {}: give a size of 4MB or more, like 1GB, or 'auto'", text));
-  endpoint.cache_bytes = *bytes;
+    return fail(ErrorCode::kInvalid, fmt::format("{} {}: give a size of 4MB or more, like 1GB, or 'auto'", option, text));
+  stored_bytes = *bytes;
   return {};
 }
 
@@ -110,7 +111,8 @@ Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(choose_mode(cluster, options, *timeline, endpoint));
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
-  HELIUM_TRY(set_cache_size(endpoint, options.cache_size));
+  HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
+  HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
   endpoint.ports_are_chosen = options.pg_port || options.http_port;
   if (options.pg_port && options.http_port) {
     endpoint.pg_port = *options.pg_port;
@@ -136,9 +138,10 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_ASSIGN(const Endpoint before, load_endpoint(cluster, options.name));
   Endpoint endpoint = before;
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
-      !options.pg_port && !options.http_port) {
+      options.temp_limit.empty() && !options.pg_port && !options.http_port) {
     return fail(ErrorCode::kInvalid,
-                "nothing to change: pass -c name=value, --unset name, --cache-size, --backpressure, --pg-port or --http-port");
+                "nothing to change: pass -c name=value, --unset name, --cache-size, --temp-limit, --backpressure, "
+                "--pg-port or --http-port");
   }
   for (const std::string& name : options.unset) {
     if (endpoint.settings.erase(name) == 0) {
@@ -149,7 +152,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
   }
   HELIUM_TRY(add_settings(endpoint, options.settings));
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
-  HELIUM_TRY(set_cache_size(endpoint, options.cache_size));
+  HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
+  HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
   endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
   endpoint.http_port = options.http_port.value_or(endpoint.http_port);
   endpoint.ports_are_chosen |= options.pg_port || options.http_port;

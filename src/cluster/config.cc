@@ -155,6 +155,8 @@ ClusterConfig decode_or_throw(const json& in) {
   }
   if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
+  if (in.contains("disk_reserve_bytes")) config.disk_reserve_bytes = in["disk_reserve_bytes"].get<uint64_t>();
+  if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
   config.control = in.value("control", config.control);
   config.proxy = in.value("proxy", config.proxy);
   if (in.contains("default_tenant_id")) {
@@ -354,6 +356,8 @@ std::string encode_config(const ClusterConfig& config) {
   }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
+  if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
+  if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 

@@ -158,6 +158,8 @@ struct ClusterConfig {
   std::string object_store;        // a folder or s3://BUCKET/PREFIX; empty: object_store in the cluster's folder; "none": none
   S3Access s3;
   std::optional<uint64_t> keep_wal_mb, evict_idle_after;  // for the safekeepers; unset: what they do by themselves
+  std::optional<uint64_t> disk_reserve_bytes;  // see disk_reserve.h; unset: by the size of the disk
+  std::optional<uint64_t> temp_limit_bytes;    // for endpoints without a limit of their own; unset: by the disk
   ControlConfig control;
   ProxyConfig proxy;
   std::optional<TenantId> default_tenant;

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "cluster/disk_reserve.h"
 #include "cluster/keys.h"
 #include "cluster/names.h"
 #include "cluster/output.h"
@@ -158,6 +159,7 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   if (!pageserver.disk_budget.empty()) daemon.arguments.push_back("--disk-budget=" + pageserver.disk_budget);
   if (!pageserver.memory_budget.empty()) daemon.arguments.push_back("--memory-budget=" + pageserver.memory_budget);
   if (!pageserver.job_budget.empty()) daemon.arguments.push_back("--job-budget=" + pageserver.job_budget);
+  daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.folder) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
   daemon.status = http;
   daemon.remedy = fmt::format("stop that program, or change the pageserver's port in '{}/config.json'", cluster.shown());

@@ -36,6 +36,13 @@ struct Warmth {
   bool keeps = true;         // the cache at a clean stop, and the list of hot blocks
 };
 
+// These come from the agent's command line. See vfs::CacheOptions.
+struct DiskLimits {
+  uint64_t temporary_limit_bytes = 0;
+  uint64_t disk_reserve_bytes = 0;
+  friend bool operator==(const DiskLimits&, const DiskLimits&) = default;
+};
+
 struct EndpointSpec {
   ClusterIdentity cluster;  // whose storage it is; unknown in files of an earlier release
   std::string name;
@@ -52,6 +59,7 @@ struct EndpointSpec {
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
   Warmth warmth;
+  DiskLimits disk_limits{};
   double suspend_timeout_seconds = 0;  // it sleeps when it was idle for so long; 0: never
   bool trusts_proxy = false;           // of a point in time: its own passwords are those of the past, and do not count
   std::vector<SafekeeperAddress> safekeepers;

@@ -172,7 +172,8 @@ void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
-Result<int> run(const std::string& endpoint_dir, const std::string& credentials, bool takes_over, Warmth warmth) {
+Result<int> run(const std::string& endpoint_dir, const std::string& credentials, bool takes_over, Warmth warmth,
+                DiskLimits disk_limits) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd leash;
@@ -186,6 +187,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
   spec.warmth = warmth;
+  spec.disk_limits = disk_limits;
   set_own_cluster(spec.cluster);
   HELIUM_ASSIGN(const Fd lock, lock_folder());
   ::unlink(kFencedFile);
@@ -247,6 +249,9 @@ int main(int argc, char** argv) {
   helium::compute::Warmth warmth;
   app.add_flag("--cold", warmth.starts_cold, "drop what the last stop has kept, and prewarm only if asked");
   app.add_flag("--prewarm", warmth.prewarms, "fetch the timeline's hot blocks in the background");
+  helium::compute::DiskLimits disk_limits;
+  app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes, "for all temporary files together; 0: by the disk");
+  app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes, "the cache and temporary files leave this much free");
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");
@@ -259,7 +264,8 @@ int main(int argc, char** argv) {
     warmth.keeps = false;
   }
   const helium::Result<int> status =
-      only_check ? helium::compute::check_spec() : helium::compute::run(endpoint_dir, credentials, takes_over, warmth);
+      only_check ? helium::compute::check_spec()
+                 : helium::compute::run(endpoint_dir, credentials, takes_over, warmth, disk_limits);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
     return helium::compute::kExitFailed;

@@ -41,6 +41,8 @@ Status Services::make_cache() {
   options.cache_dir = kCache;
   options.arena_bytes = arena_bytes();
   options.budget_bytes = spec_.cache_bytes;
+  options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
+  options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
   if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.patience = std::chrono::hours(1);  // for tests on a slow machine
   if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_leaving_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));

@@ -13,6 +13,7 @@
 #include <thread>
 #include <tuple>
 
+#include "cluster/disk_reserve.h"
 #include "cluster/failpoint.h"
 #include "cluster/names.h"
 #include "cluster/notice.h"
@@ -170,6 +171,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
   out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
+  if (endpoint.temp_limit_bytes != 0) out["temp_limit_bytes"] = endpoint.temp_limit_bytes;
   if (endpoint.is_for_proxy) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
   if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
   if (endpoint.service != Service()) out["service"] = endpoint.service;
@@ -200,6 +202,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
     endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
     endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
+    endpoint.temp_limit_bytes = in.value("temp_limit_bytes", uint64_t{0});
     endpoint.branch_id = in.value("branch_id", "");
     endpoint.is_for_proxy = in.value("trusts_proxy", false);
     endpoint.service = in.value("service", Service());
@@ -509,6 +512,9 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   forget_roles_of_rivals(cluster, endpoint);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
+  const uint64_t temp_limit = endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
+  argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
+  argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.folder)));
   HELIUM_TRY(admit_compute(cluster, endpoint, argv));
   Fd leash_end;
   if (takes_over) {

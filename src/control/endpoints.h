@@ -55,6 +55,7 @@ struct Endpoint {
       branch_id{};  // which it follows from timeline to timeline; registrations of an earlier release go by the branch's name
   Service service{};
   bool is_for_proxy = false;  // see points_in_time.h
+  uint64_t temp_limit_bytes = 0;  // of all its temporary files; 0: the cluster's setting
   // For the API and the proxy. One that the API made has it as its name.
   std::string id() const { return service.created_at != 0 ? name : readable_id("ep", to_string(tenant) + name); }
   void put_on(const TimelineConfig& branch) {

@@ -25,6 +25,7 @@
 #include "pageserver/api.h"
 #include "pageserver/imports.h"
 #include "pageserver/page_service_server.h"
+#include "pageserver/reserving_disk.h"
 #include "pageserver/scraped_metrics.h"
 #include "pageserver/verification.h"
 #include "store/directory_store.h"
@@ -49,6 +50,7 @@ struct Arguments {
   int background_nice = layer::default_background_nice();
   StoreLocation object_store;
   std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
+  uint64_t disk_reserve_bytes = 0;
   std::string fsck_tenant;
   ClusterIdentity cluster;
   std::string credentials;
@@ -103,6 +105,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
   HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
   if (job_bytes > 0) options.store.job_pace = std::make_shared<layer::Pace>(job_bytes);
+  if (arguments.disk_reserve_bytes > 0) options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
   if (!arguments.disk_budget.empty()) {
     HELIUM_ASSIGN(const uint64_t bytes, parse_size(arguments.disk_budget));
     options.store.budget = std::make_shared<layer::DiskBudget>(bytes);
@@ -196,6 +199,7 @@ int main(int argc, char** argv) {
   add_s3_options(app, arguments.object_store.s3);
   app.add_option("--disk-budget", arguments.disk_budget, "how much of the layers stays in --datadir, like 100GB; without it, all")
       ->needs(store);
+  app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes, "layer files leave this much of the disk free");
   app.add_option("--memory-budget", arguments.memory_budget, "for WAL that is not in layer files yet, of all timelines")
       ->capture_default_str();
   app.add_option("--job-budget", arguments.job_budget, "what compaction writes a second, before compression; 0: no limit")

@@ -57,6 +57,7 @@ enum class MailKind : uint32_t {
   kFetch = 2,    // entry: a file; make the packed BlockRange `blkno` present, its first block at least; EAGAIN: ask again
   kList = 3,     // entry: a database; make all of its relations known
   kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
+  kTemporary = 5,  // let a temporary file grow by `blkno` blocks (temporary_files.h); EAGAIN: soon
   kWalToRead = 8,     // segment `blkno` of WAL: wal_request.h
   kWalToArchive = 9,
   kSlot = 16,    // free a slot for the Need `blkno`; EAGAIN: soon
@@ -232,6 +233,8 @@ struct ArenaHeader {
   std::atomic<uint32_t> auxiliary_ready;  // not zero: the key is there
 
   alignas(64) OutboxWords outbox;
+
+  alignas(64) std::atomic<int64_t> temporary_credit;  // bytes that may be written to temporary files without asking
 };
 inline constexpr uint64_t kHeaderBytes = 4096;
 static_assert(sizeof(ArenaHeader) <= kHeaderBytes);

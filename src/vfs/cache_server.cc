@@ -231,14 +231,17 @@ class Server final : public CacheServer {
   Residues residues_;
   KeptCache kept_{arena_.block_slots()};
   Evictor evictor_{arena_, blocks_, residues_, kept_};
-  DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, blocks_, evictor_};
+  DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, options_.disk_reserve_bytes, blocks_, evictor_};
+  TemporaryFiles temporary_{arena_, room_, options_.temporary_limit_bytes,
+                            {options_.pgdata_dir + "/base", options_.pgdata_dir + "/pg_replslot",
+                             options_.pgdata_dir + "/pg_notify", options_.cache_dir + "/pg_tblspc"}};
   Outbox outbox_{arena_.header(), cache_dir_.get()};
   PageCarrier carrier_{arena_, blocks_, evictor_, room_, outbox_, options_.stress != nullptr};
   CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_, kept_};
   Prewarmer prewarmer_{arena_, files_, inspector_, blocks_, evictor_, room_};
   CacheStress stress_{arena_, blocks_, evictor_, options_.stress};
   CacheKeeper keeper_{arena_, blocks_, residues_, evictor_, room_, keeper_options()};
-  RequestServer requests_{arena_, files_, room_, options_.workers};
+  RequestServer requests_{arena_, files_, room_, temporary_, options_.workers};
 };
 
 }  // namespace

@@ -56,6 +56,8 @@ struct CacheOptions {
   uint32_t wal_segment_bytes = 16u << 20;
   uint64_t wal_reserve_bytes = kWalReserveBytes;  // room on disk that is kept for WAL
   uint64_t budget_bytes = 0;                    // of blocks on the disk; 0: a quarter of what is free
+  uint64_t temporary_limit_bytes = 0;           // of all temporary files together; 0: the default (temporary_files.h)
+  uint64_t disk_reserve_bytes = 0;              // the cache and temporary files leave this much of the disk free
   std::chrono::milliseconds patience{10'000};   // so long writers wait for storage to have what fills the cache; then it grows
   uint32_t packing_moves_max = 32768;           // so many blocks keep() may move into gaps
   ComparePages stress;                          // if set: cache_stress.h

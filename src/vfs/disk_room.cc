@@ -26,6 +26,18 @@ uint64_t DiskRoom::free_bytes() const {
   return fstatvfs(cache_dir_fd_, &disk) == 0 ? uint64_t{disk.f_bavail} * disk.f_frsize : 0;
 }
 
+uint64_t DiskRoom::unreserved_bytes() const { return beyond(free_bytes(), disk_reserve_bytes_); }
+
+uint64_t DiskRoom::free_for_blocks() const {
+  const uint64_t free = free_bytes(), first = beyond(kRoomForFirstBlocks, uint64_t{file_.size()} * kBlockSize);
+  return std::max(beyond(free, disk_reserve_bytes_), std::min(free, first));
+}
+
+uint64_t DiskRoom::cache_bytes() {
+  const std::lock_guard lock(mutex_);
+  return uint64_t{file_.size()} * kBlockSize;
+}
+
 Status DiskRoom::start(uint64_t budget_bytes) {
   const std::lock_guard lock(mutex_);
   const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // as without an adopted cache
@@ -52,7 +64,7 @@ uint64_t DiskRoom::missing() {
 
 void DiskRoom::settle() {
   std::atomic<uint32_t>& disk_full = arena_.header().disk_full;
-  if (disk_full.load() == 0 || missing() != 0 || free_bytes() < free_again(reserve_bytes_)) return;
+  if (disk_full.load() == 0 || missing() != 0 || free_for_blocks() < free_again(reserve_bytes_)) return;
   disk_full.store(0);
   // Who takes from the reserve raises the word afterwards: what was taken before we cleared it shows here.
   if (wal_reserve_left(cache_dir_fd_) < reserve_bytes_) {
@@ -86,8 +98,8 @@ void DiskRoom::grow() {
   if (must == 0 && size >= budget_) return;
   settle();
   if (arena_.header().disk_full.load() != 0) return;
-  const uint64_t free = free_bytes();
-  const uint64_t may = std::min(beyond(budget_, size), beyond(free, spared_bytes_) / kBlockSize);
+  const uint64_t free = free_for_blocks();
+  const uint64_t may = std::min(beyond(budget_, size), beyond(free_bytes(), spared_bytes_) / kBlockSize);
   const uint64_t step = std::clamp<uint64_t>(size / 8, kFullMargins * margin_for(budget_), kStepSlotsMax);
   file_.grow(static_cast<uint32_t>(std::min({std::max(must, may), step, free / kBlockSize})));
 }
@@ -135,7 +147,8 @@ Room DiskRoom::make_slot(Need need) {
   if (is_there()) return Room::kThere;
   if (is_coming()) return note_wait();
   settle();
-  if (arena_.header().disk_full.load() == 0) file_.grow(margin_for(budget_));
+  const uint64_t fitting = disk_reserve_bytes_ == 0 ? UINT32_MAX : free_for_blocks() / kBlockSize;
+  if (arena_.header().disk_full.load() == 0) file_.grow(static_cast<uint32_t>(std::min<uint64_t>(margin_for(budget_), fitting)));
   if (!is_there() && need == Need::kUrgent && wal_reserve_left(cache_dir_fd_) > left_at_last(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
     arena_.header().disk_full.store(1);  // afterwards, like everybody who takes
@@ -164,13 +177,21 @@ Room DiskRoom::make_room_to_grow(uint64_t bytes) {
 void DiskRoom::look() {
   const std::unique_lock lock(mutex_, std::try_to_lock);
   if (!lock.owns_lock()) return;
+  // Others may have filled the disk since the credit was granted.
+  std::atomic<int64_t>& credit = arena_.header().temporary_credit;
+  if (credit.load() > static_cast<int64_t>(unreserved_bytes() / 8)) credit.store(0);
+  // WAL is always written. On a disk that counts as full, frequent checkpoints keep it from using up the disk reserve.
+  const uint64_t overdrawn = beyond(disk_reserve_bytes_, free_bytes());
+  if (overdrawn != 0) arena_.header().disk_full.store(1);
   if (arena_.header().disk_full.load() != 0) {
     if (const uint64_t lacks = missing(); lacks != 0) yield(blocks_in(lacks + free_again(reserve_bytes_)), Evictor::Take::kAny);
     if (missing() > reserve_bytes_ / 2) note_full();
     settle();
   }
   const uint64_t spare = beyond(file_.size(), needed());
-  const uint64_t wanted = std::max(beyond(file_.size(), budget_), beyond(spared_bytes_ / 2, free_bytes()) / kBlockSize);
+  const uint64_t for_reserve = std::min(overdrawn / kBlockSize, beyond(file_.size(), blocks_in(kRoomForFirstBlocks)));
+  const uint64_t wanted =
+      std::max({beyond(file_.size(), budget_), beyond(spared_bytes_ / 2, free_bytes()) / kBlockSize, for_reserve});
   if (spare != 0 && wanted != 0) yield(std::min(spare, wanted), Evictor::Take::kCold);
 }
 

@@ -8,6 +8,9 @@
 //   blocks that stay    beside a whole reserve, beyond the budget too; else ENOSPC
 //   other blocks        up to the budget, and leaving some of the disk to other programs; then each other's slots
 //
+// If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk reserve
+// free (cluster/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can still start.
+//
 // A start needs room for the reserve, a segment of WAL and some blocks, and is refused before it asks for a term; what
 // earlier lives left goes first if it takes that room.
 //
@@ -72,11 +75,13 @@ enum class Room : uint8_t {
 
 class DiskRoom {
  public:
-  DiskRoom(Arena arena, int cache_dir_fd, uint64_t reserve_bytes, BlocksFile& file, Evictor& evictor)
+  DiskRoom(Arena arena, int cache_dir_fd, uint64_t reserve_bytes, uint64_t disk_reserve_bytes, BlocksFile& file,
+           Evictor& evictor)
       : arena_(arena),
         slots_(arena.block_slots()),
         cache_dir_fd_(cache_dir_fd),
         reserve_bytes_(reserve_bytes),
+        disk_reserve_bytes_(disk_reserve_bytes),
         file_(file),
         evictor_(evictor) {}
 
@@ -88,6 +93,10 @@ class DiskRoom {
   // None of them waits for storage or for PostgreSQL. An urgent need is never told kSoon.
   Room make_slot(Need need);
   Room make_room_to_grow(uint64_t bytes);  // for a plain file
+  // The same without using the disk reserve.
+  Room make_unreserved_room(uint64_t bytes) { return make_room_to_grow(bytes + disk_reserve_bytes_); }
+  uint64_t unreserved_bytes() const;  // free beyond the disk reserve
+  uint64_t cache_bytes();
 
   // From then on, blocks that wait for the write clock count as staying.
   void expect_horizon(std::chrono::steady_clock::time_point deadline) {
@@ -101,6 +110,7 @@ class DiskRoom {
  private:
   // Under mutex_, all of them.
   uint64_t free_bytes() const;
+  uint64_t free_for_blocks() const;
   uint64_t missing();  // of the reserve, which gets what is free
   void settle();       // a whole reserve ends the disk's being full
   Room note_full();
@@ -115,6 +125,7 @@ class DiskRoom {
   const BlockSlots slots_;
   const int cache_dir_fd_;
   const uint64_t reserve_bytes_;
+  const uint64_t disk_reserve_bytes_;
   BlocksFile& file_;
   Evictor& evictor_;
   uint32_t budget_ = 0;        // constant from the start on,

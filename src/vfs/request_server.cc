@@ -85,6 +85,8 @@ bool RequestServer::run_job() {
 void RequestServer::handle(const MailRequest& request) {
   if (request.kind == MailKind::kRoom)
     return mail_.reply(request.from, errno_of(room_.make_room_to_grow(uint64_t{request.blkno} * kBlockSize)));
+  if (request.kind == MailKind::kTemporary)
+    return mail_.reply(request.from, errno_of(temporary_.grant(uint64_t{request.blkno} * kBlockSize)));
   if (request.kind == MailKind::kSlot)
     return mail_.reply(request.from, errno_of(room_.make_slot(std::min(Need{request.blkno}, Need::kStaying))));
   if (request.kind == MailKind::kWalToRead || request.kind == MailKind::kWalToArchive) {
@@ -109,6 +111,7 @@ void RequestServer::handle(const MailRequest& request) {
     case MailKind::kSlot:
     case MailKind::kWalToRead:
     case MailKind::kWalToArchive:
+    case MailKind::kTemporary:
     case MailKind::kRoom: break;
   }
   mail_.reply(request.from, EINVAL);

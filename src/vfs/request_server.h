@@ -16,14 +16,15 @@
 #include "vfs/disk_room.h"
 #include "vfs/mailboxes.h"
 #include "vfs/name_resolver.h"
+#include "vfs/temporary_files.h"
 #include "vfs/wal_request.h"
 
 namespace helium::vfs {
 
 class RequestServer {
  public:
-  RequestServer(Arena arena, CacheFiles& files, DiskRoom& room, int workers)
-      : arena_(arena), files_(files), room_(room), workers_(workers) {}
+  RequestServer(Arena arena, CacheFiles& files, DiskRoom& room, TemporaryFiles& temporary, int workers)
+      : arena_(arena), files_(files), room_(room), temporary_(temporary), workers_(workers) {}
   ~RequestServer() { stop(); }
 
   void start(PageSource* source);
@@ -41,6 +42,7 @@ class RequestServer {
   const Arena arena_;
   CacheFiles& files_;
   DiskRoom& room_;
+  TemporaryFiles& temporary_;
   const int workers_;
   Mailboxes mail_{arena_};
   NameResolver names_{arena_, files_, mail_, [this](NameResolver::Job job) { post(std::move(job)); }};

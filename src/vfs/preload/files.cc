@@ -13,6 +13,7 @@
 #include "vfs/preload/real.h"
 #include "vfs/preload/room.h"
 #include "vfs/tablespace_files.h"
+#include "vfs/temporary_path.h"
 
 namespace helium::vfs {
 namespace {
@@ -217,6 +218,9 @@ int open_plain(int directory, const char* name, int flags, mode_t mode) {
     REAL(close)(fd);
     return fail_with(saved);
   }
+  if ((flags & O_ACCMODE) != O_RDONLY && is_temporary_path(found.below) && fd < Process::kFds &&
+      static_cast<uint32_t>(getpid()) == g_process.pid)
+    g_process.fds[fd].is_temporary = true;
   return fd;
 }
 

@@ -134,7 +134,8 @@ HOOK_AS(int, creat, (const char* path, mode_t mode)) { return open_any(AT_FDCWD,
 HOOK_ALIAS(creat64, creat)
 
 HOOK_AS(int, close, (int fd)) {
-  if (g_process.active() && g_process.tracked(fd) && !borrows_memory()) g_process.fds[fd] = {};
+  if (g_process.active() && (g_process.tracked(fd) || g_process.has_temporary(fd)) && !borrows_memory())
+    g_process.fds[fd] = {};
   return REAL(close)(fd);
 }
 HOOK_AS(int, close_range, (unsigned first, unsigned last, int flags)) {
@@ -202,6 +203,7 @@ HOOK_AS(ssize_t, readv, (int fd, const iovec* iov, int count)) {
 // --- writing ---
 
 HOOK_AS(ssize_t, pwritev, (int fd, const iovec* iov, int count, off_t offset)) {
+  if (!may_write(fd, offset, bytes_of(iov, count))) return -1;
   if (!g_process.tracked(fd)) return write_plain(fd, bytes_of(iov, count), [&] { return REAL(pwritev)(fd, iov, count, offset); });
   check_fence();
   return g_process.has_blocks(fd) ? write_blocks(fd, iov, count, offset) : write_wal(fd, iov, count, offset);
@@ -209,6 +211,7 @@ HOOK_AS(ssize_t, pwritev, (int fd, const iovec* iov, int count, off_t offset)) {
 HOOK_ALIAS(pwritev64, pwritev)
 
 HOOK_AS(ssize_t, pwrite, (int fd, const void* buffer, size_t size, off_t offset)) {
+  if (!may_write(fd, offset, size)) return -1;
   if (!g_process.tracked(fd)) return write_plain(fd, size, [&] { return REAL(pwrite)(fd, buffer, size, offset); });
   check_fence();
   const iovec iov{const_cast<void*>(buffer), size};
@@ -217,6 +220,7 @@ HOOK_AS(ssize_t, pwrite, (int fd, const void* buffer, size_t size, off_t offset)
 HOOK_ALIAS(pwrite64, pwrite)
 
 HOOK_AS(ssize_t, writev, (int fd, const iovec* iov, int count)) {
+  if (!may_write(fd, -1, bytes_of(iov, count))) return -1;
   if (!g_process.tracked(fd)) return write_plain(fd, 0, [&] { return REAL(writev)(fd, iov, count); });
   check_fence();
   if (!g_process.has_blocks(fd)) return write_wal(fd, iov, count, -1);
@@ -224,6 +228,7 @@ HOOK_AS(ssize_t, writev, (int fd, const iovec* iov, int count)) {
 }
 
 HOOK_AS(ssize_t, write, (int fd, const void* buffer, size_t size)) {
+  if (!may_write(fd, -1, size)) return -1;
   if (!g_process.tracked(fd)) return write_plain_on(fd, buffer, size);
   const iovec iov{const_cast<void*>(buffer), size};
   return helium_writev(fd, &iov, 1);
@@ -295,6 +300,7 @@ HOOK_AS(int, truncate, (const char* name, off_t length)) {
 HOOK_ALIAS(truncate64, truncate)
 
 HOOK_AS(int, posix_fallocate, (int fd, off_t offset, off_t length)) {
+  if (!may_write(fd, offset, static_cast<uint64_t>(length))) return ENOSPC;
   if (!g_process.has_blocks(fd)) return REAL(posix_fallocate)(fd, offset, length);
   check_fence();
   return allocate_blocks(fd, offset, length);
@@ -302,6 +308,7 @@ HOOK_AS(int, posix_fallocate, (int fd, off_t offset, off_t length)) {
 HOOK_ALIAS(posix_fallocate64, posix_fallocate)
 
 HOOK_AS(int, fallocate, (int fd, int mode, off_t offset, off_t length)) {
+  if (!may_write(fd, offset, static_cast<uint64_t>(length))) return -1;
   if (!g_process.has_blocks(fd)) return REAL(fallocate)(fd, mode, offset, length);
   check_fence();
   if (mode != 0) return refuse(EOPNOTSUPP);

@@ -25,6 +25,7 @@ struct OpenFile {
   uint32_t entry = 0;  // kBlocks: the file. kWal: the segment's number
   uint32_t life = 0;   // kBlocks: of the file when it was opened
   bool is_writable = false;  // kBlocks: underneath, none is
+  bool is_temporary = false;  // kNone: a temporary file that is open for writing
   EntryRef ref() const { return {entry, life}; }
 };
 
@@ -48,6 +49,9 @@ struct Process {
   }
   bool has_blocks(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].kind == FdKind::kBlocks;
+  }
+  bool has_temporary(int fd) const {
+    return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].is_temporary;
   }
   bool has_wal(int fd) const {
     return static_cast<unsigned>(fd) < static_cast<unsigned>(kFds) && fds[fd].kind == FdKind::kWal;

@@ -79,6 +79,18 @@ bool make_plain_room(int fd, uint64_t bytes, int asked) {
   return has_room;
 }
 
+bool grant_temporary_write(int fd, off_t offset, uint64_t bytes) {
+  const auto wanted = static_cast<int64_t>(bytes);
+  if (g_process.arena.header().temporary_credit.fetch_sub(wanted) >= wanted || must_not_fail() || is_postmaster()) return true;
+  const int saved = errno;
+  struct stat file;
+  const bool grows = offset < 0 || REAL(fstat)(fd, &file) != 0 || offset + wanted > file.st_size;
+  // A query that is being canceled may write: PostgreSQL ends it with its own error.
+  const bool is_refused = grows && ask_patiently(MailKind::kTemporary, blocks_for(bytes)) == ENOSPC;
+  errno = is_refused ? ENOSPC : saved;
+  return !is_refused;
+}
+
 ssize_t write_plain_on(int fd, const void* buffer, size_t size) {
   const char* from = static_cast<const char*>(buffer);
   size_t done = 0;

@@ -47,6 +47,12 @@ auto write_plain(int fd, uint64_t bytes, Write write) {
   for (int asked = 0; met_full_disk(result, bytes) && make_plain_room(fd, bytes, asked); ++asked) result = write();
   return result;
 }
+// Returns false, with errno ENOSPC, if `fd` is a temporary file that may not grow for a write of `bytes` at `offset`
+// (vfs/temporary_files.h). Offset -1 is the file's position.
+bool grant_temporary_write(int fd, off_t offset, uint64_t bytes);
+inline bool may_write(int fd, off_t offset, uint64_t bytes) {
+  return !g_process.has_temporary(fd) || grant_temporary_write(fd, offset, bytes);
+}
 // And at the file's position, where a part that found room stays written: the rest follows it.
 ssize_t write_plain_on(int fd, const void* buffer, size_t size);
 

@@ -1,0 +1,45 @@
+// Limits the temporary files of all of an endpoint's processes together. docs/cache.md describes it for operators.
+//
+// The arena holds a credit in bytes. A process subtracts each write to a temporary file from it. When the credit is used
+// up, the process asks the agent, which measures the files and grants new credit or refuses. Nothing counts removals, so
+// a killed process cannot make the accounting wrong.
+//
+// Unit: bytes. Threads: any.
+
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <filesystem>
+#include <mutex>
+#include <vector>
+
+#include "vfs/disk_room.h"
+
+namespace helium::vfs {
+
+// The limit if the operator has set none. `available` is what temporary files could take at most: what they have, what
+// the cache has, and what is free beyond the disk reserve.
+constexpr uint64_t default_temporary_limit(uint64_t available) { return available / 4; }
+
+class TemporaryFiles {
+ public:
+  // `limit_bytes` 0 selects the default. All temporary files lie below `directories`.
+  TemporaryFiles(Arena arena, DiskRoom& room, uint64_t limit_bytes, std::vector<std::filesystem::path> directories)
+      : arena_(arena), room_(room), limit_bytes_(limit_bytes), directories_(std::move(directories)) {}
+
+  // Decides whether a temporary file may grow by `bytes`, and renews the credit if so. Lists the directories.
+  Room grant(uint64_t bytes);
+
+ private:
+  uint64_t measure() const;
+
+  const Arena arena_;
+  DiskRoom& room_;
+  const uint64_t limit_bytes_;
+  const std::vector<std::filesystem::path> directories_;
+  std::mutex mutex_;
+  std::chrono::steady_clock::time_point next_log_{};  // guarded by mutex_
+};
+
+}  // namespace helium::vfs
