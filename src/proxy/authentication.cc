@@ -7,6 +7,7 @@
 #include <ctime>
 
 #include "auth/random.h"
+#include "base/log.h"
 #include "wire/pgwire.h"
 
 namespace helium::proxy {
@@ -84,7 +85,10 @@ class Authentication {
     client_.verifier = auth::mock_verifier(shared_.secret, target_.id + " " + client_.greeting.role);
     Result<wire::Route> route = shared_.directory.route(target_.id);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return Verdict<void>();
-    if (!route) co_return refuse(kCannotConnectNow, route.error().message);
+    if (!route) {
+      [&] { log::info("a route cannot be read", {{"endpoint", target_.id}, {"error", route.error()}}); }();
+      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id), "The proxy's log says why.");
+    }
     if (!route->allows(client_.address)) {
       co_return refuse(kNotAuthorized, "this address may not connect to this endpoint", "Add it to the project's allowed_ips.");
     }
