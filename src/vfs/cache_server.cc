@@ -234,7 +234,8 @@ class Server final : public CacheServer {
   DiskRoom room_{arena_, cache_dir_.get(), options_.wal_reserve_bytes, options_.disk_reserve_bytes, blocks_, evictor_};
   TemporaryFiles temporary_{arena_, room_, options_.temporary_limit_bytes,
                             {options_.pgdata_dir + "/base", options_.pgdata_dir + "/pg_replslot",
-                             options_.pgdata_dir + "/pg_notify", options_.cache_dir + "/pg_tblspc"}};
+                             options_.pgdata_dir + "/pg_notify", options_.pgdata_dir + "/pg_tblspc",
+                             options_.cache_dir + "/tablespaces"}};
   Outbox outbox_{arena_.header(), cache_dir_.get()};
   PageCarrier carrier_{arena_, blocks_, evictor_, room_, outbox_, options_.stress != nullptr};
   CacheFiles files_{arena_, cache_dir_.get(), blocks_, residues_, evictor_, room_, kept_};

@@ -38,6 +38,7 @@ def test_the_limit_counts_all_sessions_and_all_kinds_of_files(cluster):
         for statement in statements:
             with pytest.raises(psycopg.errors.DiskFull):
                 endpoint.sql(statement)
+                pytest.fail(f"no limit for {statement}")
         endpoint.sql("INSERT INTO t TABLE t LIMIT 1")
         assert holder.execute("FETCH 1 FROM large").fetchone()
         holder.execute("CLOSE large")

@@ -54,6 +54,7 @@ def production(api):
 
 
 def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
+    api.cluster.expect_log("a request failed.*postgres.log")
     key, dev = project_key(api, main), main.child()
     dev.sql("SELECT 1")
     api("POST", f"{dev.endpoint}/suspend")
@@ -69,8 +70,10 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
     assert_public(operation["error"])
     assert any("postgres.log" in line.get("error", "") for line in log_lines(api, operation=operation["id"]))
 
+    api.cluster.helium("proxy", "restart", env={"HELIUM_PROXY_WAIT_SECONDS": "2"})
     with pytest.raises(psycopg.OperationalError, match="did not start") as refused:
         dev.connect()
+    api.cluster.helium("proxy", "restart")
     assert_public(str(refused.value).split("FATAL")[1])
     assert "postgres.log" in api.cluster.refused("endpoint", "start", dev.endpoint_id)
     api("DELETE", dev.path)
