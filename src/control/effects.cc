@@ -96,7 +96,10 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
   HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));  // it may have got other ports
-  return made_public(sync_catalog(cluster, running, change));  // PostgreSQL's refusal is for the tenant
+  Status changed = sync_catalog(cluster, running, change);
+  // This is PostgreSQL's refusal. It is shown whole, because names of the tenant's objects may look like paths.
+  if (!changed && changed.error().code == ErrorCode::kExists) changed.error().code = kConflict;
+  return made_public(std::move(changed));
 }
 
 Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const Step& step) {

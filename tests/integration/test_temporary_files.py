@@ -35,12 +35,12 @@ def test_the_limit_counts_all_sessions_and_all_kinds_of_files(cluster):
                   "SELECT count(*) FROM pg_logical_slot_peek_changes('slot', NULL, NULL)"]
     with endpoint.connect() as holder:
         hold(holder, "large", 12)
+        assert holder.execute("FETCH 1 FROM large").fetchone()
         for statement in statements:
             with pytest.raises(psycopg.errors.DiskFull):
                 endpoint.sql(statement)
                 pytest.fail(f"no limit for {statement}")
         endpoint.sql("INSERT INTO t TABLE t LIMIT 1")
-        assert holder.execute("FETCH 1 FROM large").fetchone()
         holder.execute("CLOSE large")
     for statement in statements:
         with endpoint.connect() as connection:
