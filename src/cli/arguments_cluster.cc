@@ -39,8 +39,10 @@ void add_cluster_commands(CommandLine& line) {
                       "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
                       "seconds after which a branch that nobody uses leaves the safekeepers' memory and disks");
-  command->add_option("--disk-reserve", init.config.disk_reserve_bytes,
-                      "free space kept for safekeepers and the control plane, like 5GB; else a fifth of the disk, up to 1GB")
+  command
+      ->add_option(
+          "--disk-reserve", init.config.disk_reserve_bytes,
+          "free space kept for safekeepers and the control plane, like 5GB; else a fifth of the disk, up to 1GB")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
   command->add_option("--temp-limit", init.config.temp_limit_bytes,

@@ -11,7 +11,8 @@ void add_cache_size(CLI::App* command, std::string& size) {
 }
 
 void add_temp_limit(CLI::App* command, std::string& size) {
-  command->add_option("--temp-limit", size, "disk for all its temporary files, like 1GB; 'auto' (the default): as set by 'init'");
+  command->add_option("--temp-limit", size,
+                      "disk for all its temporary files, like 1GB; 'auto' (the default): as set by 'init'");
 }
 
 void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {

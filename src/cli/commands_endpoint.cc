@@ -48,7 +48,8 @@ Status set_disk_size(std::string_view option, const std::string& text, uint64_t&
   if (text.empty()) return {};
   const Result<uint64_t> bytes = text == "auto" ? 0 : parse_size(text);
   if (text != "auto" && (!bytes || *bytes < kLeast || *bytes > INT64_MAX))
-    return fail(ErrorCode::kInvalid, fmt::format("{} {}: give a size of 4MB or more, like 1GB, or 'auto'", option, text));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("{} {}: give a size of 4MB or more, like 1GB, or 'auto'", option, text));
   stored_bytes = *bytes;
   return {};
 }

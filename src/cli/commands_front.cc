@@ -100,7 +100,8 @@ void add_key_commands(CommandLine& line) {
   command->add_option("name", key.name, "whose it is, or what for")->required();
   command->add_flag("--read-only", key.is_read_only, "it changes nothing, and sees no password");
   not_empty(command->add_option("--project,--tenant-id", key.project, "it knows of this project alone"));
-  CLI::Option* duration = command->add_option("--expires-in", expiry.duration, "it stops working after this time, like 30d");
+  CLI::Option* duration =
+      command->add_option("--expires-in", expiry.duration, "it stops working after this time, like 30d");
   CLI::Option* time = command->add_option("--expires-at", expiry.time, "or at this time, like 2027-01-31T00:00:00Z");
   not_empty(duration);
   not_empty(time->excludes(duration));

@@ -95,8 +95,9 @@ Result<json> overview(const Cluster& cluster) {
                                 {"trouble", tenant.project.deleted ? "deleted" : troubled[tenant.id].state}});
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
     for (const Operation& each : open)
-      page["operations"].push_back(
-          {{"id", each.id}, {"step", step_name(each.steps.at(each.next_step).kind)}, {"error", each.error.full_text()}});
+      page["operations"].push_back({{"id", each.id},
+                                    {"step", step_name(each.steps.at(each.next_step).kind)},
+                                    {"error", each.error.full_text()}});
   }
   return page;
 }

@@ -26,7 +26,8 @@ void LogReader::take(const Fd& file) {
   if (!file || ::fstat(file.get(), &status) != 0) return;
   offset_ = std::max<off_t>(offset_, status.st_size - static_cast<off_t>(kUnreadBytesMax));
   char bytes[65536];
-  for (ssize_t got; offset_ < status.st_size && (got = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0; offset_ += got)
+  for (ssize_t got; offset_ < status.st_size && (got = ::pread(file.get(), bytes, sizeof bytes, offset_)) > 0;
+       offset_ += got)
     unfinished_.append(bytes, got);
   if (unfinished_.size() > kUnreadBytesMax) unfinished_.erase(0, unfinished_.size() - kUnreadBytesMax);
 }

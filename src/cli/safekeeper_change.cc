@@ -124,7 +124,8 @@ void create_where_it_was_interrupted(Cluster& cluster, uint64_t old_id) {
   const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const SafekeeperConfig& each : safekeepers) {
     if (each.id == old_id || each.role != SafekeeperRole::kActive) continue;
-    if (const Status created = create_missed_timelines(cluster, each.id); !created) say("{}", created.error().full_text());
+    if (const Status created = create_missed_timelines(cluster, each.id); !created)
+      say("{}", created.error().full_text());
   }
 }
 

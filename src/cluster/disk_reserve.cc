@@ -15,7 +15,8 @@ uint64_t disk_reserve_at(const Cluster& cluster, std::filesystem::path directory
     return ::stat(other.c_str(), &there) == 0 && there.st_dev == here.st_dev;
   };
   bool is_shared = is_here(cluster.folder());
-  for (const SafekeeperConfig& each : cluster.config.safekeepers) is_shared |= is_here(cluster.safekeeper_files(each.id).folder);
+  for (const SafekeeperConfig& each : cluster.config.safekeepers)
+    is_shared |= is_here(cluster.safekeeper_files(each.id).folder);
   if (!is_shared) return 0;
   std::error_code error;
   const uint64_t disk_bytes = std::filesystem::space(directory, error).capacity;

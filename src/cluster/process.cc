@@ -254,7 +254,8 @@ bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
 // An agent runs as root for a moment after it has given its directory to PostgreSQL's user.
 bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
   std::error_code error;
-  return lock_holder(pid_file) == pid && fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
+  return lock_holder(pid_file) == pid &&
+         fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
 }
 
 // Of an earlier release, or adopted.

@@ -250,8 +250,10 @@ int main(int argc, char** argv) {
   app.add_flag("--cold", warmth.starts_cold, "drop what the last stop has kept, and prewarm only if asked");
   app.add_flag("--prewarm", warmth.prewarms, "fetch the timeline's hot blocks in the background");
   helium::compute::DiskLimits disk_limits;
-  app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes, "for all temporary files together; 0: by the disk");
-  app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes, "the cache and temporary files leave this much free");
+  app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,
+                 "for all temporary files together; 0: by the disk");
+  app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
+                 "the cache and temporary files leave this much free");
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");

@@ -10,7 +10,8 @@
 namespace helium::control {
 
 void to_json(nlohmann::json& out, const ApiKey& key) {
-  out = {{"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
+  out = {
+      {"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
   if (key.expires_at != 0) out["expires_at"] = key.expires_at;
 }
 
@@ -42,7 +43,8 @@ Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) 
 
 Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
   HELIUM_TRY(made_public(check_label("key", key.name)));
-  if (key.has_expired(unix_millis())) return fail(kBadRequest, "the key's expiry has passed: name a time in the future");
+  if (key.has_expired(unix_millis()))
+    return fail(kBadRequest, "the key's expiry has passed: name a time in the future");
   HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
   if (all.size() >= kKeysMax) return fail(kNotAllowed, fmt::format("there are {} API keys: revoke some", all.size()));
   const std::string text = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
@@ -57,7 +59,8 @@ Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const
   HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
-    (void)cluster.state().put({{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});  // the disk may be full
+    (void)cluster.state().put(
+        {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});  // the disk may be full
   return key;
 }
 

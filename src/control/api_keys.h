@@ -19,7 +19,8 @@ struct ApiKey {
 
 // Its text; `key` gets its id and its time.
 Result<std::string> create_api_key(const cluster::Cluster& cluster, ApiKey& key);
-// Notes its use, once a minute. kNotFound for any text that is no key. An expired key is returned: the caller refuses it.
+// Notes its use, once a minute. kNotFound for any text that is no key. An expired key is returned: the caller refuses
+// it.
 Result<ApiKey> authenticate(const cluster::Cluster& cluster, std::string_view text, const std::string& address);
 Result<std::vector<ApiKey>> list_api_keys(const cluster::Cluster& cluster);
 Result<ApiKey> revoke_api_key(const cluster::Cluster& cluster, const std::string& id);

@@ -512,7 +512,8 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   forget_roles_of_rivals(cluster, endpoint);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
-  const uint64_t temp_limit = endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
+  const uint64_t temp_limit =
+      endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.folder)));
   HELIUM_TRY(admit_compute(cluster, endpoint, argv));

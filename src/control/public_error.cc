@@ -50,7 +50,8 @@ std::string public_text(const Error& error) {
   switch (error.code) {
     case ErrorCode::kInvalid: return "the server cannot carry out this request";
     case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture: return "the LSN or time lies outside the branch's window of history: name another one";
+    case ErrorCode::kLsnInFuture:
+      return "the LSN or time lies outside the branch's window of history: name another one";
     case ErrorCode::kNotFound: return "a branch, endpoint or other object that the request needs was not found";
     case ErrorCode::kExists: return "the request conflicts with something that exists on the server";
     default: return is_passing(error) ? unavailable_text(error) : "the server had an internal error";

@@ -19,11 +19,15 @@ TEST(PublicError, NoMessageOfALowerLayerIsShown) {
 }
 
 TEST(PublicError, ARefusalLosesItsClausesForTheOperator) {
-  const auto shown = [](const char* message) { return public_text(made_public(Error{ErrorCode::kInvalid, message, ""})); };
-  EXPECT_EQ(shown("LSN 0/16B3740 lies ahead of branch 'a/b': name another"), "LSN 0/16B3740 lies ahead of branch 'a/b': name another");
+  const auto shown = [](const char* message) {
+    return public_text(made_public(Error{ErrorCode::kInvalid, message, ""}));
+  };
+  EXPECT_EQ(shown("LSN 0/16B3740 lies ahead of branch 'a/b': name another"),
+            "LSN 0/16B3740 lies ahead of branch 'a/b': name another");
   EXPECT_EQ(shown("bad setting; change it with 'helium endpoint set'"), "bad setting");
   EXPECT_EQ(shown("bad setting: /srv/secret"), "bad setting");
-  for (const char* message : {"open '/srv/secret'", "secret at 10.0.0.1:6400", "secret at localhost:6400", "GET http://secret"})
+  for (const char* message :
+       {"open '/srv/secret'", "secret at 10.0.0.1:6400", "secret at localhost:6400", "GET http://secret"})
     EXPECT_FALSE(shown(message).contains("secret")) << message;
   EXPECT_FALSE(is_public(made_public(Error{ErrorCode::kIo, "secret", ""})));
   EXPECT_EQ(made_public(Error{ErrorCode::kExists, "taken: see '/srv'", "more"}).full_text(), "taken: see '/srv': more");
@@ -38,7 +42,8 @@ TEST(LogLimiter, AFloodSilencesOnlyItsOwnSourceAndIsCounted) {
   EXPECT_EQ(limiter.admit("other", now), 8u);
   EXPECT_EQ(limiter.admit("flood", now + std::chrono::minutes(1)), 0u);
   admitted = 0;
-  for (int i = 0; i < 10'000; ++i) admitted += limiter.admit(std::to_string(i), now + std::chrono::minutes(1)).has_value();
+  for (int i = 0; i < 10'000; ++i)
+    admitted += limiter.admit(std::to_string(i), now + std::chrono::minutes(1)).has_value();
   EXPECT_LE(admitted, static_cast<int>(LogLimiter::kSourcesMax) + 2);
 }
 

@@ -42,7 +42,8 @@ net::HttpResponse or_refusal(const std::string& peer, const std::function<net::H
   log_failure(error, request);
   std::string message = public_text(error);
   if (!is_public(error)) message += fmt::format(" (the server's log has the cause under request {})", request.id);
-  return {static_cast<int>(public_code(error)), json_text({{"code", ""}, {"message", message}, {"request_id", request.id}})};
+  return {static_cast<int>(public_code(error)),
+          json_text({{"code", ""}, {"message", message}, {"request_id", request.id}})};
 }
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
@@ -83,7 +84,8 @@ ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
   const std::string header = header_of(request, "authorization");
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
-  if (!header.empty()) refuse(kNoKey, "this API key is unknown, or was revoked: ask the owner of the server for a new one");
+  if (!header.empty())
+    refuse(kNoKey, "this API key is unknown, or was revoked: ask the owner of the server for a new one");
   refuse(kNoKey, "send 'Authorization: Bearer KEY' with an API key");
 }
 
@@ -131,7 +133,8 @@ net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const ApiKey key = key_of(*cluster, request);
     facts.key_id = key.id;
-    if (key.has_expired(unix_millis())) refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
+    if (key.has_expired(unix_millis()))
+      refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
     const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);  // both are UTF-8 now
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);

@@ -67,7 +67,8 @@ json get_branch(Call& call) {
 void read_branch_options(TenantConfig& tenant, TimelineConfig& timeline, const Input& wanted, Instant now) {
   const UnixMillis expires_at = wanted["expires_at"].is_null() ? 0 : wanted["expires_at"].time(timeline.branch.expires_at);
   must(made_public(rename_branch(tenant, timeline, wanted["name"].text(timeline.branch_name))));
-  must(made_public(set_lifetime(tenant, timeline, wanted["protected"].flag(timeline.branch.is_protected), expires_at, now)));
+  must(made_public(
+      set_lifetime(tenant, timeline, wanted["protected"].flag(timeline.branch.is_protected), expires_at, now)));
   timeline.branch.updated_at = now.at;
 }
 
@@ -142,7 +143,8 @@ void restore_branch(Call& call) {
   call.patience = std::chrono::seconds(8);  // who does not wait would write to what is about to be left behind
   call.submit([&](Operation& operation, Instant now) {
     const TimelineId target = call.branch().id;
-    must(made_public(order_restore(call.project(), operation, target, source.offshoot, call.body["preserve_under_name"].text(), now)));
+    must(made_public(order_restore(call.project(), operation, target, source.offshoot,
+                                   call.body["preserve_under_name"].text(), now)));
     admit_timeline(call, source, target);
   });
 }
@@ -157,7 +159,8 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
   check_may_copy(call, ancestor, ancestor.start_lsn);  // before storage is asked anything about it
   Catalog catalog = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
   const ClusterConfig& config = call.cluster.config;
-  const BranchPoint point = must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));
+  const BranchPoint point =
+      must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));
   return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point.lsn, point.exact}}, std::move(catalog)};
 }
 

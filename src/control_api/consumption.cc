@@ -42,7 +42,8 @@ json consumption(Call& call, bool by_branch) {
   json& list = answer[by_branch ? "branches" : "projects"] = json::array();
   for (auto at = tenants.lower_bound(cursor.substr(0, 32)); at != tenants.end() && list.size() < limit; ++at) {
     const auto is_wanted = [&](const std::string& id) { return at->first + id > cursor && is_asked("branch_ids", id); };
-    for (const auto& [branch, timeframes] : timeframes_of(call, at->second, by_branch, limit - list.size(), is_wanted)) {
+    for (const auto& [branch, timeframes] :
+         timeframes_of(call, at->second, by_branch, limit - list.size(), is_wanted)) {
       const json period{{"period_id", uuid_of(at->first)}, {"period_plan", "self_hosted"},
                         {"period_start", timeframes[0]["timeframe_start"]}, {"consumption", timeframes}};
       list.push_back({{"project_id", at->first}, {"periods", json::array({period})}});

@@ -106,8 +106,10 @@ bool is_api_setting(std::string_view name) {
 
 void try_settings(const Call& call, Endpoint endpoint) {
   // The trial itself would allocate this memory. What the operator has set on the endpoint before stays allowed.
-  const double limit = static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
-  const double before = estimate_shared_memory(find_endpoint(call.cluster, endpoint.name).value_or(Endpoint()).settings);
+  const double limit =
+      static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
+  const double before =
+      estimate_shared_memory(find_endpoint(call.cluster, endpoint.name).value_or(Endpoint()).settings);
   if (estimate_shared_memory(endpoint.settings) > std::max(limit, before)) {
     refuse(ErrorCode::kInvalid, "pg_settings need more shared memory than one endpoint may have on this server: lower "
                                 "shared_buffers, max_connections or the locks per transaction");
@@ -163,10 +165,12 @@ Routes endpoint_routes() {
       {"GET", "P/endpoints/:endpoint", get_endpoint},
       {"PATCH", "P/endpoints/:endpoint", changed_endpoint_answer, update_endpoint},
       {"DELETE", "P/endpoints/:endpoint", changed_endpoint_answer, delete_endpoint},
-      {"POST", "P/endpoints/:endpoint/start", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, false, true); },
-       200, Needs::kAnyWriter},
-      {"POST", "P/endpoints/:endpoint/suspend", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, true, false); }},
-      {"POST", "P/endpoints/:endpoint/restart", changed_endpoint_answer, [](Call& call) { switch_endpoint(call, true, true); }},
+      {"POST", "P/endpoints/:endpoint/start", changed_endpoint_answer,
+       [](Call& call) { switch_endpoint(call, false, true); }, 200, Needs::kAnyWriter},
+      {"POST", "P/endpoints/:endpoint/suspend", changed_endpoint_answer,
+       [](Call& call) { switch_endpoint(call, true, false); }},
+      {"POST", "P/endpoints/:endpoint/restart", changed_endpoint_answer,
+       [](Call& call) { switch_endpoint(call, true, true); }},
   };
 }
 

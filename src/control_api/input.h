@@ -11,7 +11,8 @@ namespace helium::control_api {
 using namespace control;
 using nlohmann::json;
 
-// The caller reads `message`, so it must not quote an error of a lower layer. That belongs in `detail`, which is logged.
+// The caller reads `message`, so it must not quote an error of a lower layer. That belongs in `detail`, which is
+// logged.
 [[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string detail = "") {
   throw Error{public_code({code, "", ""}), std::move(message), std::move(detail)};
 }

@@ -10,7 +10,8 @@ bool is_project_key(const Call& call) { return !call.key.project.empty(); }
 
 // Returns the protected branch that the timeline is, or is a snapshot of. Null if there is none.
 const TimelineConfig* protected_origin(TenantConfig& tenant, const TimelineConfig& timeline) {
-  const TimelineConfig* origin = timeline.branch.is_snapshot() ? timeline_of(tenant, timeline.branch.meant_to_replace) : &timeline;
+  const TimelineConfig* origin =
+      timeline.branch.is_snapshot() ? timeline_of(tenant, timeline.branch.meant_to_replace) : &timeline;
   return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
 }
 
@@ -43,8 +44,10 @@ void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn) {
   if (stored_settings(tenant.project)["settings"][kCopySetting] == true) return;
   for (const TimelineConfig* at = &source; at != nullptr;) {
     if (const TimelineConfig* origin = protected_origin(tenant, *at)) {
-      refuse(kForbidden, fmt::format("branch '{}' is protected: a copy of its data needs an owner key, or the project's "
-                                     "setting {}", origin->branch_name, kCopySetting));
+      refuse(kForbidden,
+             fmt::format("branch '{}' is protected: a copy of its data needs an owner key, or the project's "
+                         "setting {}",
+                         origin->branch_name, kCopySetting));
     }
     at = at->ancestor_id && lsn < at->start_lsn ? tenant.find_timeline(*at->ancestor_id) : nullptr;
   }
@@ -58,8 +61,10 @@ Status check_password_not_protected(Call& call, const std::string& role, const s
     HELIUM_ASSIGN(Catalog catalog, load_catalog(call.cluster, timeline.id));
     const std::string& sealed = catalog.roles[role].sealed_password;
     if (sealed.empty() || unseal_password(call.cluster, tenant.id, role, sealed) != password) continue;
-    return fail(kForbidden, fmt::format("role '{}' has the same password on the protected branch '{}': use an owner key, "
-                                        "or reset the password on this branch", role, timeline.branch_name));
+    return fail(kForbidden,
+                fmt::format("role '{}' has the same password on the protected branch '{}': use an owner key, "
+                            "or reset the password on this branch",
+                            role, timeline.branch_name));
   }
   return {};
 }

@@ -1,7 +1,8 @@
-// What a key that is limited to one project may do with a protected branch. Such a key may list the branch's objects and
-// start its endpoints. Everything else needs an owner key: one that is neither read-only nor limited to a project.
+// What a key that is limited to one project may do with a protected branch. Such a key may list the branch's objects
+// and start its endpoints. Everything else needs an owner key: one that is neither read-only nor limited to a project.
 //
-// The functions refuse with kForbidden. docs/api.md has the rules, docs/decisions/0025-tenant-boundaries.md the reasons.
+// The functions refuse with kForbidden. docs/api.md has the rules, docs/decisions/0025-tenant-boundaries.md the
+// reasons.
 #pragma once
 
 #include "control_api/call.h"
@@ -19,7 +20,8 @@ void check_protected_target(Call& call, const Route& route);
 // Checks a copy of `source` at `lsn`. An LSN before the start of a branch is a copy of its ancestor.
 void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn);
 
-// Refuses a password that also opens a protected branch. Branches share passwords if they were made before the protection.
+// Refuses a password that also opens a protected branch. Branches share passwords if they were made before the
+// protection.
 Status check_password_not_protected(Call& call, const std::string& role, const std::string& password);
 
 }  // namespace helium::control_api

@@ -33,7 +33,8 @@ json list_snapshots(Call& call) {
 
 void read_snapshot_options(Call& call, TimelineConfig& timeline, const Input& wanted, Instant now) {
   Branch& branch = timeline.branch;
-  must(made_public(check_label("snapshot", branch.label = wanted["name"].text(branch.label.empty() ? branch.id : branch.label))));
+  must(made_public(
+      check_label("snapshot", branch.label = wanted["name"].text(branch.label.empty() ? branch.id : branch.label))));
   must(made_public(set_lifetime(call.project(), timeline, false,
                     wanted["expires_at"].is_null() ? 0 : wanted["expires_at"].time(branch.expires_at), now)));
 }
@@ -71,7 +72,8 @@ void restore_snapshot(Call& call) {
     if (call.body["finalize_restore"].flag()) {
       const TimelineConfig target = call.branch(target_id);
       require_owner_if_protected(call, target);
-      must(made_public(order_restore(call.project(), operation, target.id, source.offshoot, name_for_the_old(target, now), now)));
+      must(made_public(
+          order_restore(call.project(), operation, target.id, source.offshoot, name_for_the_old(target, now), now)));
       admit_timeline(call, source, target.id);
       return;
     }

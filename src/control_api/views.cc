@@ -38,9 +38,14 @@ void log_password_reveal(Call& call, const std::string& role) {
   const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;
   const std::optional<uint64_t> left_out = reveals.admit(fmt::format("{} {} {}", call.key.id, branch, role));
   if (!left_out) return;
-  log::info("a password was revealed", {{"request", call.request.id}, {"route", call.request.route},
-                                        {"project", call.project().id}, {"branch", branch}, {"role", role},
-                                        {"key", call.key.id}, {"from", call.request.peer}, {"lines_left_out", *left_out}});
+  log::info("a password was revealed", {{"request", call.request.id},
+                                        {"route", call.request.route},
+                                        {"project", call.project().id},
+                                        {"branch", branch},
+                                        {"role", role},
+                                        {"key", call.key.id},
+                                        {"from", call.request.peer},
+                                        {"lines_left_out", *left_out}});
 }
 
 }  // namespace

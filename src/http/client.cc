@@ -75,7 +75,8 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
   };
   const httplib::Result result = client.send(outgoing);
   if (is_too_large)
-    return fail(ErrorCode::kCorrupt, fmt::format("{} http://{}{}: the response is too large", method, to_string(server), path));
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("{} http://{}{}: the response is too large", method, to_string(server), path));
   if (!client.checked)
     return fail(std::move(client.checked).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
   if (!result) {

@@ -105,7 +105,8 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
   HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
   if (job_bytes > 0) options.store.job_pace = std::make_shared<layer::Pace>(job_bytes);
-  if (arguments.disk_reserve_bytes > 0) options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
+  if (arguments.disk_reserve_bytes > 0)
+    options.store.disk = reserving_disk(options.store.disk, arguments.disk_reserve_bytes);
   if (!arguments.disk_budget.empty()) {
     HELIUM_ASSIGN(const uint64_t bytes, parse_size(arguments.disk_budget));
     options.store.budget = std::make_shared<layer::DiskBudget>(bytes);

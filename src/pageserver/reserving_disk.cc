@@ -17,8 +17,10 @@ class ReservingFile : public WritableFile {
     unchecked_bytes_ += bytes.size();
     if (unchecked_bytes_ > kUncheckedBytes) {
       if (disk_->free_bytes(path_.parent_path()) < reserve_bytes_ + bytes.size()) {
-        return fail(ErrorCode::kNoSpace, fmt::format("write '{}': the disk is full, except for {} MB that are reserved for "
-                                                     "the safekeepers and the control plane", path_.string(), reserve_bytes_ >> 20));
+        return fail(ErrorCode::kNoSpace,
+                    fmt::format("write '{}': the disk is full, except for {} MB that are reserved for "
+                                "the safekeepers and the control plane",
+                                path_.string(), reserve_bytes_ >> 20));
       }
       unchecked_bytes_ = 0;
     }
@@ -38,7 +40,8 @@ class ReservingFile : public WritableFile {
 class ReservingDisk : public Disk {
  public:
   using Path = std::filesystem::path;
-  ReservingDisk(std::shared_ptr<Disk> disk, uint64_t reserve_bytes) : disk_(std::move(disk)), reserve_bytes_(reserve_bytes) {}
+  ReservingDisk(std::shared_ptr<Disk> disk, uint64_t reserve_bytes)
+      : disk_(std::move(disk)), reserve_bytes_(reserve_bytes) {}
 
   Result<std::unique_ptr<WritableFile>> create_file(const Path& path) override {
     HELIUM_ASSIGN(auto file, disk_->create_file(path));

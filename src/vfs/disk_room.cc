@@ -148,7 +148,8 @@ Room DiskRoom::make_slot(Need need) {
   if (is_coming()) return note_wait();
   settle();
   const uint64_t fitting = disk_reserve_bytes_ == 0 ? UINT32_MAX : free_for_blocks() / kBlockSize;
-  if (arena_.header().disk_full.load() == 0) file_.grow(static_cast<uint32_t>(std::min<uint64_t>(margin_for(budget_), fitting)));
+  if (arena_.header().disk_full.load() == 0)
+    file_.grow(static_cast<uint32_t>(std::min<uint64_t>(margin_for(budget_), fitting)));
   if (!is_there() && need == Need::kUrgent && wal_reserve_left(cache_dir_fd_) > left_at_last(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
     arena_.header().disk_full.store(1);  // afterwards, like everybody who takes

@@ -1,15 +1,16 @@
 // DiskRoom: who gets the compute's disk. All that Helium puts there is decided here, in this order:
 //
-//   WAL                 always; what it lacks it takes from its reserve (wal_reserve.h). So do other files that PostgreSQL writes
+//   WAL                 always; what it lacks it takes from its reserve (wal_reserve.h). So do other files that
+//   PostgreSQL writes
 //                       in a critical section, and the checkpointer's: it is what makes room
-//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for one segment
-//   temporary and       beside a whole reserve; the cache makes way, all that may leave
-//   other plain files
+//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for one
+//   segment temporary and       beside a whole reserve; the cache makes way, all that may leave other plain files
 //   blocks that stay    beside a whole reserve, beyond the budget too; else ENOSPC
 //   other blocks        up to the budget, and leaving some of the disk to other programs; then each other's slots
 //
-// If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk reserve
-// free (cluster/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can still start.
+// If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk
+// reserve free (cluster/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can still
+// start.
 //
 // A start needs room for the reserve, a segment of WAL and some blocks, and is refused before it asks for a term; what
 // earlier lives left goes first if it takes that room.

@@ -39,7 +39,8 @@ uint64_t TemporaryFiles::measure() const {
 Room TemporaryFiles::grant(uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
-  if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes)) return Room::kThere;  // renewed meanwhile
+  if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes))
+    return Room::kThere;  // renewed meanwhile
   const uint64_t used = measure();
   const uint64_t limit =
       limit_bytes_ != 0 ? limit_bytes_ : default_temporary_limit(used + room_.cache_bytes() + room_.unreserved_bytes());

@@ -1,8 +1,8 @@
 // Limits the temporary files of all of an endpoint's processes together. docs/cache.md describes it for operators.
 //
-// The arena holds a credit in bytes. A process subtracts each write to a temporary file from it. When the credit is used
-// up, the process asks the agent, which measures the files and grants new credit or refuses. Nothing counts removals, so
-// a killed process cannot make the accounting wrong.
+// The arena holds a credit in bytes. A process subtracts each write to a temporary file from it. When the credit is
+// used up, the process asks the agent, which measures the files and grants new credit or refuses. Nothing counts
+// removals, so a killed process cannot make the accounting wrong.
 //
 // Unit: bytes. Threads: any.
 

@@ -1,4 +1,4 @@
-"""Temporary files are limited for each endpoint, and computes leave disk space for the safekeepers and the control plane."""
+"""Temporary files are limited for each endpoint, and disk space is kept for safekeepers and the control plane."""
 
 import os
 import shutil
@@ -50,7 +50,8 @@ def test_the_limit_counts_all_sessions_and_all_kinds_of_files(cluster):
 
 @pytest.fixture
 def small_disk(folder):
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m,mode=755", "tmpfs", folder], capture_output=True).returncode != 0:
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=700m,mode=755", "tmpfs", folder],
+                      capture_output=True).returncode != 0:
         pytest.skip("cannot mount a small file system here")
     yield folder
     subprocess.run(["umount", "-l", folder], check=False)
@@ -81,7 +82,8 @@ def test_one_project_cannot_stop_the_commits_of_another(small_disk, make_cluster
         assert shutil.disk_usage(small_disk).free > 90 * MEGABYTE
         child = other_goes_on()
         cluster.api("POST", f"{other.project}/endpoints", {"endpoint": {"branch_id": child.id, "type": "read_write"}})
-        uri = cluster.api("GET", f"{other.project}/connection_uri?branch_id={child.id}&role_name=neondb_owner&database_name=neondb")
+        query = f"branch_id={child.id}&role_name=neondb_owner&database_name=neondb"
+        uri = cluster.api("GET", f"{other.project}/connection_uri?{query}")
         with psycopg.connect(uri["uri"]) as late:
             assert late.execute("SELECT count(*) FROM t").fetchone() == (4000,)
 

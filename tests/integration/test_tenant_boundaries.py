@@ -1,4 +1,4 @@
-"""What the holder of a project's key can read and do: error texts, protected branches, key expiry, and the audit lines."""
+"""What a project's key can read and do: error texts, protected branches, key expiry, and the audit lines."""
 
 import concurrent.futures
 import contextlib
@@ -22,7 +22,8 @@ def project_key(api, branch):
 
 
 def log_lines(api, **wanted):
-    lines = [json.loads(line) for line in (api.cluster.repo / "control.log").read_text().splitlines() if line.startswith("{")]
+    text = (api.cluster.repo / "control.log").read_text()
+    lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
     return [line for line in lines if wanted.items() <= line.items()]
 
 
@@ -66,7 +67,8 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
     assert "postgres.log" in log_lines(api, request=response["request_id"])[0]["error"]
 
     key.send("POST", f"{dev.endpoint}/start")
-    operation = wait_until(lambda: (last := key("GET", f"{dev.project}/operations")["operations"][0])["status"] == "failed" and last)
+    operations = f"{dev.project}/operations"
+    operation = wait_until(lambda: (last := key("GET", operations)["operations"][0])["status"] == "failed" and last)
     assert_public(operation["error"])
     assert any("postgres.log" in line.get("error", "") for line in log_lines(api, operation=operation["id"]))
 
@@ -83,9 +85,12 @@ def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
     key, branches = project_key(api, main), f"{main.project}/branches"
     assert "lies ahead" in key.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
     assert "already exists" in key.refused(409, "POST", branches, main.order(name="main"))
-    for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"), ("max_locks_per_transaction", "0x7fffffff")):
-        assert "shared memory" in key.refused(400, "PATCH", main.endpoint, {"endpoint": {"settings": {"pg_settings": {name: value}}}})
-    assert_public(key.refused(400, "PATCH", main.endpoint, {"endpoint": {"settings": {"pg_settings": {"archive_command": "x"}}}}))
+    for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"),
+                        ("max_locks_per_transaction", "0x7fffffff")):
+        assert "shared memory" in key.refused(400, "PATCH", main.endpoint,
+                                              {"endpoint": {"settings": {"pg_settings": {name: value}}}})
+    assert_public(key.refused(400, "PATCH", main.endpoint,
+                              {"endpoint": {"settings": {"pg_settings": {"archive_command": "x"}}}}))
     assert_public(Api(api.cluster, "wrong").refused(401, "GET", "/projects"))
     api.cluster.kill("pageserver")
     try:
@@ -100,7 +105,8 @@ def test_no_response_names_an_endpoint_of_another_project(api, main, production)
     key, dev = project_key(api, main), main.child(False)
     assert key.refused(404, "GET", f"{main.project}/endpoints/{production.endpoint_id}") == \
            key.refused(404, "GET", f"{main.project}/endpoints/ep-none")
-    made = key("POST", f"{dev.project}/endpoints", {"endpoint": {"branch_id": dev.id, "type": "read_write"}})["endpoint"]
+    made = key("POST", f"{dev.project}/endpoints",
+               {"endpoint": {"branch_id": dev.id, "type": "read_write"}})["endpoint"]
     repo, descriptors = api.cluster.repo, pathlib.Path(f"/proc/{api.cluster.pid('control')}/fd")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with (repo / "lock").open() as lock:
@@ -118,10 +124,12 @@ def test_a_project_key_can_only_list_and_start_a_protected_branch(api, productio
     role, snapshot = f"{path}/roles/neondb_owner", f"{project}/snapshots/{production.snapshot}"
     uri = f"{project}/connection_uri?role_name=neondb_owner&database_name=neondb"
     for request in (("PATCH", path, {"branch": {"protected": False}}), ("DELETE", path), production.replay,
-                    ("GET", f"{role}/reveal_password"), ("GET", uri), ("GET", f"{uri}&endpoint_id={production.endpoint_id}"),
+                    ("GET", f"{role}/reveal_password"), ("GET", uri),
+                    ("GET", f"{uri}&endpoint_id={production.endpoint_id}"),
                     ("POST", f"{role}/reset_password"), ("DELETE", f"{path}/roles/app"),
                     ("POST", f"{path}/roles", {"role": {"name": "mine"}}), ("GET", f"{path}/schema?db_name=neondb"),
-                    ("DELETE", f"{path}/databases/neondb"), ("PATCH", f"{path}/databases/neondb", {"database": {"name": "x"}}),
+                    ("DELETE", f"{path}/databases/neondb"),
+                    ("PATCH", f"{path}/databases/neondb", {"database": {"name": "x"}}),
                     ("DELETE", production.endpoint), ("PATCH", production.endpoint, {"endpoint": {"disabled": True}}),
                     ("POST", f"{production.endpoint}/suspend"), ("POST", f"{production.endpoint}/restart"),
                     ("POST", f"{project}/endpoints", {"endpoint": {"branch_id": production.id, "type": "read_only"}}),
@@ -131,9 +139,11 @@ def test_a_project_key_can_only_list_and_start_a_protected_branch(api, productio
                     ("POST", f"{older.path}/restore", {"source_branch_id": production.id}),
                     ("POST", f"{older.path}/set_as_default"),
                     ("POST", f"{project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "mine"}),
-                    ("GET", f"{older.path}/roles/neondb_owner/reveal_password"), ("GET", f"{uri}&branch_id={older.id}")):
+                    ("GET", f"{older.path}/roles/neondb_owner/reveal_password"),
+                    ("GET", f"{uri}&branch_id={older.id}")):
         assert "protected" in key.refused(403, *request)
-    for request in (("GET", path), ("GET", f"{path}/roles"), ("GET", production.endpoint), ("POST", f"{production.endpoint}/start")):
+    for request in (("GET", path), ("GET", f"{path}/roles"), ("GET", production.endpoint),
+                    ("POST", f"{production.endpoint}/start")):
         key(*request)
     assert production.get()["protected"] and api("GET", f"{role}/reveal_password")["password"] == production.password
 
@@ -160,10 +170,12 @@ def test_keys_expire(api):
     lasting.refused(403, "POST", "/api_keys", {"key_name": "longer", "expires_at": in_seconds(7200)})
     api.refused(400, "POST", "/api_keys", {"key_name": "late", "expires_at": in_seconds(-1)})
     assert "passed" in cluster.refused("api-key", "create", "late", "--expires-at", "2020-01-01T00:00:00Z")
-    made = wait_until(lambda: api.send("POST", "/api_keys", {"key_name": "brief", "expires_at": in_seconds(1)})[1].get("key"))
+    made = wait_until(lambda: api.send("POST", "/api_keys",
+                                       {"key_name": "brief", "expires_at": in_seconds(1)})[1].get("key"))
     wait_until(lambda: Api(cluster, made).send("GET", "/projects")[0] == 401, what="the expiry")
     assert "expired" in Api(cluster, made).refused(401, "GET", "/projects")
-    assert [key["name"] for key in json.loads(cluster.helium("api-key", "list", "--json")) if key["expired"]] == ["brief"]
+    keys = json.loads(cluster.helium("api-key", "list", "--json"))
+    assert [key["name"] for key in keys if key["expired"]] == ["brief"]
 
 
 def test_the_log_has_key_changes_refusals_and_reveals_but_no_secret(api, main):

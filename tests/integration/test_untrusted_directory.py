@@ -97,14 +97,16 @@ def test_fifos_and_huge_files_stop_no_command(api, stopped):
             file.truncate(1 << 40)
 
     for make in (os.mkfifo, huge):
-        for names in (["compute_ctl.pid", "compute.log", "postgres.log", "roles"], ["compute_ctl.pid.identity"], ["endpoint.json"]):
+        for names in (["compute_ctl.pid", "compute.log", "postgres.log", "roles"], ["compute_ctl.pid.identity"],
+                      ["endpoint.json"]):
             (stopped.folder / "compute_ctl.pid").write_text(f"{api.cluster.pid('storage_broker')}\n")
             for name in names:
                 (stopped.folder / name).unlink(missing_ok=True)
                 make(stopped.folder / name)
             try:
                 for command in (["status", "--json"], ["logs"]):
-                    subprocess.run([*limited, cluster.bin / "helium", *command], cwd=cluster.folder, check=True, timeout=60,
+                    subprocess.run([*limited, cluster.bin / "helium", *command], cwd=cluster.folder, check=True,
+                                   timeout=60,
                                    stdout=subprocess.DEVNULL)
                 api("GET", f"{stopped.project}/endpoints")
             finally:

@@ -81,7 +81,8 @@ bool make_plain_room(int fd, uint64_t bytes, int asked) {
 
 bool grant_temporary_write(int fd, off_t offset, uint64_t bytes) {
   const auto wanted = static_cast<int64_t>(bytes);
-  if (g_process.arena.header().temporary_credit.fetch_sub(wanted) >= wanted || must_not_fail() || is_postmaster()) return true;
+  if (g_process.arena.header().temporary_credit.fetch_sub(wanted) >= wanted || must_not_fail() || is_postmaster())
+    return true;
   const int saved = errno;
   struct stat file;
   const bool grows = offset < 0 || REAL(fstat)(fd, &file) != 0 || offset + wanted > file.st_size;
