@@ -27,11 +27,11 @@ def test_the_limit_counts_all_sessions_and_all_kinds_of_files(cluster):
         "wal_level": "logical", "logical_decoding_work_mem": "64kB", "work_mem": "64kB", "temp_buffers": "800kB"})
     endpoint.sql("CREATE TABLESPACE elsewhere LOCATION '/tmp'")
     endpoint.sql("SELECT pg_create_logical_replication_slot('slot', 'test_decoding')")
-    endpoint.sql(f"CREATE TABLE t AS {rows(8)}")
+    endpoint.sql(f"CREATE TABLE t AS {rows(6)}")
     statements = ["SELECT count(*) FROM (SELECT * FROM t ORDER BY pad OFFSET 0) sorted",
                   "CREATE TEMPORARY TABLE copy AS TABLE t",
                   "CREATE TEMPORARY TABLE copy TABLESPACE elsewhere AS TABLE t",
-                  f"SET temp_tablespaces = elsewhere; DECLARE c CURSOR WITH HOLD FOR {rows(8)}",
+                  f"SET temp_tablespaces = elsewhere; DECLARE c CURSOR WITH HOLD FOR {rows(6)}",
                   "SELECT count(*) FROM pg_logical_slot_peek_changes('slot', NULL, NULL)"]
     with endpoint.connect() as holder:
         hold(holder, "large", 12)
