@@ -50,6 +50,12 @@ struct Refusal {
 };
 Refusal look_for_refusal() {
   Refusal refusal;
+  if (struct stat file; REAL(stat)(kTemporary, &file) == 0 && file.st_size > kSizeMax) {
+    snprintf(refusal.text, sizeof refusal.text,
+             "the settings of ALTER SYSTEM may take %d MB in total; shorten or reset some of them",
+             static_cast<int>(kSizeMax >> 20));
+    return refusal;
+  }
   std::string content;
   if (!read_whole(kTemporary, content)) return refusal;
   for (const pg::SystemSetting& setting : pg::parse_system_settings(content)) {
