@@ -45,14 +45,28 @@ Layout joint_layout(const LayerMap& own, const std::vector<Heritage>& ancestors,
   return joint;
 }
 
-// The window reaches down to the first gap. Below it stay the branch's leases, and all branch points on its way.
+// A lease that a reader of the branch took before the branch point is stored in an ancestor's index.
+std::vector<LsnAndTime> joint_leases(const std::vector<Heritage>& line) {
+  std::vector<LsnAndTime> joint = line.front().map->index.leases;
+  for (const Heritage& each : std::span(line).subspan(1)) {
+    for (const LsnAndTime& lease : each.map->index.leases) {
+      if (lease.lsn > each.upto_lsn) continue;
+      const auto known = std::ranges::find(joint, lease.lsn, &LsnAndTime::lsn);
+      if (known == joint.end()) joint.push_back(lease);
+      else known->time = std::max(known->time, lease.time);
+    }
+  }
+  return joint;
+}
+
+// The window reaches down to the first gap. Below it stay the leases and all branch points on the branch's way.
 Retention joint_retention(const std::vector<Heritage>& line) {
   Retention joint;
   for (const Heritage& each : line) {
     if (joint.cutoff_lsn.is_valid() || (each.map->index.ancestor && each.upto_lsn <= each.map->index.start_lsn)) continue;
     joint.cutoff_lsn = std::min(each.map->index.retention.cutoff_lsn, each.upto_lsn);
   }
-  for (const LsnAndTime& lease : line.front().map->index.leases) joint.points.push_back({lease.lsn});
+  for (const LsnAndTime& lease : joint_leases(line)) joint.points.push_back({lease.lsn});
   for (const Heritage& each : line) {
     for (const Lsn lsn : each.branch_points) {
       if (lsn <= each.upto_lsn) joint.points.push_back({lsn});
@@ -99,6 +113,7 @@ Result<TimelineIndex> StoreImpl::stop_as_root() {
   ++root.version.sequence;
   root.former_ancestor = std::exchange(root.ancestor, std::nullopt)->id;
   root.inherited_lsn = line.back().map->index.first_lsn();
+  root.leases = joint_leases(line);
   root.retention = joint_retention(line);
   if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *interpreter_));
   root.samples = joint_samples(line, root.retention.cutoff_lsn);

@@ -23,6 +23,7 @@ enum class Section : uint32_t {
   kSamples = 5,
   kPromotion = 6,
   kArchive = 7 | kOptionalSection,
+  kStandbyLeases = 8 | kOptionalSection,
 };
 constexpr uint32_t kNoLayer = UINT32_MAX;
 
@@ -126,6 +127,11 @@ void put_sections(ByteWriter& out, const TimelineIndex& index, const std::vector
     content.lsn(index.archived_lsn);
     close(Section::kArchive);
   }
+  for (const auto& [name, lease] : index.standby_leases) {
+    content.blob(as_bytes(name));
+    put_times({lease});
+  }
+  if (!index.standby_leases.empty()) close(Section::kStandbyLeases);
 }
 
 Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& layers, TimelineIndex& index) {
@@ -155,6 +161,12 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
         return corrupt_index("an impossible promotion");
       break;
     case Section::kArchive: index.archived_lsn = in.lsn(); break;
+    case Section::kStandbyLeases:
+      while (in.remaining() > 0) {
+        const std::string name(as_text(in.blob()));
+        index.standby_leases[name] = {in.lsn(), static_cast<UnixSeconds>(in.u64())};
+      }
+      break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
       return fail(ErrorCode::kTooNew, fmt::format("timeline index: it needs section {}, which this program does not know", tag));

@@ -26,7 +26,9 @@
 
 #pragma once
 
+#include <map>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "base/bytes.h"
@@ -69,6 +71,8 @@ struct TimelineIndex {
   Lsn inherited_lsn;                // of a branch that was promoted: where the history begins that it took along; else 0
   TimelineId former_ancestor;       // … until that promotion is finished (tenant_store_promote.cc); else zeros
   Lsn archived_lsn;                 // it is archived as long as this is its end
+  // By the name of the standby. The store only keeps them: its owner holds the cutoff at or before each one.
+  std::map<std::string, LsnAndTime> standby_leases{};
 
   Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // of its own layers
   Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
@@ -78,7 +82,7 @@ struct TimelineIndex {
   // The next index of a branch whose content is to be taken from WAL once more.
   TimelineIndex emptied(Bytes new_metadata) const {
     return {timeline_id, start_lsn, start_lsn, ancestor, {version.generation, version.sequence + 1}, std::move(new_metadata),
-            {},          {},        leases};
+            {},          {},        leases,    {},       {}, {}, {}, standby_leases};
   }
   friend bool operator==(const TimelineIndex&, const TimelineIndex&) = default;
 };

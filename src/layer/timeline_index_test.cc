@@ -43,8 +43,20 @@ TEST(TimelineIndex, TheGoldenOneOfAPromotedAndArchivedBranchIsRead) {
   EXPECT_EQ(decode_timeline_index(*golden), promoted_example());
 }
 
+TimelineIndex example_with_standby() {
+  TimelineIndex index = promoted_example();
+  index.standby_leases["reports"] = {Lsn(0x2800), 1'800'000'600};
+  return index;
+}
+
+TEST(TimelineIndex, TheGoldenOneWithAStandbysLeaseIsRead) {
+  const Result<Bytes> golden = real_disk()->read_all(source_path("tests/compat/index_v2_standby"));
+  ASSERT_TRUE(is_ok(golden));
+  EXPECT_EQ(decode_timeline_index(*golden), example_with_standby());
+}
+
 TEST(TimelineIndex, RoundTripEveryTruncationAndEveryFlippedBit) {
-  for (const TimelineIndex& index : {example(), promoted_example()}) {
+  for (const TimelineIndex& index : {example(), promoted_example(), example_with_standby()}) {
     Bytes bytes = encode_timeline_index(index);
     ASSERT_TRUE(is_ok(decode_timeline_index(bytes)));
     EXPECT_EQ(*decode_timeline_index(bytes), index);
