@@ -12,7 +12,7 @@ namespace {
 
 constexpr Timeout kLeasePatience{5000};  // bounds how long a stop takes
 constexpr Timeout kLeaseRetry{100};
-// A lease lasts for ten minutes. A static one costs an upload; a standby's is forgotten when the pageserver ends.
+// A lease lasts for ten minutes. A static one costs an upload; a standby's moves on with its replay.
 constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 
 }  // namespace

@@ -183,7 +183,7 @@ void ReplicaWal::renew_lease() {
   const auto now = LsnTrail::Clock::now();
   read_trail_.note(now, read_lsn());
   if (lease_.renew(read_trail_.lsn_at(now - kLeaseBehind))) return;
-  // A pageserver that started anew has moved its window before it heard of us. It may still reach far enough.
+  // The lease has expired, or was lost with a pageserver's disk before its upload. The window may still reach far enough.
   if (const Status renewed = lease_.renew(read_trail_.lsn_at(now)); !renewed) start_anew(renewed.error());
 }
 

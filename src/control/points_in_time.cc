@@ -26,7 +26,8 @@ Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
 // which would cost an upload.
 Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
   HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
-  if (asked.lsn < branch.start_lsn) {
+  // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
+  if (moment.time.empty() && asked.lsn < branch.start_lsn) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("this branch begins at {}: ask its parent for what lies before", to_string(branch.start_lsn)));
   }

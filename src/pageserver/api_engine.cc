@@ -73,10 +73,10 @@ Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
 }
 
 // It waits for the object store. When that stalls, renewals leave half of the API's workers to others.
-Status lease_durably(layer::TimelineStore& store, layer::LsnAndTime lease) {
+Status lease_durably(const std::function<Status()>& store_lease) {
   static std::atomic<int> waiting = 0;
   const Status granted =
-      ++waiting <= 2 ? store.lease(lease) : fail(ErrorCode::kUnavailable, "other leases wait for the object store");
+      ++waiting <= 2 ? store_lease() : fail(ErrorCode::kUnavailable, "other leases wait for the object store");
   --waiting;
   return granted;
 }
@@ -93,16 +93,20 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
       return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
     asked = end;
   }
-  HELIUM_ASSIGN(const Lsn lsn, body.contains("renewal") ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
+  // The cutoff stops at a standby's lease, so that one must be the end of a record, whatever the request says.
+  const bool is_exact = body.contains("renewal") && !is_standby;
+  HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
   // A branch that began inside a transaction has the position before that from an ancestor.
   std::shared_ptr<layer::TimelineStore> holder = timeline->store();
   while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
   const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
   if (is_standby) {
     HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
-    HELIUM_TRY(timeline->lease_to_standby(name, {lsn, until}));
+    HELIUM_ASSIGN(const bool needs_upload, timeline->lease_to_standby(name, {lsn, until}));
+    // A standby runs without the object store, too. If this upload fails, the background repeats it.
+    if (needs_upload) (void)lease_durably([&] { return timeline->store()->upload(); });
   } else {
-    HELIUM_TRY(lease_durably(*holder, {lsn, until}));
+    HELIUM_TRY(lease_durably([&] { return holder->lease({lsn, until}); }));
   }
   return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
 }

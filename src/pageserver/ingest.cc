@@ -34,12 +34,14 @@ const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
 };
 
 Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
-                                              IngestState state) {
+                                              IngestState state, std::function<Timestamp()> clock) {
   HELIUM_ASSIGN(pg::ControlFile control, reader.control_file(state.last_record_lsn));
   HELIUM_ASSIGN(const auto stored, store->get_latest(layer::Key::wal_position(), state.last_record_lsn));
   HELIUM_ASSIGN(const WalPosition before, stored ? decode_wal_position(stored->bytes) : WalPosition());
   std::unique_ptr<Ingest> ingest(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
-  ingest->latest_time_ = before.time;
+  ingest->clock_ = std::move(clock);
+  ingest->commit_time_ = before.time;
+  ingest->commit_lsn_ = before.commit_lsn;
   return ingest;
 }
 
@@ -60,12 +62,14 @@ Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& re
 
 WalPosition Ingest::position() const {
   return {state_.last_record_start, state_.checkpoint.next_full_xid, state_.checkpoint.next_multi,
-          state_.checkpoint.next_multi_offset, latest_time_};
+          state_.checkpoint.next_multi_offset, commit_time_, commit_lsn_};
 }
 
 Status Ingest::store_position() {
   if (stored_position_lsn_ >= state_.last_record_lsn) return {};
-  const Bytes value = encode(position());
+  WalPosition last = position();
+  last.arrival = to_pg_time(clock_());
+  const Bytes value = encode(last);
   const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
   stored_position_lsn_ = state_.last_record_lsn;
   return store_->write(state_.last_record_lsn, {&put, 1});
@@ -82,8 +86,10 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
     return fail(ErrorCode::kCorrupt,
                 fmt::format("the record at {} follows one at {}, but the last one here started at {}", view.start_lsn,
                             record.prev_lsn, state_.last_record_start));
+  const std::pair last_commit{commit_lsn_, commit_time_};
   auto done = apply({record, view}, store_position);
   if (!done) {
+    std::tie(commit_lsn_, commit_time_) = last_commit;
     roll_back();
     return fail(std::move(done).error().context(
         fmt::format("ingest {} at {} that ends at {}",

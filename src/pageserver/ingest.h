@@ -21,6 +21,7 @@
 
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -45,9 +46,9 @@ class Ingest {
   // A WAL position is stored at least this often (rule 13).
   static constexpr uint64_t kPositionDistanceBytes = 64 * 1024;
 
-  // Behind `state`, which the store's content agrees with.
+  // Behind `state`, which the store's content agrees with. `clock` gives the arrival times of WAL positions.
   static Result<std::unique_ptr<Ingest>> start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
-                                               IngestState state);
+                                               IngestState state, std::function<Timestamp()> clock);
 
   // `store_position`: somebody wants to branch or start exactly here.
   Status ingest(const pg::WalRecordView& record, bool store_position);
@@ -153,7 +154,9 @@ class Ingest {
   std::optional<pg::AuxiliaryVerdict> refused_message_;
   std::optional<pg::Checkpoint> stored_checkpoint_;  // the last one that went to the store
   Lsn stored_position_lsn_;
-  int64_t latest_time_ = 0;  // WalPosition::time
+  std::function<Timestamp()> clock_;
+  int64_t commit_time_ = 0;  // WalPosition::time
+  Lsn commit_lsn_;           // WalPosition::commit_lsn
 };
 
 }  // namespace helium::pageserver

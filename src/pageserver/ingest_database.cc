@@ -1,5 +1,6 @@
 // Databases, tablespaces and relation maps.
 
+#include "pageserver/copy_chain.h"
 #include "pageserver/ingest.h"
 #include "redo/side_effects.h"
 
@@ -39,12 +40,10 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
                 encode(whole ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
   if (map && map->kind == layer::ValueKind::kData)
     out_.put_data(Key::relmap(to_spcnode, to_dbnode), map->bytes.to_bytes());
+  ForkCopier copier(reader_, source, source_lsn, out_);
   for (const PageReader::RelFork& fork : source) {
-    RelSizeValue size;
-    size.nblocks = fork.size.nblocks;
-    if (size.nblocks > 0)
-      size.copied_from = RelSizeValue::CopiedFrom{from_spcnode, from_dbnode, source_lsn, size.nblocks};
-    rel_sizes_.reshape({to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum}, size);
+    const pg::RelTag target{to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum};
+    rel_sizes_.reshape(target, copier.copy(fork, target));
   }
   return {};
 }

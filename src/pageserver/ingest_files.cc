@@ -47,6 +47,11 @@ bool is_prepare(const pg::DecodedRecord& record) {
   return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(record.info) == redo::kXactPrepare;
 }
 
+bool is_commit(const pg::DecodedRecord& record) {
+  const uint8_t op = redo::xact_op(record.info);
+  return redo::is_xact_end(record) && (op == redo::kXactCommit || op == redo::kXactCommitPrepared);
+}
+
 // The checkpoint without what every WAL position says itself.
 pg::Checkpoint rest_of(pg::Checkpoint checkpoint) {
   checkpoint.next_full_xid = 0;
@@ -69,9 +74,13 @@ bool Ingest::put_checkpoint(const Context& context) {
 
 void Ingest::put_position(const Context& context) {
   const pg::Checkpoint& checkpoint = counters_.checkpoint();
-  latest_time_ = std::max(latest_time_, redo::xact_end_time(context.record).value_or(latest_time_));
+  if (is_commit(context.record)) {
+    commit_lsn_ = context.view.end_lsn;
+    commit_time_ = redo::xact_end_time(context.record).value_or(commit_time_);
+  }
   out_.put_data(Key::wal_position(), encode(WalPosition{context.view.start_lsn, checkpoint.next_full_xid,
-                                                         checkpoint.next_multi, checkpoint.next_multi_offset, latest_time_}));
+                                                         checkpoint.next_multi, checkpoint.next_multi_offset,
+                                                         commit_time_, commit_lsn_, to_pg_time(clock_())}));
   stored_position_lsn_ = context.view.end_lsn;
 }
 

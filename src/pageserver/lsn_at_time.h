@@ -1,5 +1,7 @@
-// Where a timeline stood at a time: the last WAL position before the first transaction that ended later, by the computes'
-// clocks. So PostgreSQL understands recovery_target_time. A binary search over WAL positions.
+// Translates a time into an LSN of a timeline: the end of the last commit at or before that time.
+//
+// The search is a binary search over WAL positions. Each step looks at several commits, so that a commit with a wrong
+// time does not mislead it (commit_times.h). Safe from any thread.
 
 #pragma once
 
@@ -8,7 +10,10 @@
 
 namespace helium::pageserver {
 
-// Among what is readable now. Errors: kLsnTooOld, naming the window; kUnavailable: not inherits_all() yet.
+// Searches the WAL that is readable now. Before a branch's first commit the result is the last commit that the branch
+// inherited, which may lie before its start. If the commit has left the history window, the result is the start of the
+// window, which has the same commits.
+// Errors: kLsnTooOld, naming the window; kUnavailable: not inherits_all() yet.
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time);
 
 }  // namespace helium::pageserver

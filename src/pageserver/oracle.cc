@@ -28,7 +28,10 @@ bool was_there(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now)
     const auto then = reader.rel_size(page.rel, first);
     if (then && *then && page.blkno < (*then)->nblocks) return true;
     const auto size = reader.rel_size(page.rel, now);
-    if (!size || !*size || !(*size)->copied_from || page.blkno >= (*size)->copied_from->nblocks) return false;
+    if (!size || !*size || !(*size)->copied_from) return false;
+    // A shortened chain no longer tells through which databases the page came.
+    if ((*size)->copied_from->floor_lsn() != (*size)->copied_from->lsn) return true;
+    if (page.blkno >= (*size)->copied_from->nblocks) return false;
     page.rel.spcnode = (*size)->copied_from->spcnode;
     page.rel.dbnode = (*size)->copied_from->dbnode;
     now = (*size)->copied_from->lsn;

@@ -17,8 +17,6 @@ using layer::SharedBytes;
 using layer::ValueKind;
 using layer::Version;
 
-// Databases copied from copied databases: each step is one more look at an older database.
-constexpr int kMaxCopyDepth = 256;
 constexpr size_t kScanRequestBlocks = 32, kScanForkBlocks = 4096;
 constexpr uint8_t kHeap2Visible = 0x40;  // XLOG_HEAP2_VISIBLE, the one record whose redo depends on logged hints
 
@@ -99,7 +97,6 @@ Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading
 Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
   HELIUM_ASSIGN(const auto size, rel_size(rel, reading.at));
   if (size) return read_rel_page(rel, *size, blkno, reading);
-  if (reading.copy_depth > 0) return fail(ErrorCode::kCorrupt, fmt::format("{} does not exist at {}, but was copied", rel, reading.at));
   return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, reading.at));
 }
 
@@ -133,7 +130,7 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
     } else {
       page = rebuild(histories[next++], floors[i], reading);
     }
-    if (!page && reading.copy_depth == 0)
+    if (!page)
       page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at)));
     if (!page && may_pass(page.error())) return fail(std::move(page).error());
     take(blknos[i], std::move(page));
@@ -144,13 +141,38 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
 PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
                                             Reading reading) const {
   if (blkno >= from.nblocks) return {};
-  const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
-  reading.at = from.lsn;
-  ++reading.copy_depth;
-  return {from.lsn, [this, source, blkno, reading]() -> Result<SharedBytes> {
-            if (reading.copy_depth > kMaxCopyDepth) return fail(ErrorCode::kCorrupt, "database copies are nested too deeply");
-            return read_rel_page(source, blkno, reading);
-          }};
+  return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, reading); }, true};
+}
+
+Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
+                                                 Reading reading) const {
+  std::vector<layer::BlockHistory> histories;  // of the copies that changed the block, newest first
+  Floor floor;
+  while (true) {
+    const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
+    if (from.lsn >= reading.at)
+      return fail(ErrorCode::kCorrupt, fmt::format("a copy at {} names {} at {} as its source", reading.at, source, from.lsn));
+    reading.at = from.lsn;
+    HELIUM_ASSIGN(const auto size, rel_size(source, reading.at));
+    if (!size || blkno >= size->nblocks)
+      return fail(ErrorCode::kCorrupt, fmt::format("{} does not have this block at {}, but was copied", source, reading.at));
+    floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, reading) : Floor();
+    if (size->has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(source, {&blkno, 1}, reading.at, {&floor, 1}));
+    const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, reading.asks_cache, reading.is_scan};
+    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->get_many({&query, 1}, reading.at));
+    const Result<std::vector<Version>>& versions = found.front().versions;
+    if (!versions) return fail(versions.error());
+    const bool is_last = !floor.is_copy || (!versions->empty() && versions->back().will_init);
+    if (is_last || !versions->empty()) histories.push_back(std::move(found.front()));
+    if (is_last) break;
+    from = *size->copied_from;
+  }
+  SharedBytes page;
+  for (auto history = histories.rbegin(); history != histories.rend(); ++history) {
+    HELIUM_ASSIGN(page, rebuild(*history, floor, reading));
+    floor.base = [page]() -> Result<SharedBytes> { return page; };
+  }
+  return page;
 }
 
 Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,

@@ -80,12 +80,12 @@ class PageReader {
     bool asks_cache = true;
     bool remembers = true;
     bool is_scan = false;  // its pages would push out of the cache what is asked for again
-    int copy_depth = 0;
   };
   // The page below all versions that count: what to do when they run out.
   struct Floor {
     Lsn after_lsn;                                     // versions up to it do not count
     std::function<Result<layer::SharedBytes>()> base;  // empty: there is none
+    bool is_copy = false;                              // `base` reads the source of a copied fork
   };
 
   Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
@@ -95,6 +95,9 @@ class PageReader {
                         const TakePage& take) const;
   Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const;
   Floor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, Reading reading) const;
+  // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without recursion.
+  Result<layer::SharedBytes> read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
+                                              Reading reading) const;
   Status raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<Floor> floors) const;
   Result<layer::SharedBytes> rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const;
   Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;

@@ -108,6 +108,7 @@ void Tenant::follow_stores() {
     else if (entry.broken != before.broken)
       log::error("timeline cannot be loaded", {{"timeline", to_string(entry.id)}, {"error", entry.broken}});
   }
+  if (!added.empty()) loaded_at_ = options_.store.clock();
   {
     const std::lock_guard lock(mutex_);
     timelines_.swap(now);
@@ -131,6 +132,7 @@ Status Tenant::catch_up() {
   if (is_closed_) return check_active();
   if (!stores_.check_attached()) {
     active = stores_.attach(take_);
+    loaded_at_ = options_.store.clock();
     follow_stores();
     HELIUM_TRY(active);
   }

@@ -144,7 +144,7 @@ class Tenant {
   const TenantsOptions& options_;
   const std::function<void(const TimelineEntry&)> on_added_;
   const Take take_;
-  const layer::UnixSeconds loaded_at_;
+  std::atomic<layer::UnixSeconds> loaded_at_;  // when it was last loaded or attached, or timelines were reopened
   std::atomic<layer::UnixSeconds> lost_at_{0};
   std::string broken_;  // constant after construction
   std::atomic<bool> is_closed_{false}, is_promoting_{false};

@@ -1,12 +1,12 @@
-// Goal: what the engine needs of the pageserver: windows, times, copied databases, and tenants that live in an object store.
+// Goal: what the engine needs of the pageserver: windows, copied databases, and tenants that live in an object store.
 // Method: hand-made WAL; several pageservers in this process over one store in memory. The layers' own model: layer/model.
 
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
+#include "layer/timeline_index.h"
 #include "pageserver/feeding_safekeeper.h"
 #include "pageserver/history_clock.h"
-#include "pageserver/lsn_at_time.h"
 #include "pageserver/tenants.h"
 #include "pageserver/test_timeline.h"
 #include "pg/wal_build.h"
@@ -21,13 +21,6 @@ class Window : public TestTimeline {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     ASSERT_TRUE(timeline_->store()->forget_before(timeline_->last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->run_job({Lsn::max(), Lsn::max()})).has_value());
-  }
-  // Seconds behind 2040-01-01.
-  static Timestamp at_second(int second) { return *parse_timestamp("2040-01-01 00:00:00Z") + std::chrono::seconds(second); }
-  Lsn commit_at(int second) {
-    ByteWriter time;
-    time.u64(static_cast<uint64_t>((at_second(second) - *parse_timestamp("2000-01-01 00:00:00Z")).count()));
-    return ingest(RecordBuilder(pg::Rmgr::kXact, 0x00, 1000).main(time.view()));
   }
 };
 
@@ -53,22 +46,18 @@ TEST_F(Window, ACopyOfACopyOutlivesItsSourcesAndTheirHistory) {
   EXPECT_TRUE(timeline_->store()->index()->retention.points.empty());
 }
 
-TEST_F(Window, ATimeIsTheLastPositionBeforeALaterCommit) {
-  const Lsn first = commit_at(10), second = commit_at(20), out_of_order = commit_at(15);
-  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(9)), kStart);
-  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(10)), first);
-  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(19)), first);
-  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(20)), out_of_order);
-  EXPECT_EQ(lsn_at_time(*timeline_, Timestamp()).error().code, ErrorCode::kLsnTooOld);
+TEST_F(Window, AStandbysLeaseOutlivesARestartAndThenExpires) {
+  const Lsn leased = ingest(commit(1001)), end = ingest(commit(1002));
+  EXPECT_TRUE(timeline_->lease_to_standby("reports", {leased, 600}).value()) << "the first lease needs an upload";
+  const auto saved = timeline_->store()->index()->version;
+  EXPECT_FALSE(timeline_->lease_to_standby("reports", {leased, 601}).value());
+  EXPECT_EQ(timeline_->store()->index()->version, saved) << "a renewal a second later writes no index";
   restart();
-  const Lsn cutoff = ingest(full_page(kRel, 0, 1));  // no commit
-  forget_all();
-  commit_at(30);
-  restart();
-  EXPECT_EQ(*lsn_at_time(*timeline_, at_second(25)), cutoff);
-  EXPECT_EQ(timeline_->branch_point(cutoff + 8, Timeline::Rounding::kDown)->lsn, cutoff);
-  EXPECT_TRUE(lsn_at_time(*timeline_, at_second(19)).error().message.contains("begins at 2040-01-01 00:00:20+00"));
-  EXPECT_EQ(timeline_->branch_point(second, Timeline::Rounding::kDown).error().code, ErrorCode::kLsnTooOld);
+  ASSERT_TRUE(timeline_->forget_before(end, 600).has_value());
+  EXPECT_EQ(timeline_->oldest_lsn(), leased);
+  ASSERT_TRUE(timeline_->forget_before(end, 601).has_value());
+  EXPECT_EQ(timeline_->oldest_lsn(), end);
+  EXPECT_TRUE(timeline_->store()->index()->standby_leases.empty());
 }
 
 TEST_F(Window, ABranchOfABranchThatIsRoundedDownIntoTheRootKeepsItsPages) {

@@ -31,7 +31,7 @@ class TestTimeline : public testing::Test {
     std::filesystem::remove_all(folder_, ignored);
   }
 
-  TimelineOptions options() const { return {}; }
+  TimelineOptions options() const { return timeline_options_; }
 
   std::shared_ptr<Timeline> create_root() {
     last_start_ = Lsn(kStart.bytes() - 0x78);
@@ -122,6 +122,7 @@ class TestTimeline : public testing::Test {
   const TenantTimelineId root_id_{random_id<TenantId>(), random_id<TimelineId>()};
   std::filesystem::path folder_;
   layer::StoreOptions store_options_ = layer::StoreOptions::defaults();  // of the root
+  TimelineOptions timeline_options_;
   std::shared_ptr<Timeline> timeline_;
   Lsn last_start_;
   Lsn next_start_;

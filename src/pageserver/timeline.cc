@@ -17,6 +17,7 @@ using layer::Version;
 namespace {
 constexpr std::chrono::milliseconds kRoomPoll{10};  // for a disk that does not keep up, or is full
 constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
+constexpr layer::UnixSeconds kStandbyLeaseSavedEvery = 60;
 }
 
 Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
@@ -41,6 +42,7 @@ Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> st
       waiters_(metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()),
       oracle_(options_.metrics),
       last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
+  standby_leases_ = store_->index()->standby_leases;
   if (!metadata_.state) return;
   newest_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
   history_ = metadata_.state->history;
@@ -152,9 +154,18 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
   return StartPoint{lsn, position->record_start, checkpoint};
 }
 
+Result<bool> Timeline::is_last_inherited_commit(Lsn lsn) const {
+  if (!ancestor_ || lsn >= start_lsn()) return false;
+  if (!inherits_all()) return fail(waits_for_ancestor());
+  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
+  HELIUM_ASSIGN(const WalPosition position, stored ? decode_wal_position(stored->bytes) : WalPosition());
+  return lsn.is_valid() && position.commit_lsn == lsn;
+}
+
 Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding) {
   lsn = normalized(lsn);
-  if (lsn < store_->first_lsn())
+  HELIUM_ASSIGN(const bool is_inherited, is_last_inherited_commit(lsn));
+  if (lsn < store_->first_lsn() && !is_inherited)
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before timeline {} began, at {}{}", lsn, id_.timeline,
                                                    store_->first_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
   if (!inherits_all()) {
@@ -198,12 +209,13 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
   std::lock_guard lock(forgetting_mutex_);
   if (history_keepers_.use_count() > 1)
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
-  std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; });
+  if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
+    HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
   return store_->forget_before(cutoff_lsn, now);
 }
 
-Status Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
+Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
   // GC holds the lock while it waits for a job's step; requests that waited with it would take all of the API's workers.
   std::unique_lock lock(forgetting_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
@@ -218,13 +230,22 @@ Status Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lea
     return fail(ErrorCode::kInvalid,
                 fmt::format("a timeline has {} standbys at most, with names of {} bytes", kStandbysMax, kNameMax));
   standby_leases_[name] = lease;
-  return {};
+
+  const auto index = store_->index();
+  const auto saved = index->standby_leases.find(name);
+  const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
+  if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSavedEvery) return false;
+  const Status done = store_->amend([&](layer::TimelineIndex& next) { next.standby_leases = standby_leases_; });
+  // On a full disk the lease holds in memory, and the next renewal saves it. A closed timeline has a successor.
+  if (!done && done.error().code == ErrorCode::kCanceled)
+    return fail(ErrorCode::kUnavailable, "the timeline is being closed: try again");
+  return done && is_unprotected;
 }
 
 std::optional<std::string> Timeline::standby_at_cutoff() const {
   std::lock_guard lock(forgetting_mutex_);
   for (const auto& [name, lease] : standby_leases_)
-    if (lease.lsn == store_->gc_cutoff_lsn()) return name;
+    if (lease.lsn <= store_->gc_cutoff_lsn()) return name;
   return std::nullopt;
 }
 
@@ -260,7 +281,7 @@ Result<Lsn> Timeline::start_ingest() {
       return fail(Error(start.error()));
     }
   }
-  HELIUM_ASSIGN(ingest_, Ingest::start(store_, reader_, std::move(state)));
+  HELIUM_ASSIGN(ingest_, Ingest::start(store_, reader_, std::move(state), options_.clock));
   return ingest_->state().last_record_lsn;
 }
 

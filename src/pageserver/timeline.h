@@ -41,6 +41,10 @@ struct TimelineOptions {
   std::chrono::milliseconds checkpoint_timeout{10 * 60'000};   // … or this old
   bool check_redo = false;
   std::shared_ptr<Metrics> metrics;
+  // The pageserver's clock, against which the times of commits are checked.
+  std::function<Timestamp()> clock = [] {
+    return std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
+  };
 };
 
 class Timeline : public std::enable_shared_from_this<Timeline> {
@@ -71,6 +75,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
   Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }  // of the window of history
   Lsn readable_lsn() const;
+  Timestamp now() const { return options_.clock(); }
   // Every ancestor has what this timeline inherits from it; always true of a root. While it is not, this and readable_lsn()
   // walk over the ancestors: call them without locks that others need.
   bool inherits_all() const;
@@ -94,6 +99,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // `lsn` itself (or, if that lies in the past and no record ends there, as kDown). A position ahead of
   // last_record_lsn is remembered, and its StartPoint stays empty. Errors: kLsnTooOld: before the timeline's window;
   // kLsnInFuture: kDown, and it lies ahead; kUnavailable: not inherits_all() yet.
+  // Of the LSNs before a branch's start only one is accepted: the end of the last commit that the branch inherited.
   struct BranchPoint {
     Lsn lsn;
     std::optional<StartPoint> start;
@@ -135,9 +141,11 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // As the store has it; kUnavailable while anybody keeps the history: as long as the result of keep_history() lives.
   Status forget_before(Lsn cutoff_lsn, layer::UnixSeconds now);
   std::shared_ptr<void> keep_history();
-  // The cutoff stays at or before the lease's LSN, in place of what that standby asked for before. In memory only.
-  // Errors: kLsnTooOld.
-  Status lease_to_standby(const std::string& name, layer::LsnAndTime lease);
+  // Keeps the cutoff at or before the lease's LSN, in place of what that standby asked for before. The LSN must be the
+  // end of a record. The index gets a copy of the lease about once a minute, which protects the standby under the next
+  // owner of the timeline. Returns true if the index in the object store does not protect it yet: then the caller
+  // should upload. Errors: kLsnTooOld; kUnavailable: try again.
+  Result<bool> lease_to_standby(const std::string& name, layer::LsnAndTime lease);
   std::optional<std::string> standby_at_cutoff() const;  // one that keeps it from rising
 
   Fence& fence() const { return fence_; }
@@ -156,6 +164,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
            TimelineMetadata metadata, TimelineOptions options);
 
   Lsn normalized(Lsn lsn) const;
+  Result<bool> is_last_inherited_commit(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
   using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
   // False: `next` has no more. `ahead`: the WAL that its records will come from, if that is at hand.

@@ -1,5 +1,7 @@
 #include "pageserver/values.h"
 
+#include <algorithm>
+
 #include "base/pg_version.h"
 
 namespace helium::pageserver {
@@ -8,6 +10,8 @@ namespace {
 constexpr uint8_t kHasZeroRanges = 1;
 constexpr uint8_t kIsCopy = 2;
 constexpr uint8_t kIsReshaped = 4;
+constexpr uint8_t kCountsCopies = 8;
+constexpr Timestamp kPostgresEpoch = std::chrono::sys_days(std::chrono::year(2000) / 1 / 1);
 constexpr uint16_t kMetadataVersion = 1;
 
 std::unexpected<Error> malformed(std::string_view what) {
@@ -43,10 +47,11 @@ Result<IngestState> get_ingest_state(ByteReader& in, int pg_version) {
 }  // namespace
 
 Bytes encode(const RelSizeValue& value) {
+  const bool counts_copies = value.copied_from && value.copied_from->copied_lsn.is_valid();
   ByteWriter out;
   out.u32(value.nblocks);
   out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0) |
-         (value.reshaped_lsn.is_valid() ? kIsReshaped : 0));
+         (value.reshaped_lsn.is_valid() ? kIsReshaped : 0) | (counts_copies ? kCountsCopies : 0));
   if (value.copied_from) {
     out.u32(value.copied_from->spcnode);
     out.u32(value.copied_from->dbnode);
@@ -54,6 +59,10 @@ Bytes encode(const RelSizeValue& value) {
     out.u32(value.copied_from->nblocks);
   }
   if (value.reshaped_lsn.is_valid()) out.lsn(value.reshaped_lsn);
+  if (counts_copies) {
+    out.lsn(value.copied_from->copied_lsn);
+    out.u32(value.copied_from->copies);
+  }
   return out.take();
 }
 
@@ -78,7 +87,12 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
     value.copied_from = from;
   }
   if (flags & kIsReshaped) value.reshaped_lsn = in.lsn();
-  const int known = kHasZeroRanges | kIsCopy | (value.reshaped_lsn.is_valid() ? kIsReshaped : 0);
+  int known = kHasZeroRanges | kIsCopy | (value.reshaped_lsn.is_valid() ? kIsReshaped : 0);
+  if (value.copied_from && (flags & kCountsCopies)) {
+    value.copied_from->copied_lsn = in.lsn();
+    value.copied_from->copies = in.u32();
+    if (value.copied_from->copied_lsn.is_valid()) known |= kCountsCopies;
+  }
   if (!in.done() || (flags & ~known) != 0) return malformed("relation size");
   return value;
 }
@@ -160,13 +174,24 @@ Result<AuxFileValue> decode_aux_file(ByteView bytes) {
   return value;
 }
 
+Timestamp from_pg_time(int64_t time) {
+  return kPostgresEpoch + std::chrono::microseconds(std::clamp(time, INT64_MIN / 4, INT64_MAX / 4));
+}
+
+int64_t to_pg_time(Timestamp time) { return (time - kPostgresEpoch).count(); }
+
 Bytes encode(const WalPosition& value) {
-  Bytes out(32);  // one for each commit: a ByteWriter would grow three times
+  const bool is_long = value.commit_lsn.is_valid() || value.arrival != 0;
+  Bytes out(is_long ? 48 : 32);  // one for each commit: a ByteWriter would grow three times
   store<uint64_t>(&out[0], value.record_start.bytes());
   store<uint64_t>(&out[8], value.next_full_xid);
   store<uint32_t>(&out[16], value.next_multi);
   store<uint32_t>(&out[20], value.next_multi_offset);
   store<int64_t>(&out[24], value.time);
+  if (is_long) {
+    store<uint64_t>(&out[32], value.commit_lsn.bytes());
+    store<int64_t>(&out[40], value.arrival);
+  }
   return out;
 }
 
@@ -178,6 +203,10 @@ Result<WalPosition> decode_wal_position(ByteView bytes) {
   value.next_multi = in.u32();
   value.next_multi_offset = in.u32();
   value.time = static_cast<int64_t>(in.u64());
+  if (in.remaining() > 0) {
+    value.commit_lsn = in.lsn();
+    value.arrival = static_cast<int64_t>(in.u64());
+  }
   if (!in.done()) return malformed("WAL position");
   return value;
 }

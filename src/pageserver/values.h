@@ -12,6 +12,7 @@
 #include "base/bytes.h"
 #include "base/lsn.h"
 #include "base/result.h"
+#include "base/timestamp.h"
 #include "pg/control_file.h"
 #include "wire/term_history.h"
 
@@ -26,6 +27,12 @@ struct RelSizeValue {
     uint32_t dbnode = 0;
     Lsn lsn;
     uint32_t nblocks = 0;
+    // Earlier versions stored neither of the next two fields; then both are zero.
+    Lsn copied_lsn{};     // when the copy was made; later than `lsn` if the chain was shortened (copy_chain.h)
+    uint32_t copies = 0;  // made in a row since the chain began or was last shortened, including this one
+
+    // Versions of the fork's own blocks up to here belong to an earlier fork of the same name.
+    Lsn floor_lsn() const { return copied_lsn.is_valid() ? copied_lsn : lsn; }
     friend bool operator==(const CopiedFrom&, const CopiedFrom&) = default;
   };
   uint32_t nblocks = 0;
@@ -87,9 +94,16 @@ struct WalPosition {
   uint64_t next_full_xid = 0;
   uint32_t next_multi = 0;
   uint32_t next_multi_offset = 0;
-  int64_t time = 0;            // the latest of all commits and aborts up to here: microseconds since 2000-01-01; 0: not known
+  // The time in the record of the commit that ends at `commit_lsn`. Without a commit_lsn it is what earlier versions
+  // stored: the highest time of all commits and aborts up to here, or 0 if that is not known.
+  int64_t time = 0;
+  Lsn commit_lsn{};     // the end of the last commit up to here; invalid if none is known
+  int64_t arrival = 0;  // when the pageserver stored this position, by its own clock; 0 from earlier versions
   friend bool operator==(const WalPosition&, const WalPosition&) = default;
 };
+// The times in a WalPosition are PostgreSQL's: microseconds since 2000-01-01. Absurd values are clamped.
+Timestamp from_pg_time(int64_t time);
+int64_t to_pg_time(Timestamp time);
 Bytes encode(const WalPosition& value);
 Result<WalPosition> decode_wal_position(ByteView bytes);
 

@@ -5,6 +5,9 @@
 
 #include <gtest/gtest.h>
 
+#include "base/source_dir.h"
+#include "io/disk.h"
+
 namespace helium::pageserver {
 namespace {
 
@@ -25,6 +28,17 @@ TEST(Values, RelationSizesSurviveTheTrip) {
 
 TEST(Values, WalPositionsSurviveTheTrip) {
   expect_round_trip(WalPosition{Lsn(0x16B5A50), 733, 1, 0, -5}, decode_wal_position);
+}
+
+TEST(Values, TheGoldenPositionAndCopyAreRead) {
+  const Bytes golden = real_disk()->read_all(source_path("tests/compat/values_v2.bin")).value();
+  const WalPosition position{Lsn(0x16B5A50), 733, 1, 0, 850'000'000'000'000, Lsn(0x16B5A78), 850'000'000'001'000};
+  const RelSizeValue copy{7, false, RelSizeValue::CopiedFrom{1663, 1, Lsn(0x1000), 5, Lsn(0x2000), 3}, Lsn(0x2030)};
+  ASSERT_EQ(golden.size(), 48u + 45u);
+  EXPECT_EQ(decode_wal_position(ByteView(golden).first(48)).value(), position);
+  EXPECT_TRUE(std::ranges::equal(encode(position), ByteView(golden).first(48)));
+  EXPECT_EQ(decode_rel_size(ByteView(golden).subspan(48)).value(), copy);
+  expect_round_trip(copy, decode_rel_size);
 }
 
 TEST(Values, ReplicationOriginsSurviveTheTrip) {

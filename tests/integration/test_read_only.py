@@ -48,6 +48,12 @@ def numbers(endpoint):
     return [n for n, in endpoint.sql("SELECT n FROM t ORDER BY n")]
 
 
+def lose_lease(cluster, primary, name="standby"):
+    """Moves a standby's lease to the end of the WAL. For the history before that, it is as if the lease had expired."""
+    cluster.wait_for_ingest(lsn := primary.lsn())
+    cluster.pageserver("POST", cluster.timeline_path() + "/lsn_lease", {"lsn": lsn, "standby": name})
+
+
 def forget_history(cluster, primary):
     """All that nobody holds; returns where the window begins."""
     cluster.wait_for_ingest(primary.lsn())
@@ -305,9 +311,8 @@ def test_a_standby_starts_in_hard_places(cluster):
 
     # The last checkpoint has left the window, and no primary makes another.
     standby.stop()
-    cluster.restart("pageserver")  # which forgets the lease
-    cluster.wait_for_attach()
     main.sql("DELETE FROM t WHERE n > 2")
+    lose_lease(cluster, main)
     redo = parse_lsn(main.value("SELECT redo_lsn::text FROM pg_control_checkpoint()"))
     wait_until(lambda: forget_history(cluster, main) > redo, what="the window to move")
     main.stop("immediate")
@@ -331,8 +336,7 @@ def test_a_standby_that_falls_behind_takes_little_wal_and_starts_anew_without_it
 
     cluster.expect_log("the standby cannot follow any further")
     with frozen(standby.agent_pid):
-        cluster.restart("pageserver")
-        cluster.wait_for_attach()
+        lose_lease(cluster, main)
         wait_until(lambda: forget_history(cluster, main) > parse_lsn(status["lsn"]), what="the window to move")
     catch_up(standby, main)
     assert numbers(standby) == [6] and standby.status()["restarts"] == 1
