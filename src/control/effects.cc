@@ -1,6 +1,7 @@
 #include "control/effects.h"
 
 #include <csignal>
+#include <thread>
 
 #include "control/catalog.h"
 #include "control/documents.h"
@@ -86,9 +87,43 @@ Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   return find_compute(cluster, endpoint) ? Status() : no_longer_want(cluster, endpoint.name);
 }
 
+// Whoever reads a point in time has logged in by the primary's rules, so those sessions end when the primary is disabled.
+Status end_points_in_time(const Cluster& cluster, const Endpoint& disabled) {
+  std::vector<Endpoint> points = endpoints_on(cluster, {disabled.tenant, disabled.timeline});
+  std::erase_if(points, [](const Endpoint& each) { return !each.is_for_proxy; });
+  return end_computes(cluster, points);
+}
+
+// The position that the agent reports: what a primary has committed, or what a standby has replayed.
+Result<Lsn> reported_lsn(const Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::string body, ask_compute(cluster, endpoint));
+  nlohmann::json status = nlohmann::json::parse(body, nullptr, false);
+  return parse_lsn(status.is_object() && status["lsn"].is_string() ? status["lsn"].get<std::string>() : "");
+}
+
+// A running standby refuses a new password until it has replayed it. The wait is bounded, because a standby may be
+// paused or delayed on purpose.
+void wait_for_standbys(const Cluster& cluster, const Endpoint& primary) {
+  constexpr Timeout kReplayTimeout = std::chrono::seconds(5), kReplayPoll{10};
+  std::vector<Endpoint> standbys = endpoints_on(cluster, {primary.tenant, primary.timeline});
+  std::erase_if(standbys, [&](const Endpoint& each) {
+    return each.mode != EndpointMode::kStandby || !find_compute(cluster, each);
+  });
+  if (standbys.empty()) return;
+  const Lsn committed = reported_lsn(cluster, primary).value_or(Lsn());
+  const auto deadline = std::chrono::steady_clock::now() + kReplayTimeout;
+  for (const Endpoint& standby : standbys) {
+    while (std::chrono::steady_clock::now() < deadline && reported_lsn(cluster, standby).value_or(committed) < committed)
+      std::this_thread::sleep_for(kReplayPoll);
+  }
+}
+
 Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step& step) {
   const Result<Endpoint> endpoint = find_endpoint(cluster, step.endpoint);
   const bool is_there = endpoint && endpoint->tenant == tenant;
+  const bool stops = step.kind == StepKind::kSuspend || step.kind == StepKind::kRemoveEndpoint;
+  if (stops && is_there && endpoint->writes() && endpoint->service.is_disabled)
+    HELIUM_TRY(end_points_in_time(cluster, *endpoint));
   if (step.kind == StepKind::kSuspend) return is_there ? suspend_endpoint(cluster, *endpoint) : Status();
   if (step.kind == StepKind::kRemoveEndpoint) return is_there ? remove_endpoints(cluster, {*endpoint}) : Status();
   if (!is_there) return fail(ErrorCode::kNotFound, "the endpoint is gone");
@@ -97,6 +132,7 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
   HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));  // it may have got other ports
   Status changed = sync_catalog(cluster, running, change);
+  if (changed) wait_for_standbys(cluster, running);
   // This is PostgreSQL's refusal. It is shown whole, because names of the tenant's objects may look like paths.
   if (!changed && changed.error().code == ErrorCode::kExists) changed.error().code = kConflict;
   return made_public(std::move(changed));
@@ -108,7 +144,7 @@ Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const St
     case StepKind::kSwap: return {};
     case StepKind::kStopEndpoints: {
       std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
-      std::erase_if(endpoints, [](const Endpoint& each) { return each.mode == EndpointMode::kStatic; });
+      std::erase_if(endpoints, [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_for_proxy; });
       return end_computes(cluster, endpoints);
     }
     case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));

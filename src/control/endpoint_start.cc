@@ -176,6 +176,10 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
 Status check_may_start(const Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.service.is_disabled)
     return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled: set its 'disabled' to false, by the API", endpoint.name));
+  if (endpoint.is_for_proxy) {
+    const std::vector<Endpoint> all = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
+    if (const Endpoint* primary = primary_among(all, endpoint.timeline)) HELIUM_TRY(check_may_start(cluster, *primary));
+  }
   const TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   return timeline == nullptr ? Status() : check_may_start(*cluster.config.find_tenant(endpoint.tenant), *timeline);
 }

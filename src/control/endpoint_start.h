@@ -11,7 +11,8 @@ struct StartWarmth {
 };
 enum class WhenServed { kRefuse, kTakeOver, kLeaveAlone };
 
-// Not one that is disabled, or whose branch is deleted or being restored.
+// Not one that is disabled, or whose branch is deleted or being restored. A point in time counts as disabled when its
+// branch's primary is.
 Status check_may_start(const Cluster& cluster, const Endpoint& endpoint);
 // Its branch's roles are still to be set, and it would show them.
 bool awaits_catalog(const Cluster& cluster, const Endpoint& endpoint);

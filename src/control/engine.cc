@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "control/documents.h"
 #include "control/effects.h"
+#include "control/routes.h"
 
 namespace helium::control {
 namespace {
@@ -60,7 +61,9 @@ Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Or
     return {};
   };
   HELIUM_TRY(cluster.update(place, [&](const Status& stored) {
-    if (is_new && (stored || load_operation(cluster, operation.id))) begin(operation);  // the error may have come behind the commit
+    if (!is_new || !(stored || load_operation(cluster, operation.id))) return;  // the error may have come after the commit
+    publish_operation(cluster, operation);
+    begin(operation);
   }));
   return operation;
 }
@@ -122,7 +125,7 @@ void Engine::store_conclusions(Cluster& cluster) {
     const std::lock_guard lock(mutex_);
     batch.swap(unstored_);
   };
-  const Status stored = cluster.update([&](ClusterConfig& config) -> Status {
+  const auto conclude = [&](ClusterConfig& config) -> Status {
     take_batch();
     HELIUM_ASSIGN(const Instant now, read_clocks(cluster));
     for (Conclusion* each : batch) {
@@ -136,6 +139,11 @@ void Engine::store_conclusions(Cluster& cluster) {
       if (config.find_tenant(each->operation.tenant)) stage_operation(cluster, each->operation);
     }
     return {};
+  };
+  const Status stored = cluster.update(conclude, [&](const Status& outcome) {
+    for (const Conclusion* each : batch) {
+      if (outcome && !each->operation.is_open()) publish_operation(cluster, each->operation);
+    }
   });
   if (batch.empty()) take_batch();  // the lock was not to be had
   const std::lock_guard lock(mutex_);

@@ -15,7 +15,7 @@ using namespace cluster;
 enum class StepKind {
   kCreateTimeline,   // at the pageserver; a project's first one also at the safekeepers
   kClose,            // no effect outside: no endpoint of the timeline starts any more
-  kStopEndpoints,    // of the timeline, but for static ones
+  kStopEndpoints,    // of the timeline, but for static ones that a user made
   kSwap,             // no effect outside: `timeline` and `other` exchange their branches
   kRemoveEndpoints,  // of the timeline; without one, of the project
   kPurge,            // likewise: its data goes

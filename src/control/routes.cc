@@ -5,8 +5,10 @@
 
 #include "cluster/output.h"
 #include "control/documents.h"
+#include "control/pending_work.h"
 #include "io/durable_file.h"
 #include "io/unix_socket.h"
+#include "wire/proxy_link.h"
 #include "wire/route.h"
 
 namespace helium::control {
@@ -41,15 +43,46 @@ json allowed_ips(const Project& project, const Branch& branch) {
   return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array() : rule["ips"];
 }
 
+bool is_past_for_all_roles(const Project& project) {
+  return !project.settings.empty() && json::parse(project.settings)["settings"]["point_in_time_access"] == "all_roles";
+}
+
+// If the operations cannot be read, the routes are still published: without them no client would get in.
+PendingWork pending_work_of(const Cluster& cluster, const TenantId& tenant) {
+  return load_pending_work(cluster, tenant).value_or(PendingWork());
+}
+
+// The timeline's registered endpoints, and those that an operation is about to register.
+std::vector<Endpoint> routed_endpoints(const TimelineConfig& timeline, const std::vector<Endpoint>& registered,
+                                       const PendingWork& pending) {
+  std::vector<Endpoint> endpoints;
+  for (const Endpoint& endpoint : registered) {
+    if (endpoint.timeline == timeline.id && !endpoint.is_for_proxy) endpoints.push_back(endpoint);
+  }
+  for (const Endpoint& endpoint : pending.endpoints) {
+    if (endpoint.branch_id != timeline.branch.id || endpoint.mode == EndpointMode::kStatic) continue;
+    if (std::ranges::count(endpoints, endpoint.name, &Endpoint::name) == 0) endpoints.emplace_back(endpoint).put_on(timeline);
+  }
+  return endpoints;
+}
+
 void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const TimelineConfig& timeline,
-                      const std::vector<Endpoint>& endpoints) {
+                      const std::vector<Endpoint>& registered, const PendingWork& pending) {
+  const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
   const Endpoint* primary = primary_among(endpoints, timeline.id);
   wire::Route route{.project = to_string(tenant.id),
                     .branch = timeline.branch.id,
                     .timeline = to_string(timeline.id),
                     .roles_from = primary ? primary->id() : "",
                     .allowed_ips = allowed_ips(tenant.project, timeline.branch).get<std::vector<std::string>>(),
-                    .gated = timeline.awaits_catalog || timeline.branch.is_closed};
+                    .disabled = primary && primary->service.is_disabled,
+                    .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
+                    .pg_version = timeline.pg_version,
+                    .past_for_all_roles = is_past_for_all_roles(tenant.project)};
+  if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {
+    for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
+    for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));
+  }
   const auto put = [&](const std::string& id) {
     if (tenant.project.deleted || !timeline.branch.is_listed()) return close_route(cluster, id);
     const Status written = replace_route(routes_folder(cluster) / (id + ".json"), wire::encode_route(route));
@@ -60,7 +93,6 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
   if (primary) put(timeline.branch.id);
   else close_route(cluster, timeline.branch.id);  // nobody could say who may read its past
   for (const Endpoint& endpoint : endpoints) {
-    if (endpoint.timeline != timeline.id || endpoint.is_for_proxy) continue;
     route.folder = endpoint.name;
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();
     route.disabled = endpoint.service.is_disabled;
@@ -74,8 +106,36 @@ void close_route(const Cluster& cluster, const std::string& id) { ::unlink((rout
 
 void publish_routes(const Cluster& cluster, const TenantTimelineId& id) {
   const TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (timeline && has_routes(cluster))
-    publish_timeline(cluster, *cluster.config.find_tenant(id.tenant), *timeline, endpoints_on(cluster, id));
+  if (!timeline || !has_routes(cluster)) return;
+  publish_timeline(cluster, *cluster.config.find_tenant(id.tenant), *timeline, endpoints_on(cluster, id),
+                   pending_work_of(cluster, id.tenant));
+}
+
+void publish_operation(const Cluster& cluster, const Operation& operation) {
+  std::set<std::string> branches;
+  for (const Endpoint& endpoint : pending_endpoints(operation)) {
+    branches.insert(endpoint.branch_id);
+    if (operation.has_failed && !find_endpoint(cluster, endpoint.name)) close_route(cluster, endpoint.id());
+  }
+  for (const Step& step : operation.steps) {
+    if (step.kind == StepKind::kChangeCatalog) branches.insert(operation.branch_id);
+    if (step.kind != StepKind::kSwap) continue;
+    for (const TimelineId& timeline : {step.timeline, step.other}) publish_routes(cluster, {operation.tenant, timeline});
+  }
+  const TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
+  if (tenant == nullptr) return;
+  for (const TimelineConfig& timeline : tenant->timelines) {
+    if (branches.contains(timeline.branch.id)) publish_routes(cluster, {tenant->id, timeline.id});
+  }
+}
+
+Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint) {
+  if (!endpoint) {
+    const bool has_route = ::access((routes_folder(cluster) / (endpoint_id + ".json")).c_str(), F_OK) == 0;
+    return has_route ? fail(kLocked, "the endpoint is still being created") : Status();
+  }
+  if (!pending_work_of(cluster, endpoint->tenant).replaced.contains(endpoint->timeline)) return {};
+  return fail(kLocked, "its branch is being restored");
 }
 
 void publish_changes(const Cluster& cluster, const StateChanges& changes) {
@@ -89,7 +149,8 @@ void publish_changes(const Cluster& cluster, const StateChanges& changes) {
     const TenantConfig* tenant = cluster.config.find_tenant(id);
     if (tenant == nullptr) continue;
     const std::vector<Endpoint> endpoints = endpoints_on(cluster, {id, {}});
-    for (const TimelineConfig& timeline : tenant->timelines) publish_timeline(cluster, *tenant, timeline, endpoints);
+    const PendingWork pending = pending_work_of(cluster, id);
+    for (const TimelineConfig& timeline : tenant->timelines) publish_timeline(cluster, *tenant, timeline, endpoints, pending);
   }
 }
 
@@ -99,9 +160,11 @@ Status publish_all_routes(const Cluster& cluster) {
   std::set<std::string> known;
   for (const Endpoint& endpoint : endpoints) known.insert(endpoint.id());
   for (const TenantConfig& tenant : cluster.config.tenants) {
+    const PendingWork pending = pending_work_of(cluster, tenant.id);
+    for (const Endpoint& endpoint : pending.endpoints) known.insert(endpoint.id());
     for (const TimelineConfig& timeline : tenant.timelines) {
       known.insert(timeline.branch.id);
-      publish_timeline(cluster, tenant, timeline, endpoints);
+      publish_timeline(cluster, tenant, timeline, endpoints, pending);
     }
   }
   std::error_code error;

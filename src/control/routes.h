@@ -5,6 +5,7 @@
 #pragma once
 
 #include "control/endpoints.h"
+#include "control/operation.h"
 
 namespace helium::control {
 
@@ -12,6 +13,12 @@ namespace helium::control {
 void publish_changes(const Cluster& cluster, const StateChanges& changes);
 // Of the timeline's branch and its endpoints.
 void publish_routes(const Cluster& cluster, const TenantTimelineId& id);
+// Updates the routes that depend on the operation's remaining steps (pending_work.h). Call when the operation has been
+// stored for the first time, and when it has ended.
+void publish_operation(const Cluster& cluster, const Operation& operation);
+// kLocked if clients of this endpoint must wait for an operation: it is not registered yet, or its branch is about to
+// be restored. Needs no lock.
+Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
 void close_route(const Cluster& cluster, const std::string& id);
 Status publish_all_routes(const Cluster& cluster);
 // The socket beside them, at which the proxy asks. Needs no lock.

@@ -6,6 +6,7 @@
 #include "control/effects.h"
 #include "control/log_limiter.h"
 #include "control/points_in_time.h"
+#include "control/routes.h"
 #include "control_api/call.h"
 #include "control_api/protection.h"
 
@@ -161,7 +162,9 @@ net::HttpResponse serve_proxy(Engine& engine, const net::HttpRequest& request) {
     facts.route = "wake " + id;
     const Moment moment{wanted["lsn"].text(), wanted["timestamp"].text()};
     if (id.starts_with("br-")) return {200, json_text({{"folder", must(wake_point_in_time(*cluster, id, moment))}})};
-    const Endpoint endpoint = must(find_endpoint_by_id(*cluster, id));
+    const Result<Endpoint> found = find_endpoint_by_id(*cluster, id);
+    must(check_route_is_ready(*cluster, id, found));
+    const Endpoint endpoint = must(found);
     must(wake_endpoint(*cluster, endpoint.name));
     return {200, json_text({{"folder", endpoint.name}})};
   });

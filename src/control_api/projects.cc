@@ -29,6 +29,8 @@ void read_project_settings(const Input& wanted, json& settings) {
     if (const Input limit = wanted["quota"][name]) settings["quota"][name] = limit.integer(0, kLargest, 0);
   }
   if (const Input copies = wanted[kCopySetting]) settings[kCopySetting] = copies.flag();
+  if (const Input access = wanted["point_in_time_access"])
+    settings["point_in_time_access"] = access.one_of({"database_owners", "all_roles"});
   json& allowed = settings.emplace("allowed_ips", json{{"ips", json::array()}, {"protected_branches_only", false}}).first.value();
   if (const Input only = wanted["allowed_ips"]["protected_branches_only"]) allowed["protected_branches_only"] = only.flag();
   if (const Input ips = wanted["allowed_ips"]["ips"]) {

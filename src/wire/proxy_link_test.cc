@@ -63,6 +63,16 @@ TEST(Route, TheGoldenOneIsRead) {
   EXPECT_FALSE(parse_route("{}"));
 }
 
+TEST(Route, TheGoldenOneWithOptionalFieldsIsRead) {
+  Route route = parse_route(golden_text("route_v1.json")).value();
+  route.pg_version = 18;
+  route.pending_roles = {hex_name("ann")};
+  route.pending_databases = {hex_name("db")};
+  route.past_for_all_roles = true;
+  EXPECT_EQ(parse_route(golden_text("route_v2.json")).value(), route);
+  EXPECT_EQ(encode_route(route), golden_text("route_v2.json"));
+}
+
 TEST(Route, AllowsWhatItsListNamesAndNothingElse) {
   const Route route{.allowed_ips = {"10.1.0.0/9", "192.168.0.5-192.168.1.2", "2001:db8::/33", "8.8.8.8", "nonsense"}};
   for (const char* in : {"10.0.0.0", "10.127.255.255", "192.168.0.200", "2001:db8:7fff::1", "::ffff:8.8.8.8"})

@@ -56,11 +56,24 @@ bool Route::allows(const IpAddress& address) const {
   });
 }
 
-std::string encode_route(const Route& route) { return nlohmann::json(route).dump() + "\n"; }
+std::string encode_route(const Route& route) {
+  nlohmann::json out = route;
+  if (route.pg_version != 0) out["pg_version"] = route.pg_version;
+  if (!route.pending_roles.empty()) out["pending_roles"] = route.pending_roles;
+  if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;
+  if (route.past_for_all_roles) out["past_for_all_roles"] = true;
+  return out.dump() + "\n";
+}
 
 Result<Route> parse_route(std::string_view text) {
   try {
-    return nlohmann::json::parse(text).get<Route>();
+    const nlohmann::json in = nlohmann::json::parse(text);
+    Route route = in.get<Route>();
+    route.pg_version = in.value("pg_version", 0);
+    route.pending_roles = in.value("pending_roles", route.pending_roles);
+    route.pending_databases = in.value("pending_databases", route.pending_databases);
+    route.past_for_all_roles = in.value("past_for_all_roles", false);
+    return route;
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kInvalid, fmt::format("read a route: {}", error.what()));
   }

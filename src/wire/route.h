@@ -33,6 +33,12 @@ struct Route {
   bool disabled = false;
   bool gated = false;  // the control plane works on it, and is to be asked even if it runs
 
+  // Routes of earlier releases lack these.
+  int pg_version = 0;  // the major version, which decides the protocol version offered to clients; 0: unknown
+  // Names in hex digits that an open operation creates or changes. Clients that name one of them wait.
+  std::vector<std::string> pending_roles{}, pending_databases{};
+  bool past_for_all_roles = false;  // a point in time is not only for the owner of a database
+
   bool allows(const IpAddress& address) const;  // an entry that cannot be read allows nobody
   friend bool operator==(const Route&, const Route&) = default;
 };
