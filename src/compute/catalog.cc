@@ -30,10 +30,10 @@ constexpr const char* kListCatalog = R"(
 constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
 
 constexpr const char* kReadRoles = R"(
-  SELECT encode(namesend(rolname), 'hex'), oid, greatest(least(extract(epoch FROM rolvaliduntil), 1e12), 0)::int8,
-         rolpassword, {}
+  SELECT encode(namesend(rolname), 'hex'), CASE WHEN rolcanlogin THEN oid::int8 ELSE 0 END,
+         greatest(least(extract(epoch FROM rolvaliduntil), 1e12), 0)::int8, rolpassword, {}
   FROM pg_authid r
-  WHERE rolcanlogin AND rolname <> 'cloud_admin' AND starts_with(rolpassword, 'SCRAM-SHA-256$')
+  WHERE rolname <> 'cloud_admin' AND starts_with(rolpassword, 'SCRAM-SHA-256$')
         AND length(rolpassword) < 512 {}
   LIMIT {})";
 

@@ -27,7 +27,7 @@ Result<PgConnection> connect_quietly(const HostPort& postgres);
 Status change_catalog(PgConnection& connection, std::string_view changes_json);
 Result<std::string> catalog_json(PgConnection& connection);
 
-// Those who can log in by SCRAM: all, or the one of that name (in hex digits).
+// The roles that have a SCRAM password: all, or the one of that name (in hex digits). A NOLOGIN role has the oid 0.
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name = {});
 
 }  // namespace helium::compute

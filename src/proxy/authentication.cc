@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <sys/socket.h>
 
+#include <atomic>
 #include <boost/asio/post.hpp>
 #include <ctime>
 
@@ -23,6 +24,7 @@ class Authentication {
       : worker_(worker), shared_(worker.shared), stream_(stream), client_(client), target_(client.greeting.target),
         place_(shared_.lobby, client.address, [this, descriptor = stream.descriptor()] {
           shared_.metrics.evictions.Increment();
+          is_evicted_ = true;
           ::shutdown(descriptor, SHUT_RDWR);
         }) {}
 
@@ -31,13 +33,28 @@ class Authentication {
     HELIUM_CO_ASSIGN(client_.greeting, co_await greet());
     if (!stream_.has_tls() && !is_loopback(client_.address))
       co_return refuse(kNotAuthorized, "TLS is required", "Use sslmode=require.");
-    co_await stream_.write(as_text(client_.greeting.negotiation));
-    if (target_.id.empty()) co_return co_await by_cleartext();
-    co_return co_await by_scram();
+    const Bytes negotiation = negotiate(client_.greeting, pg_version());
+    co_await stream_.write(as_text(negotiation));
+    if (target_.id.empty()) {
+      HELIUM_CO_TRY(co_await by_cleartext());
+    } else {
+      HELIUM_CO_TRY(co_await by_scram());
+    }
+    shared_.guesses.count_right(Clock::now(), attempt());
+    if (client_.role_oid != 0) co_return Verdict<void>();
+    // PostgreSQL would answer the same, but a role that cannot log in must not wake the endpoint.
+    co_await tell(kAuthOk, "");
+    co_return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
   }
 
  private:
   void give_time() { stream_.end_at(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds)); }
+
+  // 0 if the endpoint is unknown, or if only the password will name it.
+  int pg_version() const {
+    if (client_.greeting.minor_version == 0 || target_.id.empty()) return 0;
+    return shared_.directory.route(target_.id).value_or(wire::Route()).pg_version;
+  }
 
   Task<Verdict<Greeting>> greet() {
     using enum wire::StartupKind;
@@ -50,11 +67,14 @@ class Authentication {
     for (bool asked_for_gss = false;;) {
       HELIUM_CO_ASSIGN(const std::string body, co_await stream_.read_packet(wire::kMaxStartupPacket));
       const Result<wire::StartupPacket> packet = wire::parse_startup_packet(as_bytes(body));
-      if (!packet) co_return refuse(kProtocolViolation, packet.error().message);
+      if (!packet) {
+        const bool is_other_version = packet.error().code == ErrorCode::kInvalid;
+        co_return refuse(is_other_version ? kFeatureNotSupported : kProtocolViolation, packet.error().message);
+      }
       const auto minor_version = static_cast<uint16_t>(number_at(body, 0));
-      if (packet->kind == kStartup) co_return read_greeting(stream_.server_name(), minor_version, packet->parameters);
+      if (packet->kind == kStartup) co_return read_greeting(stream_.server_name(), minor_version, startup_parameters(body));
       if (packet->kind == kCancelRequest) {
-        const std::string key = body.substr(4);
+        const std::string key = short_cancel_key(body.substr(4));
         if (key.size() == kCancelKeyBytes) co_await cancel(key);
         co_return hang_up();
       }
@@ -92,13 +112,17 @@ class Authentication {
     if (!route->allows(client_.address)) {
       co_return refuse(kNotAuthorized, "this address may not connect to this endpoint", "Add it to the project's allowed_ips.");
     }
-    if (route->disabled) co_return refuse(kCannotConnectNow, fmt::format("endpoint {} is disabled", target_.id));
+    if (route->disabled) co_return refuse(kCannotConnectNow, disabled_message(target_, *route));
     client_.route = std::move(*route);
 
     const Waiters::Place waiting(shared_.waiters, target_.id);
     if (waiting.is_one_too_many()) co_return refuse(kTooManyConnections, fmt::format("too many clients wait for {}", target_.id));
     stream_.end_at(kNever);
     const Clock::time_point deadline = Clock::now() + shared_.patience();
+    if (!client_.route.pending_roles.empty()) {
+      HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target_, &wire::Route::pending_roles, client_.greeting.role,
+                                                                  deadline));
+    }
     HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));
     give_time();
     // A superuser gets the exchange of a wrong password, so that nobody can test its password from the network.
@@ -119,12 +143,17 @@ class Authentication {
     HELIUM_CO_ASSIGN(const std::string first, co_await ask(kAuthSasl, as_text(offer.view())));
     const std::string_view mechanism = first.c_str();
     const size_t start = mechanism.size() + 1 + 4;
-    if (start + number_at(first, start - 4) != first.size()) co_return refuse(kProtocolViolation, "malformed SASLInitialResponse");
-    const Result<std::string> challenge = scram.first(mechanism, first.substr(start));
+    std::string client_first = first.substr(std::min(start, first.size()));
+    if (start == first.size() && number_at(first, start - 4) == UINT32_MAX) {  // it comes after an empty challenge
+      HELIUM_CO_ASSIGN(client_first, co_await ask(kAuthSaslContinue, ""));
+    } else if (start + number_at(first, start - 4) != first.size()) {
+      co_return refuse(kProtocolViolation, "malformed SASLInitialResponse");
+    }
+    const Result<std::string> challenge = scram.first(mechanism, client_first);
     if (!challenge) co_return refuse(kProtocolViolation, challenge.error().message);
 
     HELIUM_CO_ASSIGN(const std::string last, co_await ask(kAuthSaslContinue, *challenge));
-    HELIUM_CO_TRY(may_guess());  // again: many may have come this far side by side
+    HELIUM_CO_TRY(co_await wait_for_turn());
     const Result<std::string> signature = scram.last(last);
     if (!signature && signature.error().code == ErrorCode::kInvalid) co_return wrong_password();
     if (!signature) co_return refuse(kProtocolViolation, signature.error().message);
@@ -152,7 +181,7 @@ class Authentication {
     });
     co_await hashed.wait(kNever);
     --worker_.hashes_waiting;
-    HELIUM_CO_TRY(may_guess());
+    HELIUM_CO_TRY(co_await wait_for_turn());
     if (!key) co_return wrong_password();
     client_.key = *key;
     co_return Verdict<void>();
@@ -170,12 +199,29 @@ class Authentication {
     co_return answer.payload;
   }
 
+  Guesses::Attempt attempt() const { return {client_.address, target_.id, client_.greeting.role}; }
   Verdict<void> may_guess() {
-    if (!shared_.guesses.are_used_up(Clock::now(), client_.address, target_.id)) return {};
-    return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
+    if (!shared_.guesses.are_used_up(Clock::now(), attempt())) return {};
+    return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
+  }
+  // Call just before the client learns whether its password is right: many may have come this far side by side. A
+  // right password waits as well, or the absence of a quick response would tell a guesser enough.
+  Task<Verdict<void>> wait_for_turn() {
+    stream_.end_at(kNever);
+    for (const Clock::time_point deadline = Clock::now() + shared_.patience(); !is_evicted_;) {
+      HELIUM_CO_TRY(may_guess());
+      const Clock::time_point now = Clock::now(), turn = shared_.guesses.take_turn(now, attempt());
+      if (turn == now) {
+        give_time();
+        co_return Verdict<void>();
+      }
+      if (turn > deadline) break;
+      co_await rest_for(turn - now);
+    }
+    co_return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
   }
   std::unexpected<Refusal> wrong_password() {
-    shared_.guesses.count(client_.address, target_.id);
+    shared_.guesses.count_wrong(Clock::now(), attempt());
     return refuse(kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
                   "Check the endpoint's id, the role and its password. A password that is stored as MD5 must be set again. "
                   "A superuser can log in only if the operator allows it.");
@@ -186,6 +232,7 @@ class Authentication {
   Stream& stream_;
   Client& client_;
   Target& target_;
+  std::atomic<bool> is_evicted_ = false;
   const Lobby::Place place_;
 };
 

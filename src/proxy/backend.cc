@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <cstring>
+
 #include "auth/random.h"
 
 namespace helium::proxy {
@@ -14,9 +16,19 @@ constexpr std::chrono::seconds kSlowLogin{1};
 // With a role's, a database's or the walsenders' own limit a client does not wait: it would hold up those of others.
 bool may_pass(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
+  // The routine tells these limits apart in every language of lc_messages.
+  const bool is_own_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
+                            refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
-         (refusal.sqlstate == kTooManyConnections && !refusal.message.starts_with("too many connections for") &&
-          !refusal.message.contains("max_wal_senders"));
+         (refusal.sqlstate == kTooManyConnections && !is_own_limit);
+}
+
+// The value of one field in the payload of an ErrorResponse; empty if it is absent.
+std::string error_field(const std::string& payload, char code) {
+  for (size_t at = 0; at < payload.size() && payload[at] != '\0'; at += std::strlen(&payload[at]) + 1) {
+    if (payload[at] == code) return payload.c_str() + at + 1;
+  }
+  return {};
 }
 
 std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer"); }
@@ -29,16 +41,16 @@ class Login {
   Login(const Client& client, Backend& backend) : client_(client), backend_(backend), stream_(*backend.stream) {}
 
   Task<Verdict<void>> run() {
-    const Bytes startup = wire::encode_startup_packet(client_.greeting.parameters);
+    const Bytes startup = encode_startup(client_.greeting);
     co_await stream_.write(as_text(startup));
-    backend_.welcome.authentication_ok();
     if (!client_.greeting.target.is_in_the_past()) {
       HELIUM_CO_TRY(co_await prove_key());
     }
     HELIUM_CO_TRY(co_await expect(kAuthOk));
+    backend_.welcome.authentication_ok();
     HELIUM_CO_ASSIGN(const Message key, co_await next());
-    HELIUM_CO_ASSIGN(const Message ready, co_await next());
-    if (key.type != 'K' || key.payload.size() != kCancelKeyBytes || ready.type != 'Z') co_return impostor();
+    const size_t key_bytes_max = client_.greeting.minor_version >= 2 ? kLongCancelKeyBytes : kCancelKeyBytes;
+    if (key.type != 'K' || key.payload.size() < kCancelKeyBytes || key.payload.size() > key_bytes_max) co_return impostor();
     backend_.key = key.payload;
     co_return Verdict<void>();
   }
@@ -72,9 +84,11 @@ class Login {
       const Verdict<Message> message = co_await stream_.read_message(kWelcomeBytes);
       if (!message) co_return no_answer();
       if (message->type == 'E') {
-        const Result<wire::ErrorFields> error = wire::parse_error_response(as_bytes(message->payload));
-        if (!error) break;
-        co_return refuse(error->sqlstate, error->message);
+        Refusal refusal = refuse(error_field(message->payload, 'C'), error_field(message->payload, 'M')).error();
+        if (refusal.sqlstate.empty()) break;
+        refusal.routine = error_field(message->payload, 'R');
+        refusal.response = as_text(backend_.welcome.begin('E').raw(as_bytes(message->payload)).end().view());
+        co_return std::unexpected(std::move(refusal));
       }
       if (message->type != 'S' && message->type != 'N') co_return message;
       backend_.welcome.begin(message->type).raw(as_bytes(message->payload)).end();
@@ -158,6 +172,10 @@ Task<Verdict<void>> check_no_superuser(AgentLink& link, const Client& client, Cl
 
 Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
   const Clock::time_point came = Clock::now(), deadline = came + worker.shared.patience();
+  if (!client.route.pending_databases.empty()) {
+    HELIUM_CO_TRY(co_await worker.endpoints.wait_while_pending(client.greeting.target, &wire::Route::pending_databases,
+                                                               client.greeting.database, deadline));
+  }
   while (true) {
     HELIUM_CO_ASSIGN(const Endpoints::Link link, co_await worker.endpoints.reach(client.greeting.target, deadline));
     const AgentLink::Busy busy(*link);

@@ -1,24 +1,32 @@
 #include "proxy/cancel_keys.h"
 
 #include "auth/random.h"
+#include "base/sha256.h"
 #include "io/net.h"
 #include "io/unix_socket.h"
 #include "wire/pgwire.h"
 
 namespace helium::proxy {
 
+std::string short_cancel_key(const std::string& key) {
+  if (key.size() <= kCancelKeyBytes) return key;
+  const Sha256::Digest digest = Sha256().add(as_bytes(key)).finish();
+  std::string hashed(reinterpret_cast<const char*>(digest.data()), kCancelKeyBytes);
+  hashed[0] &= 0x7f;  // handover.h reserves 0xff
+  return hashed;
+}
+
 std::string CancelKeys::add(Backend backend) {
   const std::lock_guard lock(mutex_);
   while (true) {
-    std::string key(as_text(auth::random_bytes(kCancelKeyBytes)));
-    key[0] &= 0x7f;  // clients take the first half for a pid
-    if (backends_.try_emplace(key, backend).second) return key;
+    std::string key = backend.key.substr(0, 4) + std::string(as_text(auth::random_bytes(backend.key.size() - 4)));
+    if (backends_.try_emplace(short_cancel_key(key), backend).second) return key;
   }
 }
 
 void CancelKeys::remove(const std::string& key) {
   const std::lock_guard lock(mutex_);
-  backends_.erase(key);
+  backends_.erase(short_cancel_key(key));
 }
 
 Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key) {

@@ -12,6 +12,7 @@ namespace {
 
 constexpr std::chrono::milliseconds kAfterFailedWake{500};
 constexpr std::chrono::milliseconds kAfterMissedAgent{20};
+constexpr std::chrono::milliseconds kPendingPoll{100};
 constexpr ptrdiff_t kPointsStarting = 8;  // of one branch: each takes a thread of the control plane
 
 std::string wake_request(const Target& target) {
@@ -30,6 +31,22 @@ Result<std::string> folder_in_answer(const std::string& answer) {
 }
 
 }  // namespace
+
+std::string disabled_message(const Target& target, const wire::Route& route) {
+  return fmt::format("endpoint {} is disabled", target.is_in_the_past() ? route.roles_from : target.id);
+}
+
+Task<Verdict<void>> Endpoints::wait_while_pending(const Target& target, PendingList list, const std::string& name,
+                                                  Clock::time_point deadline) {
+  const std::string hex_name = wire::hex_name(name);
+  while (Clock::now() < deadline) {
+    HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
+    if (std::ranges::count(route.*list, hex_name) == 0) co_return Verdict<void>();
+    co_await rest_for(kPendingPoll);
+  }
+  co_return refuse(kCannotConnectNow, fmt::format("\"{}\" is still being created or changed", printable(name)),
+                   "Try again when the API's operation has finished.");
+}
 
 Verdict<wire::Route> Endpoints::route_of(const std::string& id) const {
   Result<wire::Route> route = shared_.directory.route(id);
@@ -61,7 +78,7 @@ Task<Verdict<Endpoints::Link>> Endpoints::reach(const Target& target, Clock::tim
   std::string reason = "it is still starting", woken;
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
-    if (route.disabled) co_return refuse(kCannotConnectNow, fmt::format("endpoint {} is disabled", target.id));
+    if (route.disabled) co_return refuse(kCannotConnectNow, disabled_message(target, route));
     if (target.is_in_the_past()) route.folder = woken;
     const Link link = co_await running(route, deadline, AgentLink::For::kClient);
     if (link) co_return link;

@@ -13,6 +13,9 @@
 
 namespace helium::proxy {
 
+// What a client is told when the route is disabled. A branch's route is disabled when its primary is.
+std::string disabled_message(const Target& target, const wire::Route& route);
+
 class Endpoints {
  public:
   using Link = std::shared_ptr<AgentLink>;
@@ -22,6 +25,11 @@ class Endpoints {
   Task<Verdict<Link>> reach(const Target& target, Clock::time_point deadline);
   // From a running agent, else from the copy that it left. Only when there is neither, the endpoint is woken for it.
   Task<Verdict<wire::LinkRole>> role(const Target& target, const std::string& name, Clock::time_point deadline);
+  // Returns when no operation of the control plane is creating or changing the role or the database of that name.
+  // `list` is Route::pending_roles or Route::pending_databases.
+  using PendingList = std::vector<std::string> wire::Route::*;
+  Task<Verdict<void>> wait_while_pending(const Target& target, PendingList list, const std::string& name,
+                                         Clock::time_point deadline);
 
  private:
   struct Wake {

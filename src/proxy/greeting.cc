@@ -4,6 +4,7 @@
 #include <stringprep.h>
 
 #include <algorithm>
+#include <bit>
 #include <cstdlib>
 
 #include "base/timestamp.h"
@@ -12,6 +13,8 @@
 
 namespace helium::proxy {
 namespace {
+
+constexpr uint32_t kProtocol3 = 3 << 16;
 
 bool cut_prefix(std::string_view& text, std::string_view prefix) {
   if (!text.starts_with(prefix)) return false;
@@ -56,10 +59,11 @@ Verdict<bool> read_option(std::string_view word, Target& target) {
 
 // Returns the others, as they were written.
 Verdict<std::string> take_own_options(std::string_view options, Target& target) {
+  constexpr std::string_view kSpaces = " \t\n\v\f\r";  // PostgreSQL splits at each of them
   std::string others;
   while (!options.empty()) {
     size_t size = 0;
-    while (size < options.size() && options[size] != ' ') size += options[size] == '\\' ? 2 : 1;
+    while (size < options.size() && !kSpaces.contains(options[size])) size += options[size] == '\\' ? 2 : 1;
     const std::string_view with_space = options.substr(0, size + 1);
     HELIUM_ASSIGN(const bool is_ours, read_option(options.substr(0, size), target));
     if (!is_ours) others += with_space;
@@ -75,42 +79,80 @@ Verdict<void> check_point_in_time(const Target& target) {
                 "Put the branch's id in place of the endpoint's, and neon_lsn:LSN or neon_timestamp:TIME into the options.");
 }
 
-// Takes extensions of the protocol out: we speak none.
-Bytes negotiate(uint16_t minor_version, std::map<std::string, std::string>& parameters) {
-  constexpr uint32_t kVersion = 3 << 16;
-  const auto first = parameters.lower_bound("_pq_."), end = parameters.lower_bound("_pq_/");
-  if (minor_version == 0 && first == end) return {};
-  wire::MessageWriter out;
-  out.begin('v').u32(kVersion).u32(static_cast<uint32_t>(std::distance(first, end)));
-  for (auto it = first; it != end; it = parameters.erase(it)) out.text(it->first);
-  return out.end().take();
+// Of "user", "database" and "options", PostgreSQL uses the last occurrence.
+std::string last_value(const StartupParameters& parameters, std::string_view wanted) {
+  std::string last;
+  for (const auto& [name, value] : parameters) {
+    if (name == wanted) last = value;
+  }
+  return last;
 }
 
 }  // namespace
 
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
-                                std::map<std::string, std::string> parameters) {
-  Target target;
+StartupParameters startup_parameters(std::string_view body) {
+  StartupParameters parameters;
+  const auto take = [&body] {
+    std::string text(body.substr(0, body.find('\0')));
+    body.remove_prefix(std::min(text.size() + 1, body.size()));
+    return text;
+  };
+  body.remove_prefix(std::min<size_t>(4, body.size()));
+  for (std::string name = take(); !name.empty(); name = take()) parameters.emplace_back(std::move(name), take());
+  return parameters;
+}
+
+Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version, const StartupParameters& parameters) {
+  Greeting greeting;
+  greeting.minor_version = minor_version;
+  Target& target = greeting.target;
   std::string label(server_name.substr(0, server_name.find('.')));
   std::ranges::transform(label, label.begin(), [](unsigned char c) { return std::tolower(c); });
   if (looks_like_id(label)) HELIUM_TRY(name_target(target, label));
-  if (const auto options = parameters.find("options"); options != parameters.end()) {
-    HELIUM_ASSIGN(options->second, take_own_options(options->second, target));
-  }
-  std::string role = parameters["user"];
+  HELIUM_ASSIGN(const std::string options, take_own_options(last_value(parameters, "options"), target));
+  std::string role = last_value(parameters, "user");
   if (const size_t at = role.rfind('@'); at != std::string::npos && looks_like_id(role.substr(at + 1))) {
     HELIUM_TRY(name_target(target, role.substr(at + 1)));
-    parameters["user"] = role.erase(at);
+    role.erase(at);
   }
-  // PostgreSQL would cut a longer one, and so mean another role than we do.
-  if (role.empty() || role.size() > wire::kSqlNameBytes) return refuse(kNotAuthorized, "a user name has 1 to 63 bytes");
-  if (wire::is_reserved_role(role)) {
-    return refuse(kNotAuthorized, fmt::format("role \"{}\" does not come through the proxy", printable(role)),
+  if (role.empty()) return refuse(kNotAuthorized, "no PostgreSQL user name specified in startup packet");
+  // PostgreSQL gets the name that we have checked, so both mean the same role.
+  greeting.role = role.substr(0, wire::kSqlNameBytes);
+  if (wire::is_reserved_role(greeting.role)) {
+    return refuse(kNotAuthorized, fmt::format("role \"{}\" does not come through the proxy", printable(greeting.role)),
                   "Use a role of the project, or 'helium psql' on the cluster's machine.");
   }
   HELIUM_TRY(check_point_in_time(target));
-  Bytes negotiation = negotiate(minor_version, parameters);
-  return Greeting{std::move(target), std::move(role), std::move(parameters), std::move(negotiation)};
+  greeting.database = last_value(parameters, "database").substr(0, wire::kSqlNameBytes);
+  if (greeting.database.empty()) greeting.database = greeting.role;
+
+  greeting.parameters.emplace_back("user", greeting.role);
+  if (!options.empty()) greeting.parameters.emplace_back("options", options);
+  for (const auto& [name, value] : parameters) {
+    if (name.starts_with("_pq_.")) greeting.extensions.push_back(name);
+    else if (name != "user" && name != "options") greeting.parameters.emplace_back(name, value);
+  }
+  return greeting;
+}
+
+// PostgreSQL 18 added protocol 3.2. No version up to 18 knows an extension.
+Bytes negotiate(Greeting& greeting, int pg_version) {
+  const uint16_t latest = pg_version >= 18 ? 2 : 0;
+  if (greeting.minor_version <= latest && greeting.extensions.empty()) return {};
+  greeting.minor_version = std::min(greeting.minor_version, latest);
+  wire::MessageWriter out;
+  out.begin('v').u32(kProtocol3 | greeting.minor_version).u32(static_cast<uint32_t>(greeting.extensions.size()));
+  for (const std::string& name : greeting.extensions) out.text(name);
+  return out.end().take();
+}
+
+Bytes encode_startup(const Greeting& greeting) {
+  wire::MessageWriter out;
+  out.u32(0).u32(kProtocol3 | greeting.minor_version);
+  for (const auto& [name, value] : greeting.parameters) out.text(name).text(value);
+  Bytes packet = out.u8(0).take();
+  store(packet.data(), std::byteswap(static_cast<uint32_t>(packet.size())));
+  return packet;
 }
 
 Verdict<std::string> take_endpoint_from_password(std::string_view password, Target& target) {

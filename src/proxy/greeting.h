@@ -5,9 +5,10 @@
 
 #pragma once
 
-#include <map>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 #include "base/bytes.h"
 #include "proxy/refusal.h"
@@ -20,15 +21,25 @@ struct Target {
   bool is_in_the_past() const { return !lsn.empty() || !timestamp.empty(); }
 };
 
+// In the order of the startup packet, in which PostgreSQL applies them. A name may occur more than once.
+using StartupParameters = std::vector<std::pair<std::string, std::string>>;
+
 struct Greeting {
   Target target;
-  std::string role;
-  std::map<std::string, std::string> parameters;  // for PostgreSQL: without what was meant for us
-  Bytes negotiation;                              // NegotiateProtocolVersion, if it asked for more than 3.0
+  std::string role, database;           // cut to 63 bytes, as PostgreSQL cuts them
+  StartupParameters parameters;         // for PostgreSQL: without what was meant for us
+  uint16_t minor_version = 0;           // of protocol 3: as requested, and after negotiate() as agreed
+  std::vector<std::string> extensions;  // the "_pq_." options that the client requested
 };
 
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
-                                std::map<std::string, std::string> parameters);
+// `body`: a StartupMessage after its length word, which wire::parse_startup_packet() has accepted.
+StartupParameters startup_parameters(std::string_view body);
+Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version, const StartupParameters& parameters);
+// Lowers the protocol version to what that major version of PostgreSQL supports. Returns the NegotiateProtocolVersion
+// message that it would send, or nothing. The message precedes authentication, so the proxy cannot wait for PostgreSQL's.
+Bytes negotiate(Greeting& greeting, int pg_version);
+// The StartupMessage for PostgreSQL.
+Bytes encode_startup(const Greeting& greeting);
 // Returns the password proper.
 Verdict<std::string> take_endpoint_from_password(std::string_view password, Target& target);
 std::unexpected<Refusal> no_endpoint_named();

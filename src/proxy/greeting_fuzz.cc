@@ -18,11 +18,12 @@ void check_harmless(const Target& target) {
   CHECK((target.id + target.lsn + target.timestamp).find_first_of("\"\\\r\n") == std::string::npos);
 }
 
-void greet(std::string_view server_name, const std::map<std::string, std::string>& parameters) {
+void greet(std::string_view server_name, const StartupParameters& parameters) {
   const Verdict<Greeting> greeting = read_greeting(server_name, 0, parameters);
   if (!greeting) return;
   check_harmless(greeting->target);
-  CHECK(greeting->parameters.at("user") == greeting->role && !wire::is_reserved_role(greeting->role));
+  CHECK(!wire::is_reserved_role(greeting->role));
+  for (const auto& [name, value] : greeting->parameters) CHECK(name != "user" || value == greeting->role);
 }
 
 }  // namespace
@@ -30,7 +31,7 @@ void greet(std::string_view server_name, const std::map<std::string, std::string
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string text(reinterpret_cast<const char*>(data), size);
   const std::string first = text.substr(0, text.find('\n')), rest = text.substr(text.find('\n') + 1);
-  if (const auto packet = wire::parse_startup_packet(as_bytes(rest))) greet(first, packet->parameters);
+  if (wire::parse_startup_packet(as_bytes(rest))) greet(first, startup_parameters(rest));
   greet("", {{"user", first}, {"options", rest}});
   if (Target target; take_endpoint_from_password(text, target)) check_harmless(target);
   sasl_prepared(first);

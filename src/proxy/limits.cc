@@ -15,6 +15,10 @@ wire::IpAddress origin_of(wire::IpAddress address) {
   return address;
 }
 
+Guesses::Attempt key_of(const Guesses::Attempt& attempt) {
+  return {origin_of(attempt.address), attempt.endpoint, attempt.role};
+}
+
 }  // namespace
 
 bool is_loopback(const wire::IpAddress& address) {
@@ -56,25 +60,57 @@ Waiters::Place::~Place() {
   if (--waiters_.counts_[endpoint_] == 0) waiters_.counts_.erase(endpoint_);
 }
 
-Guesses::Key Guesses::key_of(const wire::IpAddress& address, const std::string& endpoint) const {
-  Key key(origin_of(address), endpoint);
-  if (wrong_.size() >= kPairs && !wrong_.contains(key)) key.second.clear();
-  return key;
+void Guesses::expire(Time now) {
+  if (!counts_.empty() && now - since_ < std::chrono::minutes(1) && counts_.size() < kEntriesMax) return;
+  counts_.clear();
+  since_ = now;
 }
 
-bool Guesses::are_used_up(Time now, const wire::IpAddress& address, const std::string& endpoint) {
-  const std::lock_guard lock(mutex_);
-  if (wrong_.empty() || now - since_ >= std::chrono::minutes(1)) {
-    wrong_.clear();
-    since_ = now;
-  }
-  const auto found = wrong_.find(key_of(address, endpoint));
-  return found != wrong_.end() && found->second >= per_minute_;
+Guesses::Count* Guesses::slowing_count(const Attempt& key) {
+  if (proved_.contains(key)) return nullptr;
+  const auto address = counts_.find({key.address, "", ""}), endpoint = counts_.find({key.address, key.endpoint, ""});
+  if (address != counts_.end() && address->second.wrong >= kAddressFactor * per_minute_) return &address->second;
+  if (endpoint != counts_.end() && endpoint->second.wrong >= kEndpointFactor * per_minute_) return &endpoint->second;
+  return nullptr;
 }
 
-void Guesses::count(const wire::IpAddress& address, const std::string& endpoint) {
+bool Guesses::are_used_up(Time now, const Attempt& attempt) {
   const std::lock_guard lock(mutex_);
-  ++wrong_[key_of(address, endpoint)];
+  expire(now);
+  const auto found = counts_.find(key_of(attempt));
+  return found != counts_.end() && found->second.wrong >= per_minute_;
+}
+
+Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt) {
+  const std::lock_guard lock(mutex_);
+  expire(now);
+  Count* const count = slowing_count(key_of(attempt));
+  if (count == nullptr) return now;
+  if (now < count->next_check) return count->next_check;
+  count->next_check = now + kPause;
+  return now;
+}
+
+void Guesses::count_wrong(Time now, const Attempt& attempt) {
+  const std::lock_guard lock(mutex_);
+  expire(now);
+  const Attempt key = key_of(attempt);
+  ++counts_[key].wrong;
+  ++counts_[{key.address, key.endpoint, ""}].wrong;
+  ++counts_[{key.address, "", ""}].wrong;
+}
+
+void Guesses::count_right(Time now, const Attempt& attempt) {
+  const std::lock_guard lock(mutex_);
+  const Attempt key = key_of(attempt);
+  if (Count* const count = slowing_count(key)) count->next_check = now;  // a right password does not use up a turn
+  if (proved_.size() >= kEntriesMax) proved_.clear();
+  proved_.insert(key);
+}
+
+size_t Guesses::entries() {
+  const std::lock_guard lock(mutex_);
+  return counts_.size() + proved_.size();
 }
 
 }  // namespace helium::proxy

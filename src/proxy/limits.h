@@ -7,6 +7,7 @@
 #include <functional>
 #include <map>
 #include <mutex>
+#include <set>
 #include <string>
 
 #include "wire/route.h"
@@ -77,25 +78,48 @@ class Waiters {
   std::map<std::string, size_t> counts_;
 };
 
-// Wrong passwords by address and endpoint. All are forgotten once a minute.
+// Counts wrong passwords, and decides when the next one may be checked. All counts are reset once a minute.
+//
+// A role is refused at an address that has sent `per_minute` wrong passwords for it. Other roles are never refused
+// for that. An address that tries many roles or endpoints is slowed down instead: its checks must be kPause apart,
+// except for the roles whose password it has proved before. Memory is bounded by kEntriesMax.
 class Guesses {
  public:
   using Time = std::chrono::steady_clock::time_point;
+  static constexpr std::chrono::milliseconds kPause{500};
+  static constexpr size_t kEntriesMax = 100'000;  // a full table is cleared
+  // Slowing down begins after this many times `per_minute` wrong passwords for one endpoint, or for all of them.
+  static constexpr uint64_t kEndpointFactor = 3, kAddressFactor = 30;
+
+  struct Attempt {
+    wire::IpAddress address{};
+    std::string endpoint, role;
+    friend auto operator<=>(const Attempt&, const Attempt&) = default;
+  };
+
   explicit Guesses(uint32_t per_minute) : per_minute_(per_minute) {}
 
-  bool are_used_up(Time now, const wire::IpAddress& address, const std::string& endpoint);
-  void count(const wire::IpAddress& address, const std::string& endpoint);
+  bool are_used_up(Time now, const Attempt& attempt);
+  // Returns `now` if the password may be checked. Otherwise the caller asks again at the time returned.
+  Time take_turn(Time now, const Attempt& attempt);
+  void count_wrong(Time now, const Attempt& attempt);
+  void count_right(Time now, const Attempt& attempt);
+  size_t entries();
 
  private:
-  // Beyond so many pairs, an address's guesses at all endpoints count together.
-  static constexpr size_t kPairs = 100'000;
-  using Key = std::pair<wire::IpAddress, std::string>;
-  Key key_of(const wire::IpAddress& address, const std::string& endpoint) const;
+  struct Count {
+    uint64_t wrong = 0;
+    Time next_check;
+  };
+  void expire(Time now);
+  // The count of the endpoint or the address that makes this attempt wait for its turn, or null.
+  Count* slowing_count(const Attempt& key);
 
   const uint32_t per_minute_;
   std::mutex mutex_;
   Time since_;
-  std::map<Key, uint32_t> wrong_;
+  std::map<Attempt, Count> counts_;  // an empty role stands for all roles, an empty endpoint for all endpoints
+  std::set<Attempt> proved_;
 };
 
 }  // namespace helium::proxy

@@ -28,16 +28,61 @@ TEST(Lobby, ACrowdPushesOutItsOwn) {
   EXPECT_EQ(evicted, "bca");
 }
 
-TEST(Guesses, CountByAddressAndEndpointForAMinute) {
+TEST(Guesses, CountByAddressEndpointAndRoleForAMinute) {
   Guesses guesses(2);
   const Guesses::Time now;
-  guesses.count(ip("1::1"), "ep-a");
-  EXPECT_FALSE(guesses.are_used_up(now, ip("1::1"), "ep-a"));
-  guesses.count(ip("1::2"), "ep-a");
-  EXPECT_TRUE(guesses.are_used_up(now + std::chrono::seconds(59), ip("1::3"), "ep-a"));
-  EXPECT_FALSE(guesses.are_used_up(now, ip("1::1"), "ep-b"));
-  EXPECT_FALSE(guesses.are_used_up(now, ip("2::1"), "ep-a"));
-  EXPECT_FALSE(guesses.are_used_up(now + std::chrono::seconds(60), ip("1::1"), "ep-a"));
+  guesses.count_wrong(now, {ip("1::1"), "ep-a", "ann"});
+  EXPECT_FALSE(guesses.are_used_up(now, {ip("1::1"), "ep-a", "ann"}));
+  guesses.count_wrong(now, {ip("1::2"), "ep-a", "ann"});
+  EXPECT_TRUE(guesses.are_used_up(now + std::chrono::seconds(59), {ip("1::3"), "ep-a", "ann"}));
+  EXPECT_FALSE(guesses.are_used_up(now, {ip("1::1"), "ep-a", "bob"}));
+  EXPECT_FALSE(guesses.are_used_up(now, {ip("1::1"), "ep-b", "ann"}));
+  EXPECT_FALSE(guesses.are_used_up(now, {ip("2::1"), "ep-a", "ann"}));
+  EXPECT_FALSE(guesses.are_used_up(now + std::chrono::seconds(60), {ip("1::1"), "ep-a", "ann"}));
+}
+
+// How many new names an address gets checked in 59 seconds if it asks every 10 ms.
+uint64_t sprayed_in_a_minute(Guesses& guesses, bool varies_endpoint) {
+  uint64_t checked = 0;
+  for (Guesses::Time now; now < Guesses::Time() + std::chrono::seconds(59); now += std::chrono::milliseconds(10)) {
+    const std::string name = std::to_string(checked);
+    const Guesses::Attempt attempt{ip("1::1"), varies_endpoint ? "ep-" + name : "ep-a", name};
+    if (guesses.take_turn(now, attempt) != now) continue;
+    guesses.count_wrong(now, attempt);
+    ++checked;
+  }
+  return checked;
+}
+
+TEST(Guesses, SprayingOverRolesOrEndpointsIsSlow) {
+  Guesses over_roles(10), over_endpoints(10);
+  EXPECT_LE(sprayed_in_a_minute(over_roles, false), 30u + 120u);
+  EXPECT_LE(sprayed_in_a_minute(over_endpoints, true), 300u + 120u);
+}
+
+TEST(Guesses, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
+  Guesses guesses(1);
+  const Guesses::Time now;
+  const Guesses::Attempt ann{ip("1::1"), "ep-a", "ann"}, bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
+  guesses.count_right(now, ann);
+  for (const char* role : {"a", "b", "c"}) guesses.count_wrong(now, {ip("1::1"), "ep-a", role});
+  EXPECT_EQ(guesses.take_turn(now, eve), now);
+  EXPECT_EQ(guesses.take_turn(now, bob), now + Guesses::kPause);
+  EXPECT_EQ(guesses.take_turn(now, ann), now);
+  guesses.count_right(now, ann);  // this must not give the guesser another turn
+  EXPECT_EQ(guesses.take_turn(now, eve), now + Guesses::kPause);
+  EXPECT_EQ(guesses.take_turn(now, {ip("1::1"), "ep-b", "bob"}), now);
+  EXPECT_FALSE(guesses.are_used_up(now, bob));
+}
+
+TEST(Guesses, MemoryIsBounded) {
+  Guesses guesses(10);
+  Guesses::Attempt attempt{ip("1::1"), "ep-a", ""};
+  for (size_t number = 0; number < Guesses::kEntriesMax; ++number) {
+    attempt.endpoint = attempt.role = std::to_string(number);
+    guesses.count_wrong({}, attempt);
+  }
+  EXPECT_LE(guesses.entries(), Guesses::kEntriesMax + 2);
 }
 
 TEST(Limits, OnlyLoopbackIsLoopback) {

@@ -52,7 +52,7 @@ int main(int argc, char** argv) {
   number("threads", options.threads, "that serve clients");
   number("strangers", options.limits.strangers, "connections that are not authenticated yet");
   number("sessions-per-endpoint", options.limits.sessions_per_endpoint, "with those that wait for it");
-  number("guesses-per-minute", options.limits.guesses_per_minute, "wrong passwords of one address for one endpoint");
+  number("guesses-per-minute", options.limits.guesses_per_minute, "wrong passwords of one address for one role");
   number("login-seconds", options.limits.login_seconds, "for a client to say who it is, and again to prove it");
   number("wait-seconds", options.limits.wait_seconds, "for an endpoint to start, or to have room");
   number("drain-seconds", options.drain_seconds, "for sessions to end after a successor took over");

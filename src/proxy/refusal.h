@@ -9,8 +9,10 @@ namespace helium::proxy {
 
 // SQLSTATEs.
 inline constexpr const char* kProtocolViolation = "08P01";
+inline constexpr const char* kFeatureNotSupported = "0A000";
 inline constexpr const char* kNotAuthorized = "28000";
 inline constexpr const char* kWrongPassword = "28P01";
+inline constexpr const char* kInsufficientPrivilege = "42501";
 inline constexpr const char* kTooManyConnections = "53300";
 inline constexpr const char* kCannotConnectNow = "57P03";
 
@@ -18,6 +20,9 @@ struct Refusal {
   std::string sqlstate;  // empty: there is nothing to say, or nobody to say it to
   std::string message;
   std::string hint;
+  // When PostgreSQL refused the login: its messages up to the ErrorResponse, which the client gets unchanged.
+  std::string response{};
+  std::string routine{};  // the field R of that ErrorResponse
 };
 
 template <typename T>

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "proxy/backend.h"
+#include "proxy/point_in_time.h"
 #include "proxy/traffic.h"
 
 namespace helium::proxy {
@@ -72,14 +73,16 @@ class Session {
     if (const uint32_t limit = shared_.limits.sessions_per_endpoint; usage_->sessions.Value() > limit) {
       co_return refuse(kTooManyConnections, fmt::format("the proxy takes at most {} clients for one endpoint", limit));
     }
-    HELIUM_CO_ASSIGN(backend_, co_await log_in(worker_, client));
+    const auto log_in_to_target = client.greeting.target.is_in_the_past() ? log_in_to_past : log_in;
+    HELIUM_CO_ASSIGN(backend_, co_await log_in_to_target(worker_, client));
+    note_traffic();
     co_return Verdict<void>();
   }
 
   Bytes welcome() {
     usage_->logins.Increment();
     cancel_key_ = shared_.cancel_keys.add({backend_.link->folder(), backend_.link->postgres().port, backend_.key});
-    return backend_.welcome.begin('K').raw(as_bytes(cancel_key_)).end().ready_for_query().take();
+    return backend_.welcome.begin('K').raw(as_bytes(cancel_key_)).end().take();
   }
 
   Bytes send_away(const Client& client, const Refusal& refusal) {
@@ -88,6 +91,7 @@ class Session {
                                       {"endpoint", client.greeting.target.id},
                                       {"why", printable(refusal.message.substr(0, 1000))}});
     shared_.metrics.count_refusal(refusal.sqlstate);
+    if (const ByteView response = as_bytes(refusal.response); !response.empty()) return {response.begin(), response.end()};
     return wire::MessageWriter().error_response("FATAL", refusal.sqlstate, refusal.message, refusal.hint).take();
   }
 
@@ -101,8 +105,9 @@ class Session {
     for (bool goes_on = true; goes_on;) {
       std::string_view bytes = co_await client_.read_some();
       if (bytes.empty()) {
+        // A client may close its sending side and still wait for responses. PostgreSQL exits when it has sent them.
         ::shutdown(backend_.stream->descriptor(), SHUT_WR);
-        break;
+        co_return;
       }
       std::string held;
       if (!backend_.link->is_open()) {

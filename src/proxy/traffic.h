@@ -1,11 +1,15 @@
-// Traffic: whether a session is at rest, from the bytes that pass in both directions behind its first ReadyForQuery.
+// Traffic: tells whether a session is idle, from the bytes that pass in both directions after BackendKeyData.
 //
-// It reads headers only, keeps no bytes, and refuses nothing: PostgreSQL judges. In doubt a session is busy. Pure.
+// It queues the types of the client's requests and matches PostgreSQL's responses to them. The responses say what
+// happened to a request: after an error in the extended protocol PostgreSQL discards everything up to the next Sync,
+// and during COPY FROM STDIN it ignores Sync. Traffic reads headers only, and never changes or refuses a message.
+// Pure. Source: PostgreSQL 18 documentation, "Frontend/Backend Protocol", section "Message Flow".
 
 #pragma once
 
 #include <cstdint>
 #include <optional>
+#include <string>
 
 #include "base/bytes.h"
 
@@ -15,8 +19,9 @@ class Traffic {
  public:
   void from_client(ByteView bytes);
   void from_server(ByteView bytes);
-  // Something sent lacks its ReadyForQuery, or a transaction is open.
-  bool is_busy() const { return unanswered_ > 0 || lacks_sync_ || in_transaction_ || client_.header_size > 0; }
+  // True while a request is unanswered or incomplete, or a transaction is open, even an implicit one that awaits Sync.
+  // A session is busy until its first ReadyForQuery.
+  bool is_busy() const;
 
  private:
   struct Scanner {
@@ -27,10 +32,21 @@ class Traffic {
     uint32_t left = 0;
   };
 
+  void on_response(char type);
+  void on_ready();
+  void end_copy(bool has_failed);
+  void drop_stray_copy_ends();
+  std::string_view queue() const { return std::string_view(requests_).substr(head_); }
+  char front() const { return queue().empty() ? '\0' : queue().front(); }
+  void pop(size_t count = 1);
+
   Scanner client_, server_;
-  uint64_t unanswered_ = 0;
-  uint64_t syncs_in_a_row_ = 0;
-  bool lacks_sync_ = false;
+  std::string requests_;  // from head_ on: the types of the requests to which no response has begun, oldest first
+  size_t head_ = 0;
+  char current_ = 'Q';  // the request whose response has begun, or 0; the login ends like a Query
+  bool in_copy_ = false;           // PostgreSQL reads the data of COPY FROM STDIN
+  bool discards_ = false;          // PostgreSQL discards requests up to the next Sync
+  bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still answer the Syncs sent during it
   bool in_transaction_ = false;
 };
 

@@ -104,7 +104,10 @@ class Client(Wire):
 
     def begin_scram(self):
         self.until(b"R")
-        self.challenge = self.send(message(b"p", b"SCRAM-SHA-256\0\0\0\0\x09n,,n=,r=x")).until(b"R")[4:]
+        return self.take_challenge(self.send(message(b"p", b"SCRAM-SHA-256\0\0\0\0\x09n,,n=,r=x")).until(b"R")[4:])
+
+    def take_challenge(self, challenge):
+        self.challenge = challenge
         self.salt = base64.b64decode(self.challenge.split(b",")[1][2:])
         return self
 

@@ -242,8 +242,10 @@ def test_who_has_no_valid_password_is_told_the_same_and_wakes_nothing(api, main)
         client, again = (Client(api.cluster.proxy_port, "127.0.0.3").greet(f"{role}@{endpoint}") for _ in range(2))
         assert client.salt == again.salt
         with pytest.raises(Refused, match="28P01") as refused:
-            client.prove("pw").ready()
+            client.prove("wrong" if role == "shut" else "pw").ready()
         errors.add((len(client.challenge), str(refused.value).replace(f'"{role}"', "")))
+    with pytest.raises(Refused, match="28000.*not permitted to log in"):
+        greeted(main, "shut").prove("pw").ready()
     assert len(errors) == 1 and starts(main) == before
 
 
@@ -334,6 +336,7 @@ def test_a_point_in_time_is_read_with_the_password_of_today(api, main):
     lsn = branch.sql("SELECT pg_current_wal_flush_lsn()::text")
     then = branch.sql("SELECT clock_timestamp()").isoformat()
     as_admin(branch, f"UPDATE t SET x = 3; ALTER USER {OWNER} PASSWORD 'new'; DROP USER eve; CREATE USER eve PASSWORD 'eve'")
+    as_admin(branch, f"GRANT {OWNER} TO eve")
     past = {"host": f"{branch.id}.helium.localhost", "password": "new", "options": f"neon_lsn:{lsn}"}
     assert branch.sql("TABLE t", **past) == branch.sql("TABLE t", **past | {"options": f"neon_timestamp:{then}"}) == 2
     for other, reason in [({}, "read-only"), ({"password": branch.password}, "password authentication failed"),
@@ -386,7 +389,7 @@ def test_restarts_drop_nobody_and_only_the_right_key_cancels(api, main):
             while not done.done():
                 assert main.sql("TABLE t", sslmode="verify-full", sslrootcert=ca(main)) == 1
             done.result()
-        for key in [struct.pack("!I", pid) + client.key[4:], client.key[:4] + bytes(4), client.key[:7], b"\xffstop   "]:
+        for key in [struct.pack("!I", pid + 1) + client.key[4:], client.key[:4] + bytes(4), client.key[:7], b"\xffstop   "]:
             cancel(key.ljust(8, bytes([client.key[7] ^ 1])))
         assert sleeper() == pid
         cancel(client.key)
