@@ -87,7 +87,7 @@ Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   return find_compute(cluster, endpoint) ? Status() : no_longer_want(cluster, endpoint.name);
 }
 
-// Whoever reads a point in time has logged in by the primary's rules, so those sessions end when the primary is disabled.
+// Sessions at a point in time were admitted by the primary, so they end when the primary is disabled.
 Status end_points_in_time(const Cluster& cluster, const Endpoint& disabled) {
   std::vector<Endpoint> points = endpoints_on(cluster, {disabled.tenant, disabled.timeline});
   std::erase_if(points, [](const Endpoint& each) { return !each.is_for_proxy; });
@@ -113,7 +113,8 @@ void wait_for_standbys(const Cluster& cluster, const Endpoint& primary) {
   const Lsn committed = reported_lsn(cluster, primary).value_or(Lsn());
   const auto deadline = std::chrono::steady_clock::now() + kReplayTimeout;
   for (const Endpoint& standby : standbys) {
-    while (std::chrono::steady_clock::now() < deadline && reported_lsn(cluster, standby).value_or(committed) < committed)
+    while (std::chrono::steady_clock::now() < deadline &&
+           reported_lsn(cluster, standby).value_or(committed) < committed)
       std::this_thread::sleep_for(kReplayPoll);
   }
 }
@@ -144,7 +145,8 @@ Status perform_plain_step(Cluster& cluster, const TenantTimelineId& id, const St
     case StepKind::kSwap: return {};
     case StepKind::kStopEndpoints: {
       std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
-      std::erase_if(endpoints, [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_for_proxy; });
+      std::erase_if(endpoints,
+                    [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_for_proxy; });
       return end_computes(cluster, endpoints);
     }
     case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));

@@ -61,7 +61,8 @@ Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Or
     return {};
   };
   HELIUM_TRY(cluster.update(place, [&](const Status& stored) {
-    if (!is_new || !(stored || load_operation(cluster, operation.id))) return;  // the error may have come after the commit
+    // An error may have come after the commit.
+    if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
     publish_operation(cluster, operation);
     begin(operation);
   }));

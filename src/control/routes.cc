@@ -61,7 +61,8 @@ std::vector<Endpoint> routed_endpoints(const TimelineConfig& timeline, const std
   }
   for (const Endpoint& endpoint : pending.endpoints) {
     if (endpoint.branch_id != timeline.branch.id || endpoint.mode == EndpointMode::kStatic) continue;
-    if (std::ranges::count(endpoints, endpoint.name, &Endpoint::name) == 0) endpoints.emplace_back(endpoint).put_on(timeline);
+    if (std::ranges::count(endpoints, endpoint.name, &Endpoint::name) == 0)
+      endpoints.emplace_back(endpoint).put_on(timeline);
   }
   return endpoints;
 }
@@ -70,15 +71,16 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
                       const std::vector<Endpoint>& registered, const PendingWork& pending) {
   const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
   const Endpoint* primary = primary_among(endpoints, timeline.id);
-  wire::Route route{.project = to_string(tenant.id),
-                    .branch = timeline.branch.id,
-                    .timeline = to_string(timeline.id),
-                    .roles_from = primary ? primary->id() : "",
-                    .allowed_ips = allowed_ips(tenant.project, timeline.branch).get<std::vector<std::string>>(),
-                    .disabled = primary && primary->service.is_disabled,
-                    .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
-                    .pg_version = timeline.pg_version,
-                    .past_for_all_roles = is_past_for_all_roles(tenant.project)};
+  wire::Route route{
+      .project = to_string(tenant.id),
+      .branch = timeline.branch.id,
+      .timeline = to_string(timeline.id),
+      .roles_from = primary ? primary->id() : "",
+      .allowed_ips = allowed_ips(tenant.project, timeline.branch).get<std::vector<std::string>>(),
+      .disabled = primary && primary->service.is_disabled,
+      .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
+      .pg_version = timeline.pg_version,
+      .past_for_all_roles = is_past_for_all_roles(tenant.project)};
   if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {
     for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
     for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));
@@ -120,7 +122,8 @@ void publish_operation(const Cluster& cluster, const Operation& operation) {
   for (const Step& step : operation.steps) {
     if (step.kind == StepKind::kChangeCatalog) branches.insert(operation.branch_id);
     if (step.kind != StepKind::kSwap) continue;
-    for (const TimelineId& timeline : {step.timeline, step.other}) publish_routes(cluster, {operation.tenant, timeline});
+    for (const TimelineId& timeline : {step.timeline, step.other})
+      publish_routes(cluster, {operation.tenant, timeline});
   }
   const TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
   if (tenant == nullptr) return;
@@ -150,7 +153,8 @@ void publish_changes(const Cluster& cluster, const StateChanges& changes) {
     if (tenant == nullptr) continue;
     const std::vector<Endpoint> endpoints = endpoints_on(cluster, {id, {}});
     const PendingWork pending = pending_work_of(cluster, id);
-    for (const TimelineConfig& timeline : tenant->timelines) publish_timeline(cluster, *tenant, timeline, endpoints, pending);
+    for (const TimelineConfig& timeline : tenant->timelines)
+      publish_timeline(cluster, *tenant, timeline, endpoints, pending);
   }
 }
 

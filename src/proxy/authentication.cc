@@ -72,7 +72,8 @@ class Authentication {
         co_return refuse(is_other_version ? kFeatureNotSupported : kProtocolViolation, packet.error().message);
       }
       const auto minor_version = static_cast<uint16_t>(number_at(body, 0));
-      if (packet->kind == kStartup) co_return read_greeting(stream_.server_name(), minor_version, startup_parameters(body));
+      if (packet->kind == kStartup)
+        co_return read_greeting(stream_.server_name(), minor_version, startup_parameters(body));
       if (packet->kind == kCancelRequest) {
         const std::string key = short_cancel_key(body.substr(4));
         if (key.size() == kCancelKeyBytes) co_await cancel(key);
@@ -120,8 +121,8 @@ class Authentication {
     stream_.end_at(kNever);
     const Clock::time_point deadline = Clock::now() + shared_.patience();
     if (!client_.route.pending_roles.empty()) {
-      HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target_, &wire::Route::pending_roles, client_.greeting.role,
-                                                                  deadline));
+      HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target_, &wire::Route::pending_roles,
+                                                                  client_.greeting.role, deadline));
     }
     HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));
     give_time();

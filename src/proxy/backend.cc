@@ -50,7 +50,8 @@ class Login {
     backend_.welcome.authentication_ok();
     HELIUM_CO_ASSIGN(const Message key, co_await next());
     const size_t key_bytes_max = client_.greeting.minor_version >= 2 ? kLongCancelKeyBytes : kCancelKeyBytes;
-    if (key.type != 'K' || key.payload.size() < kCancelKeyBytes || key.payload.size() > key_bytes_max) co_return impostor();
+    if (key.type != 'K' || key.payload.size() < kCancelKeyBytes || key.payload.size() > key_bytes_max)
+      co_return impostor();
     backend_.key = key.payload;
     co_return Verdict<void>();
   }

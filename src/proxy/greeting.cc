@@ -102,7 +102,8 @@ StartupParameters startup_parameters(std::string_view body) {
   return parameters;
 }
 
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version, const StartupParameters& parameters) {
+Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
+                                const StartupParameters& parameters) {
   Greeting greeting;
   greeting.minor_version = minor_version;
   Target& target = greeting.target;

@@ -34,9 +34,10 @@ struct Greeting {
 
 // `body`: a StartupMessage after its length word, which wire::parse_startup_packet() has accepted.
 StartupParameters startup_parameters(std::string_view body);
-Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version, const StartupParameters& parameters);
+Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
+                                const StartupParameters& parameters);
 // Lowers the protocol version to what that major version of PostgreSQL supports. Returns the NegotiateProtocolVersion
-// message that it would send, or nothing. The message precedes authentication, so the proxy cannot wait for PostgreSQL's.
+// message that it would send, or nothing. The message precedes authentication, so the proxy must make it.
 Bytes negotiate(Greeting& greeting, int pg_version);
 // The StartupMessage for PostgreSQL.
 Bytes encode_startup(const Greeting& greeting);

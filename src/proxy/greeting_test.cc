@@ -43,7 +43,8 @@ TEST(Greeting, OptionsAreSplitAtEveryKindOfSpace) {
 }
 
 TEST(Greeting, ParametersKeepTheirOrderAndOnlyTheCheckedUserIsPassedOn) {
-  const StartupParameters sent{{"user", "cloud_admin"}, {"z", "1"}, {"a", "2"}, {"z", "3"}, {"user", std::string(70, 'a')}};
+  const StartupParameters sent{
+      {"user", "cloud_admin"}, {"z", "1"}, {"a", "2"}, {"z", "3"}, {"user", std::string(70, 'a')}};
   const Greeting greeting = read_greeting("ep-a", 0, sent).value();
   const std::string role(63, 'a');
   EXPECT_EQ(greeting.role, role);

@@ -35,7 +35,8 @@ StartupParameters parameters_for_check(const Greeting& greeting) {
 
 // Logs in to `target` as the client, runs one query, and waits until that backend has exited. It then no longer counts
 // against a CONNECTION LIMIT.
-Task<Verdict<Access>> read_access(Worker& worker, Client client, const Target& target) {
+Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const Target& target) {
+  Client client = original;
   client.greeting.target = target;
   client.greeting.parameters = parameters_for_check(client.greeting);
   HELIUM_CO_ASSIGN(const Backend backend, co_await log_in(worker, client));
@@ -73,8 +74,9 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
 
   HELIUM_CO_ASSIGN(const Access then, co_await read_access(worker, client, client.greeting.target));
   if (then.database_oid != now.database_oid && !then.is_owner) {
-    co_return refuse(kInsufficientPrivilege,
-                     fmt::format("\"{}\" was another database at that time, which role \"{}\" did not own", database, role));
+    co_return refuse(
+        kInsufficientPrivilege,
+        fmt::format("\"{}\" was another database at that time, which role \"{}\" did not own", database, role));
   }
   if (then.is_superuser && !now.is_superuser) {
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, and is none now", role),

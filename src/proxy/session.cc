@@ -91,7 +91,8 @@ class Session {
                                       {"endpoint", client.greeting.target.id},
                                       {"why", printable(refusal.message.substr(0, 1000))}});
     shared_.metrics.count_refusal(refusal.sqlstate);
-    if (const ByteView response = as_bytes(refusal.response); !response.empty()) return {response.begin(), response.end()};
+    if (const ByteView response = as_bytes(refusal.response); !response.empty())
+      return {response.begin(), response.end()};
     return wire::MessageWriter().error_response("FATAL", refusal.sqlstate, refusal.message, refusal.hint).take();
   }
 

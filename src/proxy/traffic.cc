@@ -49,7 +49,7 @@ void Traffic::from_client(ByteView bytes) {
 
 void Traffic::from_server(ByteView bytes) {
   while (const std::optional<char> type = server_.next(bytes)) {
-    if (*type == 'N' || *type == 'A' || *type == 'S') continue;  // notices, notifications and parameters come at any time
+    if (*type == 'N' || *type == 'A' || *type == 'S') continue;  // these come at any time
     *type == 'Z' ? on_ready() : on_response(*type);
     drop_stray_copy_ends();
   }

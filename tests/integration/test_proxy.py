@@ -389,7 +389,8 @@ def test_restarts_drop_nobody_and_only_the_right_key_cancels(api, main):
             while not done.done():
                 assert main.sql("TABLE t", sslmode="verify-full", sslrootcert=ca(main)) == 1
             done.result()
-        for key in [struct.pack("!I", pid + 1) + client.key[4:], client.key[:4] + bytes(4), client.key[:7], b"\xffstop   "]:
+        for key in [struct.pack("!I", pid + 1) + client.key[4:], client.key[:4] + bytes(4), client.key[:7],
+                    b"\xffstop   "]:
             cancel(key.ljust(8, bytes([client.key[7] ^ 1])))
         assert sleeper() == pid
         cancel(client.key)

@@ -16,7 +16,8 @@ from test_proxy import OWNER, greeted
 
 def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12):
     """They have sent their startup packets. Twelve are more than may send a wrong password in a minute."""
-    return [Client(cluster.proxy_port).send(startup(user=f"{role}@{endpoint_id}", database=database)) for _ in range(count)]
+    return [Client(cluster.proxy_port).send(startup(user=f"{role}@{endpoint_id}", database=database))
+            for _ in range(count)]
 
 
 def values_of(clients, password, sql="SELECT 1"):
@@ -70,7 +71,8 @@ def test_a_client_waits_for_a_project_or_an_endpoint_while_control_restarts(api,
 
     project = Branch(api, create("before create_timeline", "/projects", {"project": {}}))
     assert values_of(clients, project.password) == {"1"}
-    create("before put_endpoint", f"{project.project}/endpoints", {"endpoint": {"branch_id": project.id, "type": "read_only"}})
+    create("before put_endpoint", f"{project.project}/endpoints",
+           {"endpoint": {"branch_id": project.id, "type": "read_only"}})
     assert values_of(clients, project.password, "SELECT pg_is_in_recovery()") == {"t"}
     api("DELETE", project.project)
 
@@ -88,10 +90,12 @@ def test_a_client_waits_for_its_role_password_or_database_and_others_do_not(api,
         assert values_of(clients, answer["role"]["password"]) == {"1"}
 
     def connect_to_database():
-        clients[:] = [early_clients(api.cluster, main.endpoint_id, database="early", count=1)[0].begin_scram().prove(main.password)]
+        clients[:] = early_clients(api.cluster, main.endpoint_id, database="early", count=1)
+        clients[0].begin_scram().prove(main.password)
         assert main.sql("TABLE t") == 1
 
-    interrupt(api, "before change_catalog", "POST", f"{main.path}/databases", {"database": {"name": "early", "owner_name": OWNER}},
+    interrupt(api, "before change_catalog", "POST", f"{main.path}/databases",
+              {"database": {"name": "early", "owner_name": OWNER}},
               connect_to_database)
     assert clients[0].ready().query("SELECT current_database()").value() == "early"
     api("DELETE", f"{main.path}/databases/early")
@@ -99,7 +103,8 @@ def test_a_client_waits_for_its_role_password_or_database_and_others_do_not(api,
 
 def test_a_new_password_works_at_once_on_a_standby_that_lags(api, main):
     branch = main.child()
-    standby = api("POST", f"{main.project}/endpoints", {"endpoint": {"branch_id": branch.id, "type": "read_only"}})["endpoint"]["id"]
+    standby = api("POST", f"{main.project}/endpoints",
+                  {"endpoint": {"branch_id": branch.id, "type": "read_only"}})["endpoint"]["id"]
     api.cluster.helium("endpoint", "set", standby, "-c", "recovery_min_apply_delay=500ms")
     there = {"host": f"{standby}.helium.localhost"}
     assert branch.sql("SHOW recovery_min_apply_delay", **there) == "500ms"
@@ -134,7 +139,8 @@ def past(api):
     as_admin(branch, "CREATE USER reader PASSWORD 'pw'; CREATE USER demoted SUPERUSER PASSWORD 'pw'")
     branch.sql("CREATE TABLE t AS SELECT 1 AS x; GRANT SELECT ON t TO reader")
     branch.sql("CREATE DATABASE other")
-    yield branch, {"host": f"{branch.id}.helium.localhost", "options": "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")}
+    lsn = branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    yield branch, {"host": f"{branch.id}.helium.localhost", "options": f"neon_lsn:{lsn}"}
     api("DELETE", branch.project)
 
 
@@ -155,7 +161,8 @@ def test_disabling_or_deleting_the_endpoint_closes_the_past_of_its_branch(api, p
                 session.execute("TABLE t")
         assert_refused(branch, reason, **then)
         if method == "PATCH":
-            assert "disabled" in api.refused(422, "GET", f"{branch.path}/schema?db_name=neondb&lsn={then['options'].split(':')[1]}")
+            assert "disabled" in api.refused(422, "GET",
+                                             f"{branch.path}/schema?db_name=neondb&lsn={then['options'].split(':')[1]}")
 
 
 def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past):
@@ -174,9 +181,11 @@ def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past)
     api.refused(400, "PATCH", branch.project, {"project": {"settings": {"point_in_time_access": "anybody"}}})
     assert api("PATCH", branch.project, allow)["project"]["settings"]["point_in_time_access"] == "all_roles"
     for change, reason, undo in [
-        ("REVOKE CONNECT ON DATABASE neondb FROM PUBLIC", "permission denied for database", "GRANT CONNECT ON DATABASE neondb TO PUBLIC"),
+        ("REVOKE CONNECT ON DATABASE neondb FROM PUBLIC", "permission denied for database",
+         "GRANT CONNECT ON DATABASE neondb TO PUBLIC"),
         ("ALTER USER reader NOLOGIN", "not permitted to log in", "ALTER USER reader LOGIN"),
-        ("ALTER USER reader VALID UNTIL '2001-01-01'", "password authentication failed", "ALTER USER reader VALID UNTIL 'infinity'"),
+        ("ALTER USER reader VALID UNTIL '2001-01-01'", "password authentication failed",
+         "ALTER USER reader VALID UNTIL 'infinity'"),
         ("ALTER USER reader CONNECTION LIMIT 0", "too many connections", "ALTER USER reader CONNECTION LIMIT 1"),
     ]:
         as_admin(branch, change)

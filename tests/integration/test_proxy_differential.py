@@ -1,7 +1,7 @@
-"""PostgreSQL is the oracle for the proxy: the same bytes get the same responses through the proxy as at PostgreSQL's port.
+"""The same bytes must get the same responses through the proxy as at PostgreSQL's own port.
 
-Logins and exchanges are drawn from seeds. The sessions through the proxy stay open, and the endpoint must then fall asleep:
-it does not if the proxy still expects a response that PostgreSQL will never send.
+Logins and exchanges are drawn from seeds. The sessions through the proxy stay open, and the endpoint must then fall
+asleep. It does not if the proxy still expects a response that PostgreSQL will never send.
 """
 
 import contextlib
@@ -21,7 +21,8 @@ from test_proxy import OWNER, make_drowsy, proxy_with
 
 LONG_NAME = "n" * 63
 SYNC, FLUSH, COPY_DONE, TERMINATE = (message(kind, b"") for kind in (b"S", b"H", b"c", b"X"))
-VERSIONS = [(15, 40), (18, 40), *(pytest.param(version, 600, marks=pytest.mark.long) for version in (14, 15, 16, 17, 18))]
+VERSIONS = [(15, 40), (18, 40),
+            *(pytest.param(version, 600, marks=pytest.mark.long) for version in (14, 15, 16, 17, 18))]
 
 
 def query(sql):
@@ -29,7 +30,8 @@ def query(sql):
 
 
 def extended(sql, rows=0, describe=False):
-    return (message(b"P", b"\0" + sql.encode() + bytes(3)) + message(b"B", bytes(8)) + message(b"D", b"P\0") * describe +
+    return (message(b"P", b"\0" + sql.encode() + bytes(3)) + message(b"B", bytes(8)) +
+            message(b"D", b"P\0") * describe +
             message(b"E", b"\0" + struct.pack("!I", rows)))
 
 
@@ -41,7 +43,8 @@ class Session(Client):
         super().__init__(branch.api.cluster.proxy_port if through_proxy else own_port)
         if through_proxy:  # the host name names the endpoint, so that both get the same startup packet
             assert self.send(SSL_REQUEST).read(1) == b"S"
-            self.socket = tls_context().wrap_socket(self.socket, server_hostname=f"{branch.endpoint_id}.helium.localhost")
+            self.socket = tls_context().wrap_socket(self.socket,
+                                                    server_hostname=f"{branch.endpoint_id}.helium.localhost")
         self.received = []
 
     def receive(self):
@@ -66,7 +69,8 @@ class Session(Client):
             while (response := self.receive())[0] != b"Z":
                 code, data = (response[1][3], response[1][4:]) if response[0] == b"R" else (None, None)
                 if code == 10:
-                    self.send(message(b"p", b"SCRAM-SHA-256\0" + (b"\xff" * 4 if first_is_empty else b"\0\0\0\x09n,,n=,r=x")))
+                    self.send(message(b"p", b"SCRAM-SHA-256\0" +
+                                      (b"\xff" * 4 if first_is_empty else b"\0\0\0\x09n,,n=,r=x")))
                 elif code == 11 and not data:
                     self.send(message(b"p", b"n,,n=,r=x"))
                 elif code == 11:
@@ -84,16 +88,19 @@ class Session(Client):
 
 SETTINGS = [("application_name", "a b"), ("application_name", "é" * 40), ("DateStyle", "German"), ("datestyle", "ISO"),
             ("DateStyle", "DMY"), ("TimeZone", "Asia/Tokyo"), ("timezone", "UTC"), ("client_encoding", "LATIN1"),
-            ("_pq_.b", "1"), ("_pq_.a", ""), ("options", r"-c application_name=x\ y"), ("options", "-cDateStyle=SQL\t--TimeZone=CET"),
+            ("_pq_.b", "1"), ("_pq_.a", ""), ("options", r"-c application_name=x\ y"),
+            ("options", "-cDateStyle=SQL\t--TimeZone=CET"),
             ("options", ""), ("search_path", "nowhere"), ("replication", "off"), ("client_min_messages", "debug1")]
-BAD_SETTINGS = [("work_mem", "1 parsec"), ("no_such", "1"), ("DateStyle", "odd"), ("log_statement", "all"), ("options", "-c"),
+BAD_SETTINGS = [("work_mem", "1 parsec"), ("no_such", "1"), ("DateStyle", "odd"), ("log_statement", "all"),
+                ("options", "-c"),
                 ("options", "junk"), ("replication", "database"), ("database", "missing"), ("database", "template0"),
                 ("database", "closed"), ("database", "full_db"), ("role", "cloud_admin")]
 
 
 def compare_login(branch, parameters, password, fields=None, **options):
     """`fields`: those of an error that the proxy makes itself, which cannot name PostgreSQL's source file."""
-    direct, proxied = (Session(branch, through_proxy).log_in(parameters, password, **options) for through_proxy in (False, True))
+    direct, proxied = (Session(branch, through_proxy).log_in(parameters, password, **options)
+                       for through_proxy in (False, True))
     for session in (direct, proxied):
         if session.received[-1][0] == b"Z":
             session.send(query("SELECT session_user, current_database(), current_setting('search_path')") + TERMINATE)
@@ -109,26 +116,31 @@ def compare_logins(branch, rounds):
         compare_login(branch, [("user", role), ("database", "neondb")], "pw")
     compare_login(branch, [("user", LONG_NAME + "cut off")], "pw")  # the database has the role's name
     compare_login(branch, [("user", "cloud_admin"), *owner], branch.password, first_is_empty=True)
-    for role, password in [("expired", "pw"), ("shut", "pw"), ("shut", "wrong"), ("nobody", "pw"), (OWNER, "wrong"), ("", "")]:
+    for role, password in [("expired", "pw"), ("shut", "pw"), ("shut", "wrong"), ("nobody", "pw"), (OWNER, "wrong"),
+                           ("", "")]:
         compare_login(branch, [("user", role), ("database", "neondb")], password, fields="SVCM")
     compare_login(branch, owner, branch.password, fields="SVC", version=4 << 16)
     for setting in BAD_SETTINGS:
         compare_login(branch, [*owner, setting], branch.password)
     for seed in range(rounds):
         draw = random.Random(seed)
-        parameters = owner + draw.choices(SETTINGS, k=draw.randrange(6)) + draw.choices(BAD_SETTINGS, k=draw.choice([0, 0, 0, 2]))
+        bad = draw.choices(BAD_SETTINGS, k=draw.choice([0, 0, 0, 2]))
+        parameters = owner + draw.choices(SETTINGS, k=draw.randrange(6)) + bad
         draw.shuffle(parameters)
         compare_login(branch, parameters, branch.password, version=3 << 16 | draw.choice([0, 0, 1, 2, 2, 9]),
-                      pipelined=draw.choice([b"", query("SELECT 1")]) * all(each not in BAD_SETTINGS for each in parameters))
+                      pipelined=b"" if bad else draw.choice([b"", query("SELECT 1")]))
 
 
 # --- exchanges
 
 PREPARE = query("CREATE TEMP TABLE c (x int UNIQUE DEFERRABLE INITIALLY DEFERRED); CREATE TEMP VIEW v AS SELECT 1 AS x;"
                 "SET synchronous_commit = off")
-STATEMENTS = ["SELECT 1", "SELECT generate_series(1, 5)", "SELECT repeat('x', 70000)", "SELECT count(*) FROM c", "", "BEGIN", "COMMIT",
-              "ROLLBACK", "SELECT 1 / 0", "SELECT 1 / (3 - g) FROM generate_series(1, 5) g", "nonsense", "SELECT 1; SELECT 2",
-              "INSERT INTO c VALUES (-1), (-1)", "DO $$BEGIN RAISE NOTICE 'n' USING HINT = 'h'; END$$", "SET application_name = 'b'",
+STATEMENTS = ["SELECT 1", "SELECT generate_series(1, 5)", "SELECT repeat('x', 70000)", "SELECT count(*) FROM c", "",
+              "BEGIN", "COMMIT",
+              "ROLLBACK", "SELECT 1 / 0", "SELECT 1 / (3 - g) FROM generate_series(1, 5) g", "nonsense",
+              "SELECT 1; SELECT 2",
+              "INSERT INTO c VALUES (-1), (-1)", "DO $$BEGIN RAISE NOTICE 'n' USING HINT = 'h'; END$$",
+              "SET application_name = 'b'",
               "NOTIFY {channel}, 'p'", "COPY (SELECT generate_series(1, 300)) TO STDOUT",
               "COPY (SELECT 1 / (3 - g) FROM generate_series(1, 5) g) TO STDOUT"]
 
@@ -137,7 +149,8 @@ def draw_copy_in(draw):
     """A view fails before PostgreSQL reads any data, a missing table before the COPY begins."""
     def data():
         rows = [message(b"d", row) for row in (b"%d\n" % draw.randrange(50), b"%d\n" % draw.randrange(50), b"bad\n")]
-        return b"".join(draw.choices([*rows, SYNC, FLUSH], k=draw.randrange(4))) + draw.choice([COPY_DONE, COPY_DONE, message(b"f", b"no\0")])
+        end = draw.choice([COPY_DONE, COPY_DONE, message(b"f", b"no\0")])
+        return b"".join(draw.choices([*rows, SYNC, FLUSH], k=draw.randrange(4))) + end
 
     sql = f"COPY {draw.choice(['c', 'c', 'c', 'v', 'missing'])} FROM STDIN"
     return draw.choice([query(sql) + data(), query(f"{sql}; {sql}") + data() + data(),
@@ -156,7 +169,8 @@ def draw_exchange(seed):
              lambda: draw_copy_in(draw),
              lambda: message(b"P", b"s\0" + statement().encode() + bytes(3)) + message(b"D", b"Ss\0"),
              lambda: message(b"F", struct.pack("!IHHH", draw.choice([89, 0]), 0, 0, 0)),  # version(), and no function
-             lambda: draw.choice([SYNC, SYNC, FLUSH, COPY_DONE, message(b"d", b"stray"), message(b"C", b"Ss\0"), message(b"E", bytes(5))])]
+             lambda: draw.choice([SYNC, SYNC, FLUSH, COPY_DONE, message(b"d", b"stray"), message(b"C", b"Ss\0"),
+                                  message(b"E", bytes(5))])]
     return [PREPARE + query(f"LISTEN {channel}"), *(draw.choice(kinds)() for _ in range(draw.randint(1, 12))), SYNC]
 
 
@@ -183,13 +197,15 @@ def compare_exchange(branch, seed):
 
 def check_cancel(branch):
     """The key has the backend's process id, and as many bytes as the protocol version gives it."""
-    session = Session(branch, True).log_in([("user", OWNER), ("database", "neondb")], branch.password, version=3 << 16 | 2)
+    session = Session(branch, True).log_in([("user", OWNER), ("database", "neondb")], branch.password,
+                                           version=3 << 16 | 2)
     pid = int(session.query("SELECT pg_backend_pid()").value())
     assert session.key[:4] == struct.pack("!I", pid)
     session.query("SELECT pg_sleep(600)")
     with proxy_with(branch.api.cluster):  # the request reaches the session through the proxy's successor
         wait_until(lambda: branch.sql(f"SELECT wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = {pid}"))
-        Client(branch.api.cluster.proxy_port).send(message(b"", struct.pack("!I", 80877102) + session.key)).socket.recv(1)
+        request = message(b"", struct.pack("!I", 80877102) + session.key)
+        Client(branch.api.cluster.proxy_port).send(request).socket.recv(1)
         with pytest.raises(Refused, match="57014"), session.socket:
             session.value()
 
@@ -202,7 +218,8 @@ def test_the_proxy_responds_as_postgres_does_and_then_lets_it_sleep(make_cluster
     branch = cluster.api.project(pg_version=version)
     as_admin(branch, f"""CREATE USER expired PASSWORD 'pw' VALID UNTIL '2001-01-01'; CREATE ROLE shut PASSWORD 'pw';
                          CREATE USER limited PASSWORD 'pw' CONNECTION LIMIT 0; CREATE USER {LONG_NAME} PASSWORD 'pw'""")
-    for sql in ["CREATE DATABASE closed", "REVOKE CONNECT ON DATABASE closed FROM PUBLIC", "CREATE DATABASE full_db CONNECTION LIMIT 0"]:
+    for sql in ["CREATE DATABASE closed", "REVOKE CONNECT ON DATABASE closed FROM PUBLIC",
+                "CREATE DATABASE full_db CONNECTION LIMIT 0"]:
         as_admin(branch, sql)
 
     for first in range(0, rounds, 40):
