@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "pg/page.h"
+#include "pg/sequence_page.h"
 #include "redo/brin_page.h"
 #include "redo/mask.h"
 
@@ -36,29 +37,21 @@ pg::Rmgr rmgr_of(PageKind kind) {
   return pg::Rmgr::kGeneric;
 }
 
-// A sequence's tuple: last_value (8 bytes), log_cnt (8), is_called (1). Source: PostgreSQL 15 commands/sequence.h.
-constexpr size_t kSequenceDataSize = 17;
-constexpr size_t kTupleHeaderLengthAt = 22;  // t_hoff
-constexpr size_t kLogCountAt = 8;
-
-// Where the sequence's values lie; nothing on a malformed page.
-std::optional<size_t> sequence_data_at(ByteView page) {
-  if (pg::page_item_count(page) != 1) return {};
-  const pg::ItemId item = pg::page_item_id(page, 1);
-  if (!pg::item_in_bounds(page, item) || item.length < kTupleHeaderLengthAt + 2) return {};
-  const size_t header = load<uint8_t>(page.data() + item.offset + kTupleHeaderLengthAt);
-  if (header + kSequenceDataSize > item.length) return {};
-  return item.offset + header;
-}
-
-// The compute counts down log_cnt from what the last record logged ahead; storage has that record's values. With the
-// same count both must have the same value.
-void mask_values_logged_ahead(MutableByteView ours, MutableByteView theirs) {
-  const std::optional<size_t> at = sequence_data_at(ours);
-  if (!at || at != sequence_data_at(theirs)) return;
-  if (load<uint64_t>(ours.data() + *at + kLogCountAt) == load<uint64_t>(theirs.data() + *at + kLogCountAt)) return;
-  std::fill_n(ours.data() + *at, kSequenceDataSize, std::byte{0});
-  std::fill_n(theirs.data() + *at, kSequenceDataSize, std::byte{0});
+// nextval() logs a value that lies ahead, with a log_cnt of 0, and then counts down log_cnt on its own page until it
+// reaches that value. Only this difference is harmless, and it is removed from `theirs`. Any other difference in the
+// two fields means that the next compute would hand out a value again, or that a record is missing.
+std::optional<PageDifference> mask_values_logged_ahead(ByteView ours, MutableByteView theirs, Direction direction) {
+  const std::optional<pg::SequenceTuple> local = pg::find_sequence_tuple(ours);
+  const std::optional<pg::SequenceTuple> stored = pg::find_sequence_tuple(theirs);
+  if (!local || !stored) return {};
+  if (local->last_value == stored->last_value && local->log_count == stored->log_count) return {};
+  const bool is_ahead = (stored->last_value > local->last_value && direction != Direction::kDescending) ||
+                        (stored->last_value < local->last_value && direction != Direction::kAscending);
+  if (!is_ahead || local->log_count == 0 || stored->log_count != 0)
+    return PageDifference{"sequence", local->last_value_offset};
+  store(theirs.data() + stored->last_value_offset, local->last_value);
+  store(theirs.data() + stored->log_count_offset, local->log_count);
+  return {};
 }
 
 bool is_new_or_invalid(ByteView page) { return pg::page_is_new(page) || !pg::page_header_valid(page); }
@@ -94,7 +87,7 @@ bool is_unlogged_empty_page(ByteView page) {
 }
 
 std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint32_t blkno, PageKind kind,
-                                                     ByteView local, ByteView remote) {
+                                                     ByteView local, ByteView remote, Direction direction) {
   if (const auto offset = redo::compare_pages(local, remote); !offset) return {};
   if (pg::page_all_zero(remote) && is_unlogged_empty_page(local)) return {};
 
@@ -126,7 +119,9 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
       for (Bytes* page : {&ours, &theirs}) std::fill_n(page->begin() + kSpgistHintsAt, kSpgistHintsSize, std::byte{0});
     }
   }
-  if (comparable && kind == PageKind::kSequence) mask_values_logged_ahead(ours, theirs);
+  if (comparable && kind == PageKind::kSequence) {
+    if (auto difference = mask_values_logged_ahead(ours, theirs, direction)) return difference;
+  }
   const std::optional<uint32_t> offset = redo::compare_pages(ours, theirs);
   if (!offset) return {};
   return PageDifference{"page", *offset};

@@ -26,11 +26,14 @@ using pg::PageKind;
 PageKind page_kind(char relkind, const std::string& access_method);
 
 struct PageDifference {
-  std::string kind;     // "page", "all_visible", "nsn", "delete_xid", "slru"
+  std::string kind;     // "page", "all_visible", "nsn", "delete_xid", "sequence", "slru"
   uint32_t offset = 0;  // of the first differing byte
 };
+// The sign of a sequence's increment, which only the catalog has. Storage may be ahead of the compute, never behind.
+enum class Direction : uint8_t { kUnknown, kAscending, kDescending };
 std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint32_t blkno, PageKind kind,
-                                                     ByteView local, ByteView remote);
+                                                     ByteView local, ByteView remote,
+                                                     Direction direction = Direction::kUnknown);
 // The visibility map or BRIN revmap of a relation that CREATE DATABASE copied, and storage has some of what we have: its
 // bits are a subset of ours, its entries are ours or empty.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote);

@@ -92,6 +92,7 @@ TEST(PageCompare, AnExtendedPageThatWasNeverLoggedEqualsZeros) {
 // A sequence page with one tuple: 24 bytes of header, then last_value, log_cnt, is_called.
 Bytes page_of_a_sequence(uint64_t last_value, uint64_t log_cnt) {
   Bytes page = page_with(8);
+  store<uint64_t>(page.data() + pg::kBlockSize - 8, 0x1717);
   constexpr uint16_t kLength = 24 + 17;
   const uint16_t offset = pg::kBlockSize - 8 - 48;
   pg::set_page_lower(page, pg::kPageHeaderSize + pg::kItemIdSize);
@@ -106,6 +107,23 @@ Bytes page_of_a_sequence(uint64_t last_value, uint64_t log_cnt) {
 TEST(PageCompare, ASequenceLogsAhead) {
   EXPECT_FALSE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 32), page_of_a_sequence(132, 0)));
   EXPECT_TRUE(compare_relation_pages(kMain, 0, PageKind::kSequence, page_of_a_sequence(100, 0), page_of_a_sequence(132, 0)));
+}
+
+TEST(PageCompare, ASequenceThatWouldRepeatValuesDiffers) {
+  const auto compare = [](const Bytes& local, const Bytes& stored, Direction direction) {
+    const auto difference = compare_relation_pages(kMain, 0, PageKind::kSequence, local, stored, direction);
+    return difference ? difference->kind : "same";
+  };
+  for (const Direction direction : {Direction::kUnknown, Direction::kAscending, Direction::kDescending}) {
+    EXPECT_EQ(compare(page_of_a_sequence(3, 30), page_of_a_sequence(3, 30), direction), "same");
+    EXPECT_EQ(compare(page_of_a_sequence(13, 20), page_of_a_sequence(3, 30), direction), "sequence");
+    EXPECT_EQ(compare(page_of_a_sequence(33, 0), page_of_a_sequence(3, 30), direction), "sequence");
+    EXPECT_EQ(compare(page_of_a_sequence(3, 30), page_of_a_sequence(3, 0), direction), "sequence");
+  }
+  EXPECT_EQ(compare(page_of_a_sequence(13, 20), page_of_a_sequence(33, 0), Direction::kAscending), "same");
+  EXPECT_EQ(compare(page_of_a_sequence(13, 20), page_of_a_sequence(3, 0), Direction::kAscending), "sequence");
+  EXPECT_EQ(compare(page_of_a_sequence(87, 20), page_of_a_sequence(67, 0), Direction::kDescending), "same");
+  EXPECT_EQ(compare(page_of_a_sequence(87, 20), page_of_a_sequence(97, 0), Direction::kDescending), "sequence");
 }
 
 TEST(PageCompare, MapsOfCopiedTablesMayHaveFewerBitsAtStorageAndNeverMore) {

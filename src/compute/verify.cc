@@ -11,6 +11,7 @@
 
 #include "compute/page_compare.h"
 #include "compute/pg_connection.h"
+#include "pg/sequence_page.h"
 
 namespace helium::compute {
 namespace {
@@ -31,6 +32,7 @@ struct RelFacts {
   std::string name;
   PageKind kind{};
   char persistence = 'p';
+  Direction direction = Direction::kUnknown;  // of a sequence
   std::array<uint64_t, pg::kForkCount> bytes{};  // as PostgreSQL sees them
 };
 using Catalog = std::map<RelKey, RelFacts>;
@@ -43,6 +45,11 @@ uint64_t to_number(const std::string& text) {
 
 std::string block_name(const pg::RelTag& rel, const std::string& name, uint32_t blkno) {
   return fmt::format("{} ({}) block {}", to_string(rel), name, blkno);
+}
+
+std::string describe_sequence(ByteView page) {
+  const pg::SequenceTuple tuple = pg::find_sequence_tuple(page).value_or(pg::SequenceTuple{});
+  return fmt::format("last_value {} and log_cnt {}", tuple.last_value, tuple.log_count);
 }
 
 // A table or index of a user's access method that is a built-in one by another name has that one's pages.
@@ -61,7 +68,8 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
                   connection.query("SELECT CASE WHEN c.reltablespace = 0 THEN " + database[2] +
                                    " ELSE c.reltablespace END, c.relisshared, pg_relation_filenode(c.oid), c.relkind, " +
                                    kAccessMethod + ", c.relpersistence, c.relname, pg_relation_size(c.oid, 'main'), "
-                                   "pg_relation_size(c.oid, 'vm'), pg_relation_size(c.oid, 'init') "
+                                   "pg_relation_size(c.oid, 'vm'), pg_relation_size(c.oid, 'init'), "
+                                   "(SELECT seqincrement > 0 FROM pg_sequence WHERE seqrelid = c.oid) "
                                    "FROM pg_class c LEFT JOIN pg_am am ON am.oid = c.relam "
                                    "WHERE pg_relation_filenode(c.oid) IS NOT NULL AND c.relpersistence <> 't'"));
     for (const auto& row : rows) {
@@ -72,6 +80,8 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
       facts.name = database[1] + "." + row[6];
       facts.kind = page_kind(row[3][0], row[4]);
       facts.persistence = row[5][0];
+      if (facts.kind == PageKind::kSequence)
+        facts.direction = row[10] == "t" ? Direction::kAscending : Direction::kDescending;
       facts.bytes = {to_number(row[7]), 0, to_number(row[8]), to_number(row[9])};
       catalog[key] = std::move(facts);
     }
@@ -103,6 +113,11 @@ class Round {
  private:
   void differ(std::string what, std::string kind, std::string detail) {
     report_.differences.push_back({std::move(what), std::move(kind), std::move(detail)});
+  }
+
+  Direction direction(const pg::RelTag& rel) const {
+    const auto facts = catalog_.find({rel.spcnode, rel.dbnode, rel.relnode});
+    return facts != catalog_.end() ? facts->second.direction : Direction::kUnknown;
   }
 
   // Blocks behind storage's end must be empty pages that WAL never named.
@@ -217,11 +232,16 @@ class Round {
       }
       const Result<Bytes> local = life_.cache()->inspector().read_block(file, blkno);
       if (!local) continue;  // truncated or removed meanwhile
-      const auto difference = rel != nullptr ? compare_relation_pages(*rel, blkno, kind, *local, *page)
+      const auto difference = rel != nullptr ? compare_relation_pages(*rel, blkno, kind, *local, *page, direction(*rel))
                                              : compare_slru_pages(*local, *page);
       if (!difference) continue;
       if (rel != nullptr && is_map_of_copied_table(*rel, kind, *local, *page)) {
         report_.copied_maps++;
+        continue;
+      }
+      if (difference->kind == "sequence") {
+        differ(what(), difference->kind,
+               fmt::format("{} here, {} at the pageserver", describe_sequence(*local), describe_sequence(*page)));
         continue;
       }
       differ(what(), difference->kind,
