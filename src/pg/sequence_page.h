@@ -28,7 +28,8 @@ inline std::optional<SequenceTuple> find_sequence_tuple(ByteView page) {
   constexpr uint32_t kHeaderSizeMin = 23;
   constexpr uint32_t kLogCountAt = 8, kIsCalledAt = 16, kDataSize = 17;
   constexpr uint32_t kItemsEnd = kPageHeaderSize + kItemIdSize;
-  if (page.size() != kBlockSize || page_lower(page) != kItemsEnd || page_kind(page, 0) != PageKind::kSequence) return {};
+  if (page.size() != kBlockSize || page_lower(page) != kItemsEnd || page_kind(page, 0) != PageKind::kSequence)
+    return {};
   const ItemId item = page_item_id(page, 1);
   SequenceTuple tuple{.offset = item.offset, .length = item.length};
   if (tuple.offset < kItemsEnd || tuple.offset + tuple.length > page_special(page) || tuple.length < kHeaderSizeMin)

@@ -6,6 +6,7 @@ add_library(helium_vfs SHARED preload/read_only.cc
   preload/auxiliary.cc preload/system_settings.cc preload/room.cc preload/fd_place.cc preload/hooks.cc preload/other_ways.cc
   preload/block_writes.cc preload/errand.cc block_slots.cc futex.cc
   preload/outbox.cc preload/statistics.cc preload/old_wal.cc preload/launcher.cc preload/shared_memory.cc
+  preload/new_files.cc preload/new_sequences.cc
   arena.cc path_map.cc tablespace_files.cc wal_reserve.cc ../base/sha256.cc ../pg/auxiliary_file.cc ../pg/system_settings.cc)
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti

@@ -9,6 +9,7 @@
 
 #include "vfs/preload/blocks.h"
 #include "vfs/preload/fd_place.h"
+#include "vfs/preload/new_files.h"
 #include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
 #include "vfs/preload/room.h"
@@ -131,6 +132,7 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode) {
   flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;  // past us, a read meets the end of the file and a write fails
   if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
   const bool may_create = flags & O_CREAT;
+  if (may_create) note_creating_file(path);
   for (int round = 0;; ++round) {
     Found found = find_file(path, may_create ? Cancel::kNever : Cancel::kAllowed);
     if (found.error == ENOENT && may_create) {
@@ -279,6 +281,7 @@ int unlink_blocks(const MappedPath& path) {
 }
 
 int make_database(const char* name, const MappedPath& path, mode_t mode) {
+  note_creating_database(path);
   if (REAL(mkdir)(name, mode) != 0) return -1;
   make_database_local(path);
   return make_cache_folder(g_process.cache_fd, path.spcnode, path.dbnode, mode);
@@ -286,6 +289,7 @@ int make_database(const char* name, const MappedPath& path, mode_t mode) {
 
 int remove_database(const char* name, const MappedPath& path) {
   if (REAL(rmdir)(name) != 0) return -1;
+  note_removed_database(path);
   make_database_local(path);
   char cache_name[kCachePathMax];
   format_cache_path(path, cache_name);
@@ -339,6 +343,7 @@ int remove_tablespace_folder(const char* name, const MappedPath& path) {
 }
 
 DIR* open_merged(const char* name, const MappedPath& path) {
+  note_listing_database(path);
   DIR* stream = REAL(opendir)(name);
   // A postmaster looks for temporary files, and those are in pgdata.
   if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;

@@ -22,6 +22,7 @@
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/files.h"
 #include "vfs/preload/hook.h"
+#include "vfs/preload/new_files.h"
 #include "vfs/preload/old_wal.h"
 #include "vfs/preload/place.h"
 #include "vfs/preload/read_only.h"
@@ -396,7 +397,10 @@ HOOK_ALIAS(__fxstatat64, __fxstatat)
 
 HOOK_AS(int, access, (const char* name, int mode)) {
   const Place place(name);
-  return place.is_file() ? access_blocks(place.path, mode) : REAL(access)(place.name, mode);
+  if (!place.is_file()) return REAL(access)(place.name, mode);
+  const int result = access_blocks(place.path, mode);
+  if (result != 0) note_unused_file_name(place.path, __builtin_return_address(0));
+  return result;
 }
 HOOK_AS(int, faccessat, (int directory, const char* name, int mode, int flags)) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
