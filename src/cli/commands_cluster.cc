@@ -195,6 +195,7 @@ Status stop_cluster(StopMode mode) {
   HELIUM_TRY(stop_daemons(front, mode));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
+  const std::vector<Endpoint> running = running_among(cluster, endpoints);
   Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == StopMode::kFast) {
     // Without a majority of safekeepers a compute cannot write its last record, and need not.
@@ -205,7 +206,8 @@ Status stop_cluster(StopMode mode) {
   // All get the signal at once; the broker is told last, and waited for last.
   std::vector<Daemon> daemons = storage_daemons(cluster);
   std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
-  return stop_daemons(daemons, mode);
+  HELIUM_TRY(stop_daemons(daemons, mode));
+  return mode == StopMode::kFast ? check_stopped_cleanly(cluster, running) : Status();
 }
 
 Status start_broker() {

@@ -213,16 +213,23 @@ Status start_all_endpoints() {
 
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_TRY(end_compute(cluster, name, mode));
+  const Status stopped = end_compute(cluster, name, mode);
+  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  return destroy ? destroy_endpoint(cluster, name) : no_longer_want(cluster, name);
+  if (destroy) return destroy_endpoint(cluster, name);  // which removes the unlogged tables anyway
+  HELIUM_TRY(no_longer_want(cluster, name));
+  return stopped;
 }
 
 Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  HELIUM_TRY(end_compute(cluster, name, mode));  // it stays wanted: should it not start now, 'helium start' tries again
-  return start_endpoint(name, false, warmth);
+  // It stays wanted: should it not start now, 'helium start' tries again.
+  const Status stopped = end_compute(cluster, name, mode);
+  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
+  const Status started = start_endpoint(name, false, warmth);
+  if (!started && !stopped) say("warning: {}", stopped.error().message);
+  return started ? stopped : started;
 }
 
 Status list_endpoints(const std::string& tenant_id, bool as_json) {

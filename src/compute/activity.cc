@@ -6,11 +6,14 @@ namespace helium::compute {
 namespace {
 
 // Rows of a reason to stay awake, and one of the trace. Idle sessions and walsenders that have caught up are no reason.
+// A walsender that does not stream yet counts like a session: it may copy a table or hold an exported snapshot.
 constexpr const char* kLookAtActivity = R"(
   WITH others AS (SELECT * FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid())
   SELECT CASE WHEN starts_with(state, 'idle in') THEN 'open transaction'
               WHEN state = 'disabled' THEN 'session without track_activities' ELSE 'running query' END, ''
-    FROM others WHERE backend_type = 'client backend' AND coalesce(state, '') <> 'idle'
+    FROM others WHERE coalesce(state, '') <> 'idle'
+      AND (backend_type = 'client backend'
+           OR pid IN (SELECT pid FROM pg_stat_get_wal_senders() WHERE state = 'startup'))
   UNION SELECT 'autovacuum', '' FROM others
     WHERE backend_type = 'autovacuum worker' AND starts_with(query, 'autovacuum:')
           AND (now() - backend_start < '30 min' OR query LIKE '%to prevent wraparound)')

@@ -1,5 +1,6 @@
 #include "compute/compute.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
@@ -16,6 +17,7 @@
 #include "compute/data_directory.h"
 #include "compute/log_tail.h"
 #include "io/durable_file.h"
+#include "wire/unclean_stop.h"
 
 namespace helium::compute {
 namespace {
@@ -26,7 +28,6 @@ using Clock = std::chrono::steady_clock;
 constexpr milliseconds kReadinessPoll{2};
 constexpr milliseconds kIdlePoll{1000};
 constexpr milliseconds kStorageLook{500};
-constexpr milliseconds kFastStopPatience{30000};
 constexpr milliseconds kImmediateStopPatience{2000};
 constexpr milliseconds kRestartBackoffMax{10000};
 constexpr milliseconds kStableLife{30000};  // a life that lasted this long starts the backoff again
@@ -51,6 +52,12 @@ std::string reason_of(const std::string& tail) {
   const size_t fatal = tail.rfind("FATAL:  ");
   if (fatal == std::string::npos) return "the reason is in postgres.log";
   return tail.substr(fatal, tail.find('\n', fatal) - fatal);
+}
+
+// This is not synced: after a power failure nobody waits for the result of the stop any more.
+void write_unclean_stop_file(std::string_view reason) {
+  const Result<Fd> file = open_file(wire::kUncleanStopFile, O_CREAT | O_TRUNC | O_WRONLY | O_NOFOLLOW, 0600);
+  if (file) (void)pwrite_all(*file, as_bytes(reason), 0);
 }
 
 double milliseconds_since(Clock::time_point start) {
@@ -184,6 +191,7 @@ int Compute::run() {
     }
     life_started_ = Clock::now();
   }
+  report_stop(outcome);
   {
     const std::lock_guard lock(mutex_);
     if (outcome == Outcome::kFailed) state_.status = ComputeStatus::kFailed;
@@ -193,10 +201,39 @@ int Compute::run() {
   }
   ended_changed_.notify_all();
   switch (outcome) {
-    case Outcome::kStopped: return kExitStopped;
+    case Outcome::kStopped: return fast_stop_ && !state().unclean_stop.empty() ? kExitUnclean : kExitStopped;
     case Outcome::kFenced: return kExitFenced;
     default: return kExitFailed;
   }
+}
+
+// A read-only endpoint keeps nothing over a stop, so it loses nothing by an unclean one.
+void Compute::report_stop(Outcome outcome) {
+  const std::shared_ptr<ComputeLife> last = life();
+  std::string reason;
+  if (outcome == Outcome::kStopped && stop_sent_ != StopMode::kNone && last->primary() != nullptr) {
+    if (has_shutdown_checkpoint(options_.spec.pg_version)) {
+      if (options_.spec.warmth.keeps && !last->has_kept_cache()) reason = "its cache could not be saved";
+    } else if (!stall_reason_.empty()) {
+      reason = stall_reason_;
+    } else {
+      reason = stop_sent_ == StopMode::kFast ? "PostgreSQL crashed during its shutdown"
+                                             : "it was stopped in immediate mode, without a shutdown checkpoint";
+    }
+  }
+  if (reason.empty()) {
+    ::unlink(wire::kUncleanStopFile);
+    return;
+  }
+  write_unclean_stop_file(reason);
+  if (fast_stop_) log::warn("the stop was not clean: unlogged tables will be empty", {{"why", reason}});
+  const std::lock_guard lock(mutex_);
+  state_.unclean_stop = std::move(reason);
+}
+
+void Compute::note_stop_progress(Clock::time_point at) {
+  const std::lock_guard lock(mutex_);
+  state_.stop_progress_at = at;
 }
 
 // A server that does not start with what ALTER SYSTEM had set is tried once more, since it may have been killed, or its port taken;
@@ -382,19 +419,27 @@ void Compute::look_for_readiness() {
 void Compute::drive_stop(pid_t pid) {
   const StopMode wanted = stop_.load();
   if (wanted > stop_sent_) {
+    note_stop_progress(Clock::now());
     set_status(ComputeStatus::kStopping);
+    if (life()->primary() != nullptr) write_unclean_stop_file("its agent ended before the stop was complete");
     stop_sent_ = wanted;
     life()->role().on_stop_asked();
-    stop_deadline_ = Clock::now() + (wanted == StopMode::kFast ? kFastStopPatience : kImmediateStopPatience);
+    stop_deadline_ = Clock::now() + kImmediateStopPatience;
+    if (wanted == StopMode::kFast) fast_stop_.emplace(pid, options_.spec.pg_version, Clock::now());
     log::info("stopping PostgreSQL", {{"mode", wanted == StopMode::kFast ? "fast" : "immediate"}});
     ::kill(pid, wanted == StopMode::kFast ? SIGINT : SIGQUIT);
     return;
   }
-  if (stop_sent_ == StopMode::kNone || Clock::now() < stop_deadline_) return;
   if (stop_sent_ == StopMode::kFast) {
-    log::info("a fast stop takes too long: is there a majority of safekeepers? Stopping at once");
+    const bool is_stalled = fast_stop_->is_stalled(Clock::now(), life()->storage_progress());
+    note_stop_progress(fast_stop_->progress_at());
+    if (!is_stalled) return;
+    const std::vector<StorageWait> waits = life()->waits();
+    stall_reason_ = "PostgreSQL's shutdown made no progress";
+    if (!waits.empty()) stall_reason_ += " while it waited for " + waits.front().what;
+    log::info("a fast stop takes too long, and becomes an immediate one", {{"why", stall_reason_}});
     request_stop(StopMode::kImmediate);
-  } else {
+  } else if (stop_sent_ == StopMode::kImmediate && Clock::now() >= stop_deadline_) {
     life()->kill_postgres();
     ::kill(pid, SIGKILL);
   }
@@ -410,6 +455,7 @@ Compute::Outcome Compute::supervise(pid_t pid) {
       const bool was_ready = ready_;
       if (present->fenced()) return Outcome::kFenced;
       if (stop_sent_ != StopMode::kNone || (was_ready && *status == 0)) {
+        note_stop_progress(Clock::now());
         log::info("PostgreSQL ended", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }

@@ -22,6 +22,7 @@
 #include "base/result.h"
 #include "compute/compute_life.h"
 #include "compute/endpoint_spec.h"
+#include "compute/fast_stop.h"
 #include "io/fd.h"
 
 namespace helium::compute {
@@ -29,6 +30,7 @@ namespace helium::compute {
 inline constexpr int kExitStopped = 0;
 inline constexpr int kExitFailed = 1;
 inline constexpr int kExitFenced = 3;
+inline constexpr int kExitUnclean = 4;  // a fast stop was requested, and unlogged tables were lost
 
 enum class StopMode : uint8_t { kNone, kFast, kImmediate };
 enum class ComputeStatus : uint8_t { kStarting, kRunning, kStopping, kFailed };
@@ -62,6 +64,8 @@ class Compute {
     double start_milliseconds = 0;  // of the present life, until PostgreSQL accepted connections
     std::string error;              // of the last life, or why it failed
     std::vector<std::string> notices;  // what the user should know of a start that went well: a line each
+    std::chrono::steady_clock::time_point stop_progress_at;  // when a stop last made progress
+    std::string unclean_stop;  // why the stop was not clean; empty if it was
   };
   State state() const;
   bool was_elected() const;  // in any of its lives: from the votes on, for then another compute may be told of its log
@@ -79,6 +83,8 @@ class Compute {
   bool wait_for_event(std::chrono::milliseconds timeout);  // handles signals; true when something happened
   std::optional<int> reap(pid_t pid);                      // the postmaster's wait status once it has ended
   void drive_stop(pid_t pid);
+  void note_stop_progress(std::chrono::steady_clock::time_point at);
+  void report_stop(Outcome outcome);
   void look_for_readiness();
   void set_status(ComputeStatus status);
   void set_error(std::string error);
@@ -100,7 +106,9 @@ class Compute {
   // Main thread.
   std::chrono::steady_clock::time_point life_started_;
   StopMode stop_sent_ = StopMode::kNone;
-  std::chrono::steady_clock::time_point stop_deadline_;
+  std::chrono::steady_clock::time_point stop_deadline_;  // of an immediate stop
+  std::optional<FastStop> fast_stop_;
+  std::string stall_reason_;  // why the agent made a fast stop an immediate one
   bool ready_ = false;
   bool was_ready_ = false;  // in any life
   bool refused_ = false;    // in this life PostgreSQL ended by itself before it was ready

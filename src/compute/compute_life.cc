@@ -21,7 +21,9 @@ ComputeLife::ComputeLife(const EndpointSpec& spec, Heritage heritage, Peers& pee
       .is_fenced = [this] { return fenced(); },
   };
   switch (spec_.mode) {
-    case EndpointMode::kPrimary: role_ = std::make_unique<PrimaryWal>(spec_, std::move(heritage), std::move(events)); break;
+    case EndpointMode::kPrimary:
+      role_ = std::make_unique<PrimaryWal>(spec_, peers, std::move(heritage), std::move(events));
+      break;
     case EndpointMode::kStandby: role_ = std::make_unique<ReplicaWal>(spec_, peers, std::move(events)); break;
     case EndpointMode::kStatic: role_ = std::make_unique<StaticWal>(spec_, peers, std::move(events)); break;
   }
@@ -88,6 +90,10 @@ std::vector<StorageWait> ComputeLife::waits() const {
   return waits;
 }
 
+uint64_t ComputeLife::storage_progress() const {
+  return services_.source().metrics().pages_fetched + (primary() != nullptr ? primary()->commit_lsn().bytes() : 0);
+}
+
 void ComputeLife::look_after(std::chrono::steady_clock::time_point now) {
   if (prepared_ && !damaged()) role_->look_after(now);
 }
@@ -103,7 +109,7 @@ void ComputeLife::end() {
   if (!end_descendants(kEndSeconds)) log::error("some PostgreSQL processes cannot be killed");
   role_->stop();
   services_.stop();
-  if (const std::optional<vfs::CacheSeal> seal = role_->seal()) warm_.keep(*seal, services_.cache());
+  if (const std::optional<vfs::CacheSeal> seal = role_->seal()) has_kept_cache_ = warm_.keep(*seal, services_.cache());
 }
 
 }  // namespace helium::compute

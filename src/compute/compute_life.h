@@ -71,6 +71,8 @@ class ComputeLife {
   bool damaged() const { return damaged_.load(); }  // PostgreSQL is killed, and a new life must begin
   // For which answers of storage it waits at this moment.
   std::vector<StorageWait> waits() const;
+  // After prepare(): a number that grows whenever storage commits WAL or returns a page.
+  uint64_t storage_progress() const;
   Heritage heritage() const { return primary() != nullptr ? primary()->heritage() : Heritage(); }
 
   // From the main thread: about once a second; after PostgreSQL has exited as it was asked to.
@@ -80,6 +82,7 @@ class ComputeLife {
   void kill_postgres() { services_.kill_postgres(); }
   // Kills what is left, stops all threads. After a clean stop the cache is kept.
   void end();
+  bool has_kept_cache() const { return has_kept_cache_; }  // after end()
 
   WalRole& role() const { return *role_; }
   PrimaryWal* primary() const { return dynamic_cast<PrimaryWal*>(role_.get()); }  // null in another role
@@ -102,6 +105,7 @@ class ComputeLife {
   std::atomic<bool> bootstrapping_{false};
   std::atomic<bool> prepared_{false};
   bool ended_ = false;
+  bool has_kept_cache_ = false;
   Phases phases_;
 
   LocalFiles files_{spec_};

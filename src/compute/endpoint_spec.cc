@@ -111,6 +111,7 @@ Result<std::vector<HostPort>> address_list(const json& object, const char* field
 }
 
 Status read_mode(const json& object, EndpointSpec& spec) {
+  HELIUM_ASSIGN(spec.standby_apis, address_list(object, "standby_apis"));
   if (!object.contains("mode")) return {};
   HELIUM_ASSIGN(const std::string mode, text_field(object, "mode"));
   HELIUM_ASSIGN(spec.mode, parse_endpoint_mode(mode));

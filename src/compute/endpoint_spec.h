@@ -52,6 +52,7 @@ struct EndpointSpec {
   Lsn lsn;                                // of a static one
   std::vector<HostPort> pageserver_apis;  // of read-only ones: where `pageservers` grant leases
   std::vector<HostPort> primary_apis;     // of a standby: agents of which one may be the timeline's primary
+  std::vector<HostPort> standby_apis;     // of a primary: the agents of the timeline's standbys, running or not
   int pg_version = 0;      // major
   HostPort pg_address;     // where PostgreSQL listens
   HostPort http_address;   // where compute_ctl listens

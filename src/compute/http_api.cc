@@ -232,7 +232,9 @@ void add_read_only_status(json& body, const WalRole& role) {
                        {"lag_bytes", progress.commit_lsn - progress.replayed_lsn},
                        {"lag_seconds", progress.lag.count()},
                        {"safekeeper", progress.safekeeper_id != 0 ? json(progress.safekeeper_id) : json()},
-                       {"feedback", progress.feedback}};
+                       {"feedback", progress.feedback},
+                       {"feedback_xmin", progress.feedback_xmin},
+                       {"feedback_term", progress.feedback_term}};
   }
 }
 
@@ -255,6 +257,10 @@ std::string status_json(const Compute& compute) {
       {"error", auth::is_on() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
   };
+  if (state.status == ComputeStatus::kStopping) {
+    const std::chrono::duration<double> stalled = std::chrono::steady_clock::now() - state.stop_progress_at;
+    body["stop_stalled_seconds"] = stalled.count();
+  }
   if (const std::shared_ptr<ComputeLife> life = compute.life()) {
     if (life->cache() != nullptr) add_warmth(body, *life);
     body["start_lsn"] = to_string(life->role().start_lsn());
@@ -279,7 +285,9 @@ http::Response stop(Compute& compute, const http::Request& request) {
   compute.request_stop(wanted);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
   if (!ended) return http::error_response({ErrorCode::kTimeout, "PostgreSQL is still stopping; try mode=immediate"});
-  return {200, json{{"status", "stopped"}}.dump()};
+  json body{{"status", "stopped"}};
+  if (const std::string reason = compute.state().unclean_stop; !reason.empty()) body["unclean"] = reason;
+  return {200, body.dump()};
 }
 
 http::Response verify(Compute& compute, VerifyProgress& progress) {
@@ -354,6 +362,12 @@ void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
     Result<std::vector<HostPort>> apis = parse_addresses(request.body, "primary_apis");
     if (!apis) return http::error_response(apis.error());
     compute.peers().set_primary_apis(std::move(*apis));
+    return http::Response{200, "{}"};
+  });
+  server.route("PUT", "/v1/standbys", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "standby_apis");
+    if (!apis) return http::error_response(apis.error());
+    compute.peers().set_standby_apis(std::move(*apis));
     return http::Response{200, "{}"};
   });
   const auto progress = std::make_shared<VerifyProgress>();

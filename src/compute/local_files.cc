@@ -56,6 +56,7 @@ SettingsInput LocalFiles::own_settings() const {
   input.kept = kept_.settings;
   input.pg_version = spec_.pg_version;
   input.pg_address = spec_.pg_address;
+  input.suspend_timeout_seconds = spec_.suspend_timeout_seconds;
   return input;
 }
 

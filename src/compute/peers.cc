@@ -29,6 +29,7 @@ Peers::Peers(const EndpointSpec& spec)
     : timeline_(spec.timeline),
       pageserver_apis_(spec.pageserver_apis),
       primary_apis_(spec.primary_apis),
+      standby_apis_(spec.standby_apis),
       members_(spec.safekeepers),
       generation_(spec.generation) {}
 
@@ -60,9 +61,32 @@ std::optional<Peers::Primary> Peers::ask_for_primary() const {
       continue;
     if (status["term"].get<uint64_t>() <= latest_term) continue;
     latest_term = status["term"].get<uint64_t>();
-    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"]), status["pid"].get<pid_t>()};
+    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"]),
+                    status["pid"].get<pid_t>(), latest_term};
   }
   return found;
+}
+
+void Peers::set_standby_apis(std::vector<HostPort> apis) {
+  const std::lock_guard lock(mutex_);
+  standby_apis_ = std::move(apis);
+}
+
+std::vector<HostPort> Peers::standby_apis() const {
+  const std::lock_guard lock(mutex_);
+  return standby_apis_;
+}
+
+std::optional<Peers::Feedback> Peers::ask_for_feedback(const HostPort& api) const {
+  const Result<std::string> text =
+      http::expect_ok(http::request({.token = "", .server = ::geteuid()}, api, "GET", "/v1/status", "", kPeerPatience));
+  if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
+  json status = json::parse(text.value_or(""), nullptr, false);
+  if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {
+    return Feedback();
+  }
+  const auto number = [](const json& value) { return value.is_number_unsigned() ? value.get<uint64_t>() : 0; };
+  return Feedback{number(status["standby"]["feedback_xmin"]), number(status["standby"]["feedback_term"])};
 }
 
 void Peers::ask_safekeepers() {

@@ -26,9 +26,19 @@ class Peers {
     HostPort pg_address;
     Lsn commit_lsn;
     pid_t agent = 0;
+    uint64_t term = 0;
   };
   void set_primary_apis(std::vector<HostPort> apis);
   std::optional<Primary> ask_for_primary() const;  // of those that run on our timeline, the one with the latest term
+
+  // A primary uses the next three to ask its standbys for their hot standby feedback.
+  struct Feedback {
+    uint64_t xmin = 0;  // epoch << 32 | xid; 0 if the standby does not run or sends no feedback
+    uint64_t term = 0;  // of the primary that last confirmed the feedback
+  };
+  void set_standby_apis(std::vector<HostPort> apis);
+  std::vector<HostPort> standby_apis() const;
+  std::optional<Feedback> ask_for_feedback(const HostPort& api) const;  // returns nothing after a timeout
 
   struct Safekeeper {
     uint64_t id = 0;
@@ -48,7 +58,7 @@ class Peers {
   const TenantTimelineId timeline_;
 
   mutable std::mutex mutex_;  // guards what follows; never held while somebody is asked
-  std::vector<HostPort> pageserver_apis_, primary_apis_;
+  std::vector<HostPort> pageserver_apis_, primary_apis_, standby_apis_;
   std::vector<SafekeeperAddress> members_;
   uint32_t generation_;
   WalService wal_service_;

@@ -142,18 +142,23 @@ std::string postmaster_status(std::string_view lock_file) {
 
 void become_subreaper() { ::prctl(PR_SET_CHILD_SUBREAPER, 1); }
 
-void kill_children() {
+std::vector<pid_t> children_of(pid_t parent) {
+  std::vector<pid_t> children;
   DIR* processes = ::opendir("/proc");
-  if (processes == nullptr) return;
-  const pid_t self = ::getpid();
+  if (processes == nullptr) return children;
   while (const dirent* entry = ::readdir(processes)) {
     if (entry->d_name[0] < '1' || entry->d_name[0] > '9') continue;
-    if (parent_of(entry->d_name) != self) continue;
+    if (parent_of(entry->d_name) != parent) continue;
     pid_t pid = 0;
     std::from_chars(entry->d_name, entry->d_name + std::strlen(entry->d_name), pid);
-    if (pid > 1) ::kill(pid, SIGKILL);
+    if (pid > 1) children.push_back(pid);
   }
   ::closedir(processes);
+  return children;
+}
+
+void kill_children() {
+  for (const pid_t child : children_of(::getpid())) ::kill(child, SIGKILL);
 }
 
 bool end_descendants(int seconds) {

@@ -60,6 +60,8 @@ std::string postmaster_status(std::string_view lock_file);
 
 // Become the parent of orphaned descendants.
 void become_subreaper();
+// Lists the child processes of a process.
+std::vector<pid_t> children_of(pid_t parent);
 // SIGKILL to every child process that we have, orphans included.
 void kill_children();
 // Kills and reaps until no descendant is left, at most for `seconds`. False if some are.

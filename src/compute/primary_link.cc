@@ -1,8 +1,13 @@
 #include "compute/primary_link.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
+
+#include <bit>
+#include <utility>
 
 #include "auth/identity.h"
+#include "base/log.h"
 #include "io/durable_file.h"
 #include "io/unix_socket.h"
 
@@ -47,7 +52,7 @@ Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::strin
 }
 
 // Until the turn is over, or a reply is asked for. True: the primary said something.
-Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn) {
+Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
   bool heard = false;
   for (const auto until = LinkClock::now() + kLinkTurn; LinkClock::now() < until;) {
     HELIUM_ASSIGN(const auto message, socket.receive(kLinkTurn));
@@ -57,7 +62,9 @@ Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn) {
     if (message->type != 'd') continue;
     HELIUM_ASSIGN(const wire::FeedMessage content, wire::parse_feed_message(message->payload));
     if (const auto* wal = std::get_if<wire::WalData>(&content)) received_lsn = wal->start + wal->bytes.size();
-    if (const auto* keepalive = std::get_if<wire::Keepalive>(&content); keepalive && keepalive->reply_requested) break;
+    const auto* keepalive = std::get_if<wire::Keepalive>(&content);
+    if (keepalive != nullptr) on_keepalive();
+    if (keepalive != nullptr && keepalive->reply_requested) break;
   }
   return heard;
 }
@@ -70,26 +77,96 @@ Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name
   return await_ready(socket, kCheckpointPatience, stop);
 }
 
-bool holds_rows_back(ByteView feedback) {
-  // 'h', i64 time, u32 xmin, u32 its epoch, u32 catalog_xmin, u32 its epoch
-  constexpr size_t kXminAt = 9, kCatalogXminAt = 17, kSize = 25;
-  return feedback.size() >= kSize && (load<uint32_t>(&feedback[kXminAt]) != 0 || load<uint32_t>(&feedback[kCatalogXminAt]) != 0);
+PrimarySubtrans::~PrimarySubtrans() {
+  if (socket_) (void)socket_->send_message('X', {});
 }
 
-Status pass_feedback_on(const Peers::Primary& primary, const std::string& name, const WalRelay& relay, const std::stop_token& stop,
-                        const std::function<void()>& on_connected) {
+Bytes PrimarySubtrans::read(uint32_t segment) {
+  if (has_failed_) return {};
+  Result<Bytes> file = fetch(segment);
+  if (file) return std::move(*file);
+  has_failed_ = true;
+  log::info("older subtransactions of open transactions count as aborted", {{"why", file.error()}});
+  return {};
+}
+
+Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
+  if (!socket_) {
+    const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
+    if (!primary) return fail(ErrorCode::kUnavailable, "no primary runs");
+    // The owner of the database may have set other values, and this session is a superuser's.
+    const auto connect = [&](const char* database) {
+      return connect_primary(*primary, name_, {{"database", database}, {"search_path", "pg_catalog"}, {"role", "none"},
+                                               {"statement_timeout", "0"}, {"bytea_output", "hex"}}, stop_);
+    };
+    Result<PgSocket> socket = connect("postgres");
+    if (!socket && socket.error().code != ErrorCode::kTimeout) socket = connect("template1");
+    if (!socket) return fail(std::move(socket).error());
+    socket_.emplace(std::move(*socket));
+  }
+  const std::string query = fmt::format("SELECT pg_read_binary_file('pg_subtrans/{:04X}', 0, 262144, true)", segment);
+  HELIUM_TRY(socket_->send(wire::MessageWriter().begin('Q').text(query).end().view()));
+  Bytes file;
+  while (!stop_.stop_requested()) {
+    HELIUM_ASSIGN(const auto message, socket_->receive(kPrimaryPatience));
+    if (!message) return fail(ErrorCode::kTimeout, "the primary does not answer");
+    if (message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (message->type == 'Z') return file;
+    if (message->type != 'D') continue;
+    HELIUM_ASSIGN(const std::vector<std::string> row, wire::parse_data_row(message->payload));
+    const std::string_view text = row.empty() ? std::string_view() : row.front();  // a backslash, an x, and hex digits
+    const auto digit = [&](size_t at) { return text[at] <= '9' ? text[at] - '0' : text[at] - 'a' + 10; };
+    for (size_t at = 2; at + 1 < text.size(); at += 2) {
+      file.push_back(static_cast<std::byte>(digit(at) << 4 | digit(at + 1)));
+    }
+  }
+  return fail(ErrorCode::kCanceled, "the compute is stopping");
+}
+
+Bytes encode_feedback(uint64_t xmin) {
+  ByteWriter out;
+  out.u8('h');
+  out.u64(std::byteswap(static_cast<uint64_t>(wire::pg_time_now())));
+  out.u32(std::byteswap(static_cast<uint32_t>(xmin)));
+  out.u32(std::byteswap(static_cast<uint32_t>(xmin >> 32)));
+  out.u64(0);  // catalog_xmin and its epoch
+  return out.take();
+}
+
+uint64_t feedback_xmin(ByteView feedback) {
+  // 'h', i64 time, u32 xmin, u32 its epoch, u32 catalog_xmin, u32 its epoch
+  constexpr size_t kXminAt = 9, kCatalogXminAt = 17, kSize = 25;
+  if (feedback.size() < kSize) return 0;
+  uint64_t oldest = 0;
+  for (const size_t at : {kXminAt, kCatalogXminAt}) {
+    const uint32_t xid = std::byteswap(load<uint32_t>(&feedback[at]));
+    const uint64_t full_xid = uint64_t{std::byteswap(load<uint32_t>(&feedback[at + 4]))} << 32 | xid;
+    if (xid != 0 && (oldest == 0 || full_xid < oldest)) oldest = full_xid;
+  }
+  return oldest;
+}
+
+bool holds_rows_back(ByteView feedback) { return feedback_xmin(feedback) != 0; }
+
+Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
+                        const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
+                        const std::function<void()>& on_applied) {
   // A primary that stops waits for its standbys, so long at most.
   HELIUM_ASSIGN(PgSocket socket,
                 connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryPatience));
-  on_connected();
+  // Each status asks for a keepalive, and the walsender processes messages in order.
+  bool is_applied = false;
+  const auto on_keepalive = [&] {
+    if (!std::exchange(is_applied, true)) on_applied();
+  };
   for (auto heard_at = LinkClock::now(); LinkClock::now() - heard_at < 3 * kPrimaryPatience;) {
-    const WalRelay::State state = relay.state();
-    if (stop.stop_requested() || !holds_rows_back(state.feedback)) return socket.send_message('X', {});
-    HELIUM_TRY(socket.send_copy_data({state.feedback}));
+    const FeedbackToSend state = current();
+    if (stop.stop_requested() || !holds_rows_back(state.message)) return socket.send_message('X', {});
+    HELIUM_TRY(socket.send_copy_data({state.message}));
     HELIUM_TRY(socket.send_copy_data({wire::encode_standby_status({received_lsn, Lsn(), state.replayed_lsn, true}, wire::pg_time_now())}));
-    HELIUM_ASSIGN(const bool heard, drop_wal(socket, received_lsn));
+    HELIUM_ASSIGN(const bool heard, drop_wal(socket, received_lsn, on_keepalive));
     if (heard) heard_at = LinkClock::now();
   }
   return fail(ErrorCode::kTimeout, "the primary does not answer");

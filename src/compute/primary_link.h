@@ -9,18 +9,49 @@
 #include <string>
 
 #include "compute/peers.h"
-#include "compute/wal_relay.h"
+#include "walclient/pg_socket.h"
 
 namespace helium::compute {
 
 Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop);
 
+// Reads files of the primary's pg_subtrans over one connection, which it opens when the first one is needed.
+// It returns no bytes for a file that does not exist, and for every file after an error.
+class PrimarySubtrans {
+ public:
+  PrimarySubtrans(const Peers& peers, std::string name, std::stop_token stop)
+      : peers_(peers), name_(std::move(name)), stop_(std::move(stop)) {}
+  ~PrimarySubtrans();
+  Bytes read(uint32_t segment);
+
+ private:
+  Result<Bytes> fetch(uint32_t segment);
+
+  const Peers& peers_;
+  const std::string name_;
+  const std::stop_token stop_;
+  std::optional<walclient::PgSocket> socket_;
+  bool has_failed_ = false;
+};
+
+// Convert between a message of hot standby feedback and the oldest transaction that it names (epoch << 32 | xid, or 0).
+Bytes encode_feedback(uint64_t xmin);
+uint64_t feedback_xmin(ByteView feedback);
+
 // Whether a message of hot standby feedback names a transaction: with hot_standby_feedback off it does not.
 bool holds_rows_back(ByteView feedback);
 
-// Passes the relay's feedback on, for as long as it holds rows back. PostgreSQL takes feedback only from who streams its WAL, so
-// that is received and dropped. No flush position is reported: it never counts as a synchronous standby.
-Status pass_feedback_on(const Peers::Primary& primary, const std::string& name, const WalRelay& relay, const std::stop_token& stop,
-                        const std::function<void()>& on_connected);
+struct FeedbackToSend {
+  Bytes message;
+  Lsn replayed_lsn;
+};
+
+// Passes the current feedback on, for as long as it holds rows back. PostgreSQL takes feedback only from a client
+// that streams its WAL, so that is received and dropped. No flush position is reported, so it never counts as a
+// synchronous standby.
+// Calls `on_applied` once, when the primary has processed the first message.
+Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
+                        const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
+                        const std::function<void()>& on_applied);
 
 }  // namespace helium::compute

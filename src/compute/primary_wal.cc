@@ -28,8 +28,8 @@ bool definite(ErrorCode code) {
 
 }  // namespace
 
-PrimaryWal::PrimaryWal(const EndpointSpec& spec, Heritage heritage, Events events)
-    : spec_(spec), events_(std::move(events)), heritage_(std::move(heritage)) {
+PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events)
+    : spec_(spec), events_(std::move(events)), feedback_(spec, peers), heritage_(std::move(heritage)) {
   if (const auto claims = auth::own_claims()) heritage_.terms.owned = wire::TermRange::of_start(claims->number);
   if (!heritage_.wal_service.empty()) return;
   for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
@@ -117,6 +117,7 @@ Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
 
 Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
   cache_ = &cache;
+  HELIUM_TRY(feedback_.prepare(term()));
   HELIUM_TRY(start_keeping(files, client));
   proposer_->append(start_lsn(), files.checkpoint().wal);
   throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, *proposer_);
@@ -272,6 +273,7 @@ void PrimaryWal::cancel() {
 
 void PrimaryWal::stop() {
   if (!started_) return;
+  feedback_.stop();
   keeper_->stop();
   old_wal_->stop();
   shipping_.store(nullptr, std::memory_order_release);

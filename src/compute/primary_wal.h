@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "compute/endpoint_spec.h"
+#include "compute/feedback_handover.h"
 #include "compute/spin_policy.h"
 #include "compute/state_keeper.h"
 #include "compute/wal_role.h"
@@ -32,7 +33,7 @@ struct Heritage {
 
 class PrimaryWal final : public WalRole {
  public:
-  PrimaryWal(const EndpointSpec& spec, Heritage heritage, Events events);
+  PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events);
 
   Status claim() override;
   Result<wire::BootstrapReply> bootstrap(PageClient& client) override;
@@ -46,7 +47,7 @@ class PrimaryWal final : public WalRole {
 
   // Ends a life whose term is not followed any more, and nobody else's is.
   void look_after(std::chrono::steady_clock::time_point now) override;
-  bool is_ready() override { return keeper_->is_ready(); }
+  bool is_ready() override { return feedback_.is_ready(commit_lsn()) && keeper_->is_ready(); }
   void on_stop_asked() override { throttle_->lift(); }
   // What no SQL could carry any more (statistics, the last state of slots, where sequences really are) goes into WAL behind
   // the shutdown checkpoint. Waits a few seconds for the quorum; what fails is logged.
@@ -78,6 +79,7 @@ class PrimaryWal final : public WalRole {
 
   const EndpointSpec& spec_;
   const Events events_;
+  FeedbackHandover feedback_;
 
   std::atomic<bool> canceled_{false};
   std::atomic<bool> electing_{false};

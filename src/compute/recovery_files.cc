@@ -57,4 +57,16 @@ Status write_recovery_files(const std::filesystem::path& pgdata, const wire::Boo
   return {};
 }
 
+Status begin_replay_with(const std::filesystem::path& pgdata, const RecoveryStart::Checkpoint& checkpoint,
+                         Lsn consistent_lsn, int pg_version) {
+  const std::filesystem::path control_path = pgdata / "global" / "pg_control";
+  HELIUM_ASSIGN(const Bytes written, read_file(control_path));
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(written, pg_version));
+  control.set_restartpoint(checkpoint.record_start, checkpoint.content, consistent_lsn);
+  HELIUM_ASSIGN(const Fd file, open_file(control_path, O_WRONLY));
+  HELIUM_TRY(pwrite_all(file, control.encode(), 0));
+  return write_wal_segments(pgdata / "pg_wal", pg::build_sparse_pieces(pg::as_record_end(checkpoint.content.redo), {},
+                                                                       control.system_identifier(), pg_version));
+}
+
 }  // namespace helium::compute

@@ -30,4 +30,8 @@ struct RecoveryStart {
 // Over what write_data_directory() has written.
 Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start);
 
+// After write_recovery_files(): makes replay begin with another checkpoint, and end its recovery at `consistent_lsn`.
+Status begin_replay_with(const std::filesystem::path& pgdata, const RecoveryStart::Checkpoint& checkpoint,
+                         Lsn consistent_lsn, int pg_version);
+
 }  // namespace helium::compute

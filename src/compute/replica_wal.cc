@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "compute/chore.h"
 #include "compute/primary_link.h"
+#include "io/durable_file.h"
 #include "pg/wal_position.h"
 #include "redo/side_effects.h"
 #include "redo/xact_record.h"
@@ -35,6 +36,12 @@ Result<pg::ServerLimits> limits_behind(const pg::DecodedRecord& record, const pg
   HELIUM_ASSIGN(pg::ServerLimits raised, pg::decode_server_limits(record.main_data));
   for (size_t i = 0; i < raised.size(); ++i) raised[i] = std::max(raised[i], limits[i]);
   return raised;
+}
+
+// Returns a transaction id with its epoch that is not newer than the xmin of any snapshot after this checkpoint.
+uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
+  if (checkpoint.oldest_active_xid == 0) return checkpoint.next_full_xid;
+  return checkpoint.next_full_xid - (static_cast<uint32_t>(checkpoint.next_full_xid) - checkpoint.oldest_active_xid);
 }
 
 }  // namespace
@@ -96,8 +103,13 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
 
 // And the limits of all primaries from there on, and the last removal.
 Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
+  scan_.emplace(spec_.pg_version);
   const auto look = [&](const pg::WalRecordView& record) -> Status {
     HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
+    if (record.start_lsn == pg::wal_record_start_after(pg::as_record_end(redo))) {
+      first_record_.assign(record.bytes.begin(), record.bytes.end());
+    }
+    if (record.end_lsn <= start_lsn()) HELIUM_TRY(scan_->observe(decoded_));
     HELIUM_ASSIGN(recovery_.limits, limits_behind(decoded_, recovery_.limits));
     if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version)) last_removal_lsn_ = record.end_lsn;
     if (decoded_.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(decoded_.info) == redo::kXactPrepare)
@@ -126,17 +138,46 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
   return {};
 }
 
+// Returns an empty prologue if PostgreSQL needs none.
+Result<ReplayPrologue> ReplicaWal::prepare_prologue() {
+  if (!recovery_.checkpoint || first_record_.empty()) return ReplayPrologue();
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(std::filesystem::path(kPgdata) / "pg_twophase", error), end;
+       !error && it != end; it.increment(error)) {
+    HELIUM_ASSIGN(const Bytes state, read_file(it->path()));
+    HELIUM_TRY(scan_->add_prepared(state));
+  }
+  if (error) return fail_errno("list pg_twophase", error.value());
+  PrimarySubtrans subtrans(peers_, spec_.name, stop_.get_token());
+  const pg::Checkpoint& checkpoint = recovery_.checkpoint->content;
+  open_transactions_ = scan_->finish(checkpoint, [&](uint32_t segment) { return subtrans.read(segment); });
+  scan_.reset();
+  if (!open_transactions_) return ReplayPrologue();
+  HELIUM_ASSIGN(ReplayPrologue prologue,
+                build_replay_prologue(*open_transactions_, checkpoint, std::move(first_record_), system_identifier_,
+                                      spec_.pg_version));
+  HELIUM_TRY(begin_replay_with(kPgdata, prologue.checkpoint, start_lsn(), spec_.pg_version));
+  log::info("replay begins with a prologue", {{"open_transactions", uint64_t{open_transactions_->subxids.size()}},
+                                              {"bytes", uint64_t{prologue.wal.size()}}});
+  return prologue;
+}
+
 Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
   cache_ = &cache;
   const uint64_t distance_bytes = std::max(cache.metrics().budget_bytes / 2, WalRelay::kAheadBytes);
   limits_ = files.limits();
   if (!recovery_.checkpoint) synthetic_end_lsn_ = files.checkpoint().end_lsn;
+  HELIUM_ASSIGN(ReplayPrologue prologue, prepare_prologue());
+  const pg::Checkpoint& checkpoint =
+      recovery_.checkpoint ? recovery_.checkpoint->content : files.checkpoint().checkpoint;
   relay_ = std::make_unique<WalRelay>(spec_, peers_, WalRelay::Options{
       .system_identifier = system_identifier_,
       .from_lsn = replay_from_lsn_,
       .consistent_lsn = start_lsn(),
       .on_record = [this](const pg::WalRecordView& record) { return check_record(record); },
       .may_send = [this, distance_bytes, &client](Lsn lsn) { return is_near_pageserver(lsn, distance_bytes, client); },
+      .prologue = std::move(prologue),
+      .first_feedback = encode_feedback(files.settings().sends_feedback ? oldest_xmin_after(checkpoint) : 0),
   });
   HELIUM_TRY(relay_->listen());
   read_trail_.note(LsnTrail::Clock::now(), start_lsn());
@@ -146,7 +187,11 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
     if (const Status ran = relay_->run(stop); !ran) start_anew(ran.error());
   });
   threads_.push_back(start_chore(stop, kReplicaTurn, [this] { renew_lease(); }));
-  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { feed_back(); }));
+  threads_.emplace_back([this, stop] {
+    do {
+      feed_back();
+    } while (rest_unless_stopped(stop, kReplicaTurn));
+  });
   threads_.push_back(start_chore(stop, kReplicaTurn, [this] { progress(); }));  // which samples the lag
   return {};
 }
@@ -156,6 +201,9 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 // PostgreSQL would pause for ever.
 Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
+  if (open_transactions_ && record.end_lsn > start_lsn()) {
+    HELIUM_TRY(open_transactions_->check_commit(decoded_, spec_.pg_version));
+  }
   HELIUM_ASSIGN(const pg::ServerLimits needed, limits_behind(decoded_, limits_));
   for (size_t i = 0; i < needed.size(); ++i) {
     if (needed[i] == limits_[i]) continue;
@@ -192,12 +240,20 @@ void ReplicaWal::feed_back() {
     const std::lock_guard lock(mutex_);
     if (text != feedback_) log::info("hot standby feedback", {{"state", text}});
     feedback_ = std::move(text);
+    has_tried_feedback_ = true;
   };
   if (!holds_rows_back(relay_->state().feedback)) return say("off");
   const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
   if (!primary) return say("no primary runs");
   const std::string whom = "the primary at " + to_string(primary->pg_address);
-  const Status passed = pass_feedback_on(*primary, spec_.name, *relay_, stop_.get_token(), [&] { say("goes to " + whom); });
+  const auto current = [this] {
+    WalRelay::State state = relay_->state();
+    return FeedbackToSend{std::move(state.feedback), state.replayed_lsn};
+  };
+  const Status passed = pass_feedback_on(*primary, spec_.name, current, stop_.get_token(), [&] {
+    feedback_term_ = primary->term;
+    say("goes to " + whom);
+  });
   if (passed) return;
   say(fmt::format("does not reach {}: {}", whom, passed.error().message));
   if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));  // it logs each refusal
@@ -221,6 +277,8 @@ ReplicaWal::Progress ReplicaWal::progress() const {
   progress.replayed_lsn = std::min(read_lsn(), progress.commit_lsn);
   progress.received_lsn = std::clamp(relay.received_lsn, progress.replayed_lsn, progress.commit_lsn);
   progress.safekeeper_id = relay.safekeeper_id;
+  progress.feedback_xmin = feedback_xmin(relay.feedback);
+  progress.feedback_term = feedback_term_;
   const std::lock_guard lock(mutex_);
   const auto now = LsnTrail::Clock::now();
   commit_trail_.note(now, progress.commit_lsn);
@@ -245,7 +303,7 @@ std::vector<StorageWait> ReplicaWal::waits() const {
   } else if (!is_ready_ && replayed < start_lsn()) {
     waits.push_back({"replay", fmt::format("{} MB to go", (start_lsn() - replayed) >> 20), replayed.bytes()});
   } else if (!is_ready_) {
-    waits.push_back({"a first snapshot", "a transaction with more than 64 subtransactions must end on the primary, or the primary start", 0});
+    waits.push_back({"a first snapshot", "PostgreSQL has not opened yet", 0});
   }
   return waits;
 }

@@ -36,6 +36,8 @@ class ReplicaWal final : public WalRole {
   Lsn in_storage(Lsn local_lsn) const override;
   bool writes_are_stored() const override { return is_started_ && replayed_lsn() >= last_removal_lsn_; }
   std::vector<StorageWait> waits() const override;
+  // With hot_standby_feedback, the standby opens once the primary has its feedback or cannot be reached.
+  bool is_ready() override { return has_tried_feedback_; }
   void on_ready() override { is_ready_ = true; }
   void stop() override { threads_.clear(); }
 
@@ -44,6 +46,7 @@ class ReplicaWal final : public WalRole {
     std::chrono::duration<double> lag{};         // for how long committed WAL has been known of that is not replayed
     uint64_t safekeeper_id = 0;                  // that it follows; 0: none, and more may be committed than is known
     std::string feedback;                        // "off", or where it goes, or why not
+    uint64_t feedback_xmin = 0, feedback_term = 0;  // as in Peers::Feedback
   };
   Progress progress() const;
   const Lease& lease() const { return lease_; }
@@ -51,6 +54,7 @@ class ReplicaWal final : public WalRole {
  private:
   Result<wire::BootstrapReply> bootstrap_at_end(PageClient& client);
   Status find_checkpoint(Lsn redo, Lsn upto);
+  Result<ReplayPrologue> prepare_prologue();
   Status check_record(const pg::WalRecordView& record);
   bool is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client);
   Lsn replayed_lsn() const;
@@ -66,6 +70,8 @@ class ReplicaWal final : public WalRole {
   Lease lease_;
   std::atomic<uint64_t> start_lsn_{0};
   std::atomic<bool> is_started_{false}, is_ready_{false}, is_held_back_{false};
+  std::atomic<bool> has_tried_feedback_{false};
+  std::atomic<uint64_t> feedback_term_{0};
   std::atomic<uint64_t> pageserver_lsn_{0};  // the furthest that it was
 
   // The thread that prepares writes them before is_started_.
@@ -75,6 +81,9 @@ class ReplicaWal final : public WalRole {
   Lsn last_removal_lsn_;       // end of the last record up to X that drops or truncates
   Lsn synthetic_end_lsn_;      // invalid with a real checkpoint
   pg::ServerLimits limits_{};  // of our PostgreSQL
+  std::optional<OpenTransactionScan> scan_;            // until start()
+  Bytes first_record_;                                 // the record at the redo position, until start()
+  std::optional<OpenTransactions> open_transactions_;  // what the prologue told PostgreSQL
   const vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<WalRelay> relay_;
 

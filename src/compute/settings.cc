@@ -178,6 +178,8 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
     result.archives = parse_bool(value).value_or(true);  // or "always"
   } else if (name == "summarize_wal") {
     result.summarizes = parse_bool(value).value_or(false);
+  } else if (name == "hot_standby_feedback") {
+    result.sends_feedback = parse_bool(value).value_or(false);
   } else if (name == "io_method") {
     effective.io_method = value;  // PostgreSQL says whether it knows it
   } else if (name == "shared_preload_libraries") {
@@ -205,6 +207,11 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   if (input.pg_version >= 18)
     conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
   conf += "\n# The WAL of a load travels while more is made\nwal_writer_delay = 10ms\n";
+  // Autovacuum's schedule begins again at each start, and takes one naptime to reach every database.
+  if (input.suspend_timeout_seconds > 0 && input.suspend_timeout_seconds < 120) {
+    conf += fmt::format("\n# Autovacuum visits every database before the endpoint sleeps\nautovacuum_naptime = {}s\n",
+                        std::max(1, static_cast<int>(input.suspend_timeout_seconds / 2)));
+  }
   conf += "\n# The endpoint's own\n";
   Effective effective;
   effective.floors = floors_of(input);

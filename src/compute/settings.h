@@ -46,6 +46,7 @@ struct SettingsInput {
   SettingFloors floors;
   EndpointMode mode = EndpointMode::kPrimary;
   uint64_t max_wal_bytes = uint64_t{1} << 30;  // default of max_wal_size: what the disk has room for
+  double suspend_timeout_seconds = 0;          // 0: the endpoint never sleeps
 };
 
 struct PgSettings {
@@ -57,6 +58,7 @@ struct PgSettings {
   pg::ServerLimits limits{};              // of a standby
   bool archives = false;
   bool summarizes = false;
+  bool sends_feedback = false;            // hot_standby_feedback
 };
 
 // Refuses a setting by name or value; the message is one line that says what to do.

@@ -23,7 +23,9 @@ constexpr Timeout kRelayIdle{100};  // bounds how long a stop takes
 }  // namespace
 
 WalRelay::WalRelay(const EndpointSpec& spec, Peers& peers, Options options)
-    : spec_(spec), peers_(peers), options_(std::move(options)), decoder_(options_.from_lsn, spec.pg_version) {}
+    : spec_(spec), peers_(peers), options_(std::move(options)), decoder_(options_.from_lsn, spec.pg_version) {
+  state_.feedback = options_.first_feedback;
+}
 
 Status WalRelay::listen() {
   sockaddr_un address{};
@@ -86,6 +88,7 @@ Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
 
 // A walreceiver that goes away is no error: PostgreSQL starts another one, which asks from the start of a segment.
 Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop) {
+  if (!send_prologue(receiver, asked_lsn)) return {};
   CommittedWal source(spec_, peers_, std::clamp(asked_lsn, options_.from_lsn, decoder_.fed_lsn()));
   while (!stop.stop_requested() && hear(receiver) && ask_and_tell(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
@@ -100,7 +103,21 @@ Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std:
       continue;
     }
     HELIUM_TRY(look_at(start, wal));
-    if (!receiver.send_copy_data({wire::encode_wal_data_header(start, source.position(), wire::pg_time_now()), wal})) break;
+    const Lsn send_from = std::max(start, options_.prologue.end_lsn());
+    if (send_from >= source.position()) continue;
+    const auto header = wire::encode_wal_data_header(send_from, source.position(), wire::pg_time_now());
+    if (!receiver.send_copy_data({header, wal.subspan(send_from - start)})) break;
+  }
+  return {};
+}
+
+Status WalRelay::send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) const {
+  constexpr uint64_t kMessageBytes = 1 << 20;
+  const ReplayPrologue& prologue = options_.prologue;
+  for (Lsn at = std::max(asked_lsn, prologue.start_lsn); at < prologue.end_lsn(); at = at + kMessageBytes) {
+    const uint64_t size = std::min(kMessageBytes, prologue.end_lsn() - at);
+    const ByteView part = ByteView(prologue.wal).subspan(at - prologue.start_lsn, size);
+    HELIUM_TRY(receiver.send_copy_data({wire::encode_wal_data_header(at, at + size, wire::pg_time_now()), part}));
   }
   return {};
 }

@@ -12,6 +12,7 @@
 #include <stop_token>
 
 #include "compute/committed_wal.h"
+#include "compute/replay_prologue.h"
 
 namespace helium::compute {
 
@@ -25,6 +26,8 @@ class WalRelay {
     Lsn consistent_lsn;  // it may need all up to there before it replays anything
     RecordVisitor on_record;  // once for each, before PostgreSQL has it; an error ends run()
     std::function<bool(Lsn)> may_send;  // WAL from there on; asked again soon
+    ReplayPrologue prologue;  // replaces the WAL up to its end; may be empty
+    Bytes first_feedback;     // counts until PostgreSQL sends its own
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 
@@ -44,6 +47,7 @@ class WalRelay {
  private:
   Result<Lsn> greet(walclient::PgSocket& receiver) const;
   Status stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop);
+  Status send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) const;
   Status hear(walclient::PgSocket& receiver);
   Status ask_and_tell(walclient::PgSocket& receiver, CommittedWal& source);
   Status look_at(Lsn start, ByteView wal);

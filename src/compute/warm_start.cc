@@ -57,13 +57,17 @@ void WarmStart::prewarm(const FileNeeds& notes, vfs::CacheServer& cache) const {
   if (is_asked || hot->timeline == spec_.timeline.timeline) cache.prewarm(std::move(*hot));
 }
 
-void WarmStart::keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const {
+bool WarmStart::keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const {
   log::info("writing the cache to the disk, for the next start", {{"present_bytes", cache.metrics().present_bytes}});
   const Result<pg::ControlFile> control = read_local_control(spec_.pg_version);
   const Status kept = control ? cache.keep(kKeptCache, seal, pg::unlogged_lsn(*control)) : Status(fail(control.error()));
-  if (kept) return log::info("the cache is kept", {{"lsn", seal.lsn}});
+  if (kept) {
+    log::info("the cache is kept", {{"lsn", seal.lsn}});
+    return true;
+  }
   log::warn("the cache is not kept: the next start is cold, with empty unlogged tables", {{"error", kept.error()}});
   discard_kept_cache(".");
+  return false;
 }
 
 }  // namespace helium::compute

@@ -22,7 +22,8 @@ class WarmStart {
   // PostgreSQL takes connections.
   void prewarm(const FileNeeds& notes, vfs::CacheServer& cache) const;
   // PostgreSQL has shut down cleanly, its WAL is committed up to the seal, and the cache is stopped.
-  void keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
+  // Returns whether the cache was saved.
+  bool keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
 
   const std::string& why_cold() const { return why_cold_; }  // empty: it is warm
 

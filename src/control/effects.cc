@@ -78,13 +78,15 @@ Status put_endpoint(Cluster& cluster, const std::string& registration) {
 }
 
 Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
+  const std::vector<Endpoint> running = running_among(cluster, {endpoint});
   if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
   // Unless it is busy, it leaves a copy of its roles then, and no stranger can wake it.
   if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(end_computes(cluster, {endpoint}));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  return find_compute(cluster, endpoint) ? Status() : no_longer_want(cluster, endpoint.name);
+  if (!find_compute(cluster, endpoint)) HELIUM_TRY(no_longer_want(cluster, endpoint.name));
+  return check_stopped_cleanly(cluster, running);
 }
 
 // Sessions at a point in time were admitted by the primary, so they end when the primary is disabled.

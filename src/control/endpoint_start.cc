@@ -151,6 +151,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, somebody_is_left, agent_flags(warmth)));
       }
     }
+    tell_primaries_of(cluster, endpoint);
     const Status ready = wait_for_compute(cluster, endpoint, compute);
     if (!ready) {
       compute.leash.reset();  // it ends, unless it was elected
@@ -208,7 +209,9 @@ Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names) 
 Status end_compute(const Cluster& cluster, const std::string& name, StopMode mode) {
   HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
   if (find_compute(cluster, endpoint)) {
-    return stop_computes(cluster, {endpoint}, mode, mode == StopMode::kFast ? kEndpointFastStopTimeout : kEndpointImmediateStopTimeout);
+    if (mode != StopMode::kFast) return stop_computes(cluster, {endpoint}, mode, kEndpointImmediateStopTimeout);
+    HELIUM_TRY(stop_computes(cluster, {endpoint}, mode, kEndpointFastStopTimeout));
+    return check_stopped_cleanly(cluster, {endpoint});
   }
   wait_until_stopped(cluster.endpoint_files(name).pid_file, Timeout(0));  // takes a stale pid file away
   say("endpoint {} is not running", name);

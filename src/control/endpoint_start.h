@@ -2,6 +2,7 @@
 #pragma once
 
 #include "control/endpoints.h"
+#include "control/refusals.h"
 
 namespace helium::control {
 
@@ -27,6 +28,7 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint);
 // Removes the folder of one that is stopped, and says so. Call under the cluster's lock.
 Status destroy_endpoint(const Cluster& cluster, const std::string& name);
 // Returns when its agent has ended; fine if none runs.
+// Returns kUncleanStop if a fast stop lost the unlogged tables; the endpoint is stopped then.
 Status end_compute(const Cluster& cluster, const std::string& name, StopMode mode);
 // 'helium start' leaves it alone from now on. Call under the cluster's lock.
 Status no_longer_want(const Cluster& cluster, const std::string& name);

@@ -22,11 +22,13 @@
 #include "cluster/suggest.h"
 #include "control/endpoint_keys.h"
 #include "control/foreign_file.h"
+#include "control/refusals.h"
 #include "control/routes.h"
 #include "http/client.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
 #include "wire/proxy_link.h"
+#include "wire/unclean_stop.h"
 
 namespace helium::control {
 
@@ -139,10 +141,19 @@ std::vector<std::string> primary_apis_for(const Cluster& cluster, const Endpoint
   return apis;
 }
 
+std::vector<std::string> standby_apis_for(const Cluster& cluster, const Endpoint& primary) {
+  std::vector<std::string> apis;
+  for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
+    if (other.mode == EndpointMode::kStandby) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+  }
+  return apis;
+}
+
 }  // namespace
 
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
-                            const fs::path& pg_bin_dir, const ClusterIdentity& storage, const std::vector<std::string>& primary_apis) {
+                            const fs::path& pg_bin_dir, const ClusterIdentity& storage,
+                            const std::vector<std::string>& peer_apis) {
   json safekeepers = json::array();
   for (const uint64_t id : timeline.members) {
     if (const SafekeeperConfig* member = config.find_safekeeper(id)) {
@@ -167,7 +178,8 @@ std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& confi
                  {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
   if (!endpoint.writes()) out["mode"] = mode_name(endpoint.mode);
   if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
-  if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = primary_apis;
+  if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
+  if (endpoint.writes() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
   out.update(pageserver_fields(config, endpoint));
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
@@ -287,7 +299,8 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
   TimelineConfig described = *timeline;
   // Its WAL begins with its first endpoint's start, at those that are there then.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
-  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage, primary_apis_for(cluster, endpoint));
+  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage,
+                         endpoint.writes() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
 }
 
 }  // namespace
@@ -432,6 +445,15 @@ void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
   }
 }
 
+void tell_primaries_of(const Cluster& cluster, const Endpoint& standby) {
+  if (standby.mode != EndpointMode::kStandby || !standby.settings.contains("hot_standby_feedback")) return;
+  for (const Endpoint& primary : endpoints_on(cluster, {standby.tenant, standby.timeline})) {
+    if (!primary.writes() || !find_compute(cluster, primary)) continue;
+    const json body{{"standby_apis", standby_apis_for(cluster, primary)}};
+    (void)call_agent(cluster, primary, "PUT", "/v1/standbys", body.dump(), std::chrono::seconds(1));
+  }
+}
+
 ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
@@ -547,6 +569,45 @@ std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint&
   return notices;
 }
 
+namespace {
+
+// Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
+bool wait_for_agent_exit(const Cluster& cluster, const Endpoint& endpoint, Timeout left, Timeout stall_timeout) {
+  const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
+  if (wait_until_stopped(pid_file, std::max(left, Timeout(0)), "endpoint " + endpoint.name)) return true;
+  while (stall_timeout > Timeout(0)) {
+    json status = json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
+    // An agent closes its API a few seconds before it exits.
+    if (!status.is_object()) return wait_until_stopped(pid_file, std::chrono::seconds(5));
+    if (!status["stop_stalled_seconds"].is_number()) break;
+    if (std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= stall_timeout) break;
+    if (wait_until_stopped(pid_file, std::chrono::seconds(1))) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints) {
+  std::erase_if(endpoints, [&](const Endpoint& each) { return !find_compute(cluster, each); });
+  return endpoints;
+}
+
+Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  constexpr size_t kReasonBytesMax = 256;
+  std::string message;
+  for (const Endpoint& endpoint : endpoints) {
+    const fs::path file = cluster.endpoint_files(endpoint.name).folder / wire::kUncleanStopFile;
+    if (std::error_code ignored; !fs::exists(file, ignored)) continue;
+    std::string reason = read_foreign_file(file, kReasonBytesMax);
+    std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
+    if (reason.empty()) reason = "see its log";
+    message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
+  }
+  if (message.empty()) return {};
+  return fail(kUncleanStop, message + "unlogged tables will be empty, and no commit to another table is lost");
+}
+
 Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout) {
   std::vector<const Endpoint*> stopping;
   for (const Endpoint& endpoint : endpoints) {
@@ -559,8 +620,7 @@ Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoi
   Status status;
   for (const Endpoint* endpoint : stopping) {
     const auto left = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
-    if (wait_until_stopped(cluster.endpoint_files(endpoint->name).pid_file, std::max(left, Timeout(0)),
-                           "endpoint " + endpoint->name)) {
+    if (wait_for_agent_exit(cluster, *endpoint, left, mode == StopMode::kFast ? timeout : Timeout(0))) {
       say("endpoint {} stopped", endpoint->name);
     } else if (status) {
       status = fail(ErrorCode::kTimeout,

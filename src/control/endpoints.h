@@ -75,7 +75,7 @@ struct Endpoint {
 // `storage`: the cluster that its storage says it belongs to; none of storage that an earlier release started.
 std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
                             const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {},
-                            const std::vector<std::string>& primary_apis = {});
+                            const std::vector<std::string>& peer_apis = {});
 Result<Endpoint> decode_endpoint(std::string_view text);
 
 // kNotFound names the endpoints that exist.
@@ -120,6 +120,9 @@ Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
 Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
 // Tells the standbys of its branch that run where their feedback goes. What fails is said.
 void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
+// Tells the running primary of its branch about a standby that is about to start, so that the primary can ask it for
+// its feedback after a crash. This is best effort.
+void tell_primaries_of(const Cluster& cluster, const Endpoint& standby);
 
 // The state, and by whom it was fenced, as far as is known: "fenced by db". A stopped one that has fallen asleep is "asleep".
 std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);
@@ -157,6 +160,12 @@ Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const 
 std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint);
 
 // Stops all of them at once. kTimeout when one does not end: a fast stop needs a quorum.
+// For a fast stop, the timeout counts from the last progress that the agent reports.
 Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout);
+
+// Returns those of the endpoints whose agent runs.
+std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints);
+// Call this after a stop, with the endpoints that ran before it. Returns kUncleanStop if any lost its unlogged tables.
+Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints);
 
 }  // namespace helium::control

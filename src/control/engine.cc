@@ -106,6 +106,7 @@ void Engine::retry_due() {
 // `operation` changes only as far as that is stored.
 Status Engine::take_step(Operation& operation) {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, borrow_cluster());
+  const size_t step = operation.next_step;
   Conclusion mine{operation, perform_step(*cluster, operation)};
   std::unique_lock lock(mutex_);
   unstored_.push_back(&mine);
@@ -116,6 +117,11 @@ Status Engine::take_step(Operation& operation) {
   if (leads) store_conclusions(*cluster);
   HELIUM_TRY(*mine.stored);
   operation = std::move(mine.operation);
+  if (!mine.outcome && mine.outcome.error().code == kUncleanStop && operation.next_step > step) {
+    log::info("an operation continues after an unclean stop",
+              {{"operation", operation.id}, {"error", mine.outcome.error()}});
+    return {};
+  }
   return mine.outcome ? Status() : fail(mine.outcome.error());
 }
 

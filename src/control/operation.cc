@@ -77,14 +77,18 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   TenantConfig* tenant = config.find_tenant(operation.tenant);
   TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
   operation.updated_at = now.at;
-  operation.error = outcome ? Error() : outcome.error();
+  // An unclean stop completes its step. The operation continues, and keeps the error for its client.
+  const bool is_unclean_stop = !outcome && step.kind == StepKind::kSuspend && outcome.error().code == kUncleanStop;
+  if (is_unclean_stop) ++operation.failures;
+  if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) || (step.other.is_valid() && !tenant->find_timeline(step.other))) {
     operation.has_failed = true;  // 'helium start' forgets a creation that is refused
     if (outcome) operation.error = {ErrorCode::kNotFound, "its branch is gone"};
     return;
   }
   const bool creates = step.kind == StepKind::kCreateTimeline;
-  if (!outcome && (!creates || timeline->creation)) {  // a command may have finished a creation meanwhile
+  // A command may have finished a creation meanwhile.
+  if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;
     operation.has_failed = gives_up(operation, step.kind, outcome.error());
     if (operation.has_failed && creates) abandon_creation(*tenant, *timeline, now);

@@ -16,6 +16,7 @@ inline constexpr ErrorCode kNotAllowed{422};  // by a rule or a quota
 inline constexpr ErrorCode kLocked{423};      // another operation has the object; trying again helps
 inline constexpr ErrorCode kServerError{500};
 inline constexpr ErrorCode kTryAgain{503};
+inline constexpr ErrorCode kUncleanStop{507};  // the endpoint has stopped, and has lost its unlogged tables
 
 // Trying again may help.
 inline bool is_passing(const Error& error) {

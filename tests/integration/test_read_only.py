@@ -289,18 +289,17 @@ def test_a_standby_starts_in_hard_places(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 0 AS n")
     standby = standby_of(cluster, start=False)
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        with main.connect(autocommit=False) as connection:
-            for n in range(1, 71):
-                connection.execute(f"SAVEPOINT s; INSERT INTO t VALUES ({n})")
-            main.sql("CHECKPOINT")
-            started = pool.submit(standby.start)
-            wait_until(lambda: "64 subtransactions" in cluster.helium("endpoint", "status", "standby"), what="a word of the wait")
-            # A branch that begins inside a transaction.
-            connection.execute("INSERT INTO t VALUES (71); SELECT pg_switch_wal()")
-            _, branch_lsn = cluster.branch("inside")
+    with main.connect(autocommit=False) as connection:
+        for n in range(1, 71):
+            connection.execute(f"SAVEPOINT s; INSERT INTO t VALUES ({n})")
         main.sql("CHECKPOINT")
-        started.result()
+        standby.start()
+        assert numbers(standby) == [0]
+        # A branch that begins inside a transaction.
+        connection.execute("INSERT INTO t VALUES (71); SELECT pg_switch_wal()")
+        _, branch_lsn = cluster.branch("inside")
+    main.sql("CHECKPOINT")
+    catch_up(standby, main)
     assert numbers(standby) == list(range(72))
     of_branch = standby_of(cluster, "of_branch", "inside")
     assert numbers(of_branch) == [0]

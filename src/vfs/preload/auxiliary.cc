@@ -67,13 +67,6 @@ bool in_production() {
          state == kInProduction;
 }
 
-bool postmaster_is_stopping() {
-  char text[1024];
-  const size_t size = read_start("postmaster.pid", 0, text, sizeof text - 1);
-  text[size] = 0;
-  return strstr(text, "\nstopping") != nullptr;
-}
-
 // Inserts the record and returns its end.
 uint64_t insert(const pg::AuxiliaryMessage& message) {
   const pg::AuxiliaryHead head = pg::auxiliary_head(message);
@@ -144,6 +137,13 @@ int carry(const char* path, int fd) {
 }
 
 }  // namespace
+
+bool postmaster_is_stopping() {
+  char text[1024];
+  const size_t size = read_start("postmaster.pid", 0, text, sizeof text - 1);
+  text[size] = 0;
+  return strstr(text, "\nstopping") != nullptr;
+}
 
 // A walsender may outlive the backends, up to the shutdown checkpoint, behind which no record may come.
 bool may_write_wal() {

@@ -20,6 +20,9 @@
 
 namespace helium::vfs {
 
+// Returns whether the postmaster has begun a shutdown.
+bool postmaster_is_stopping();
+
 // Whether this process may call the next two now. The first returns the record's end.
 bool may_write_wal();
 uint64_t insert_logical_message(std::initializer_list<ByteView> main_data);

@@ -27,6 +27,7 @@
 #include "vfs/preload/place.h"
 #include "vfs/preload/read_only.h"
 #include "vfs/preload/real.h"
+#include "vfs/preload/shutdown.h"
 #include "vfs/preload/room.h"
 #include "vfs/preload/system_settings.h"
 #include "vfs/preload/wal.h"
@@ -46,6 +47,7 @@ bool borrows_memory() { return static_cast<uint32_t>(getpid()) != g_process.pid;
 
 int open_any(int directory, const char* name, int flags, mode_t mode) {
   if (flags & O_CREAT) refuse_if_for_primary(name);
+  save_slots_at_shutdown(name, flags);
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const Place place(name);
     if (place.is_file()) return open_blocks(place.path, flags, mode);

@@ -1,0 +1,41 @@
+// Protects the rows that running standbys need, from a primary's start until those standbys have connected to it.
+//
+// PostgreSQL forgets hot standby feedback when it stops. Before it starts again, the agent asks the standbys for their
+// xmin. If one has any, no process may read a table until the agent has sent that xmin through a replication connection
+// of its own (vfs/preload/launcher.h). The agent keeps that connection until each standby has its own, or has ended.
+// Ownership: spec and peers outlive it. Errors: kIo from prepare(); later ones are logged, and the primary opens.
+// Threads: prepare() from the thread that prepares, the rest from the main thread.
+
+#pragma once
+
+#include <atomic>
+#include <thread>
+
+#include "compute/peers.h"
+
+namespace helium::compute {
+
+class FeedbackHandover {
+ public:
+  FeedbackHandover(const EndpointSpec& spec, const Peers& peers) : spec_(spec), peers_(peers) {}
+
+  // Call this after the data directory is written and before PostgreSQL starts. `term` is the primary's.
+  Status prepare(uint64_t term);
+  // Call this once PostgreSQL accepts connections, until it returns true: the feedback is then in force.
+  bool is_ready(Lsn commit_lsn);
+  void stop() { thread_ = {}; }
+
+ private:
+  void run(const std::stop_token& stop, Lsn commit_lsn);
+  uint64_t oldest_xmin() const;
+  void release_backends();
+
+  const EndpointSpec& spec_;
+  const Peers& peers_;
+  uint64_t term_ = 0;
+  std::vector<std::pair<HostPort, uint64_t>> standbys_;  // the API and the xmin of those that have not connected yet
+  std::atomic<bool> is_ready_{true};
+  std::jthread thread_;
+};
+
+}  // namespace helium::compute
