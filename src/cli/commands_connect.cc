@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/arguments.h"
+#include "cli/psql_session.h"
 #include "cluster/keys.h"
 #include "cluster/names.h"
 #include "cluster/output.h"
@@ -87,6 +88,9 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
                                std::to_string(port_in_use(cluster, endpoint)), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* leads_elsewhere : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(leads_elsewhere);
+  const char* own_options = std::getenv("PGOPTIONS");  // the operator's come last, and so take precedence
+  const std::string options = psql_session_options(words, endpoint.pg_version) + " " + (own_options ? own_options : "");
+  ::setenv("PGOPTIONS", options.c_str(), 1);
   std::signal(SIGPIPE, SIG_DFL);
   std::vector<char*> argv;
   for (std::string& word : words) argv.push_back(word.data());

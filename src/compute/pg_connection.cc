@@ -3,13 +3,17 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 
+#include "compute/data_directory.h"
 #include "io/durable_file.h"
 #include "io/unix_socket.h"
+#include "pg/admin_session.h"
+#include "pg/data_folder.h"
 
 namespace helium::compute {
 namespace {
 
 constexpr std::chrono::seconds kLoginPatience{10};
+constexpr size_t kResultBytesMax = 64 << 20;  // tenants choose how many rows a catalog has
 
 }  // namespace
 
@@ -19,9 +23,12 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
     HELIUM_ASSIGN(Fd socket, connect_in(folder, fmt::format(".s.PGSQL.{}", address.port)));
     ::fcntl(socket.get(), F_SETFL, 0);  // blocking
     PgConnection connection(std::move(socket));
-    HELIUM_TRY(connection.socket_->send(
-        wire::encode_startup_packet({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"},
-                                     {"search_path", "pg_catalog"}})));  // nothing of a database's owner runs as superuser
+    HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
+    HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version_file));
+    std::map<std::string, std::string> parameters = pg::admin_session_settings(pg_version);
+    parameters.insert({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"}});
+    parameters["client_encoding"] = "SQL_ASCII";  // no conversion, whatever the database's owner has set
+    HELIUM_TRY(connection.socket_->send(wire::encode_startup_packet(parameters)));
     HELIUM_TRY(connection.answer(kLoginPatience));
     return connection;
   };
@@ -45,6 +52,7 @@ Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
 Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience) {
   Result<Rows> last = Rows();
   Rows rows;
+  size_t result_bytes = 0;
   while (true) {
     const auto received = socket_->receive(patience);
     if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL does not answer") : last;
@@ -52,6 +60,10 @@ Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience)
     if (type == 'Z') return last;
     if (type == 'C') last = std::exchange(rows, {});
     if (type == 'D') {
+      if ((result_bytes += payload.size()) > kResultBytesMax) {
+        socket_->shutdown();
+        return fail(ErrorCode::kInternal, fmt::format("the result has more than {} MB", kResultBytesMax >> 20));
+      }
       HELIUM_ASSIGN(rows.emplace_back(), wire::parse_data_row(payload));
     } else if (type == 'E') {
       HELIUM_ASSIGN(const wire::ErrorFields error, wire::parse_error_response(payload));

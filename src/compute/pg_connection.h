@@ -1,5 +1,6 @@
 // PgConnection: a client connection of compute_ctl to its own PostgreSQL, by the Unix socket in the endpoint's folder.
 // Simple queries, trusted; not libpq, whose 25 libraries would be linked at each start.
+// The session has pg/admin_session.h's settings and no encoding conversion. A result over 64 MB ends it with an error.
 // Owns the connection. Errors: kUnavailable: no connection; kInternal: the statement failed, with PostgreSQL's text.
 // Threads: one at a time.
 
