@@ -193,11 +193,13 @@ Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::strin
   if (tenant.project.deleted) return fail(kNotAllowed, "the tenant is deleted: recover it first, by the API");
   const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(check_may_have_children(ancestor));
-  HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, ancestor.id));
-  const bool may_differ = !point.exact || !check_not_busy(cluster, tenant.id, &ancestor);  // a password may be changing
+  HELIUM_ASSIGN(Catalog catalog, load_catalog(cluster, ancestor.id));
+  if (!catalog.roles.empty()) {  // else the API knows of no role, and the branch is left as PostgreSQL has it
+    HELIUM_ASSIGN(catalog, observe_catalog(cluster, {tenant.id, ancestor.id}));
+  }
   TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor.offshoot(id.timeline, {std::nullopt, point.lsn, point.exact}));
   timeline.branch_name = name;
-  HELIUM_TRY(inherit_catalog(cluster, tenant, timeline, catalog, may_differ, replaced));
+  HELIUM_TRY(inherit_catalog(cluster, tenant, timeline, catalog, replaced));
   HELIUM_TRY(cluster.store());
   return finish_creation(cluster, id.tenant, id.timeline);
 }

@@ -343,7 +343,10 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   error_out.reset();
   ProgramResult result;
   char buffer[4096];
-  for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) result.error.append(buffer, static_cast<size_t>(n));
+  constexpr size_t kErrorBytesKept = 64 << 10;  // a tenant may choose what the program reports
+  for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) {
+    if (result.error.size() < kErrorBytesKept) result.error.append(buffer, static_cast<size_t>(n));
+  }
   int status = 0;
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }

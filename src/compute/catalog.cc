@@ -5,9 +5,12 @@
 #include <nlohmann/json.hpp>
 
 #include "auth/scram.h"
+#include "compute/drop_in_use.h"
 
 namespace helium::compute {
 namespace {
+
+constexpr size_t kErrorBytesShown = 4096;
 
 constexpr const char* kQuietSettings = R"(
   SET log_statement = none; SET log_min_error_statement = panic; SET log_min_messages = panic; SET client_min_messages = error;
@@ -16,15 +19,20 @@ constexpr const char* kQuietSettings = R"(
   SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed'; SET synchronous_commit = local;
   SET statement_timeout = 0; SET idle_session_timeout = 0; SET lock_timeout = '10s')";
 
+// A row's SCRAM verifier. It is empty for no password and for an MD5 one, which does not work here.
+constexpr const char* kUsableVerifier =
+    "CASE WHEN starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512 THEN rolpassword ELSE '' END";
+
 constexpr const char* kListCatalog = R"(
-  SET LOCAL client_encoding = UTF8;
   SELECT json_build_object(
-    'lsn', CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END,
+    'lsn', {0},
     'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
-                                            'has_password', rolpassword IS NOT NULL)
-                   FROM pg_authid WHERE NOT rolsuper AND rolname !~ '^(pg_|helium_|cloud_admin$)' ORDER BY oid),
+                                            'has_password', rolpassword IS NOT NULL, 'verifier', {1})
+                   FROM pg_authid WHERE NOT rolsuper AND rolname !~ '^(pg_|helium_|cloud_admin$)'
+                   ORDER BY oid LIMIT {2}),
     'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
-                       FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1') ORDER BY oid)))";
+                       FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')
+                       ORDER BY oid LIMIT {2})))";
 
 // More roles than this do not fit into the copy of roles.
 constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
@@ -51,11 +59,13 @@ struct SqlName {
 
 class CatalogChange {
  public:
-  CatalogChange(PgConnection& connection, const nlohmann::json& change) : connection_(connection), change_(change) {}
+  CatalogChange(const HostPort& postgres, PgConnection& connection, const nlohmann::json& change)
+      : postgres_(postgres), connection_(connection), change_(change) {}
 
   Status apply() {
     const std::string op = change_.value("op", "");
     if (op == "put_role") return put_role();
+    if (op == "set_password") return set_password();
     if (op == "drop_role") return drop_role();
     if (op == "clear_passwords") return clear_passwords();
     if (op == "put_database") return put_database();
@@ -73,16 +83,24 @@ class CatalogChange {
       options = " PASSWORD " + sql_quoted(verifier, '\'');
     }
     HELIUM_ASSIGN(const bool exists, has("pg_authid WHERE rolname = " + role.literal()));
+    HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
     // Up to 15, who may create roles may make himself the operating system's user.
     HELIUM_ASSIGN(const bool is_harmless, has("current_setting('server_version_num') v WHERE v::int >= 160000"));
     return run(fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
                            change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", is_harmless ? " CREATEROLE" : "", options));
   }
+  // Does nothing unless the role still has the verifier that is to be replaced. The role is named by its oid, because
+  // its name may be invalid UTF-8.
+  Status set_password() {
+    return run(fmt::format("UPDATE pg_authid SET rolpassword = nullif({}, '') WHERE {} = {} AND NOT rolsuper "
+                           "AND oid = {}", literal("verifier"), kUsableVerifier, literal("replaces"),
+                           change_.at("oid").get<uint32_t>()));
+  }
   Status drop_role() {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
-    HELIUM_ASSIGN(const bool is_due, is_still_there("pg_authid", "rolname", role));
-    return is_due ? run("DROP ROLE IF EXISTS " + role.identifier()) : Status();
+    HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_authid", "rolname", role));
+    return oid != 0 ? drop_role_in_use(postgres_, oid) : Status();
   }
   Status clear_passwords() {
     return run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'");
@@ -94,32 +112,58 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool has_owner, has("pg_authid WHERE rolname = " + owner.literal()));
     if (!has_owner) return fail(ErrorCode::kNotFound, fmt::format("there is no role {}", owner.identifier()));
     HELIUM_ASSIGN(const bool exists, has_database(database));
+    HELIUM_TRY(check_unchanged("pg_database", "datname", database, "pg_get_userbyid(datdba)", owner.text));
     if (exists) return run(fmt::format("ALTER DATABASE {} OWNER TO {}", database.identifier(), owner.identifier()));
     return run(fmt::format("CREATE DATABASE {} OWNER {}", database.identifier(), owner.identifier()));
   }
   Status rename_database() {
     HELIUM_ASSIGN(const SqlName from, database_name("name"));
     HELIUM_ASSIGN(const SqlName to, database_name("new_name"));
-    HELIUM_ASSIGN(const bool is_due, has_database(from));
+    HELIUM_ASSIGN(const bool is_due, has(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
     if (is_due && from.text != to.text)
       return run(fmt::format("ALTER DATABASE {} RENAME TO {}", from.identifier(), to.identifier()));
-    HELIUM_ASSIGN(const bool is_done, has_database(to));
+    HELIUM_ASSIGN(const bool is_done, has(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
     if (!is_done) return fail(ErrorCode::kNotFound, fmt::format("there is no database {}", from.identifier()));
     return {};
   }
   Status drop_database() {
     HELIUM_ASSIGN(const SqlName database, database_name("name"));
-    HELIUM_ASSIGN(const bool is_due, is_still_there("pg_database", "datname", database));
-    return is_due ? run(fmt::format("DROP DATABASE IF EXISTS {} WITH (FORCE)", database.identifier())) : Status();
+    HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_database", "datname", database));
+    return oid != 0 ? drop_database_in_use(postgres_, oid) : Status();
   }
-  // A drop may be repeated hours later, when something else has the name.
-  Result<bool> is_still_there(std::string_view catalog, std::string_view column, const SqlName& name) {
-    if (!change_.contains("oid")) return true;
-    const std::string row = fmt::format("{} WHERE oid = {}", catalog, change_.at("oid").get<uint32_t>());
-    HELIUM_ASSIGN(const bool is_renamed, has(fmt::format("{} AND {} <> {}", row, column, name.literal())));
-    if (is_renamed) return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: drop it by SQL", name.identifier()));
-    return has(row);
+
+  // The object that the change means, or 0 if it is gone. A change may be retried hours later, when another object has
+  // the name.
+  Result<uint32_t> find_oid(std::string_view catalog, std::string_view column, const SqlName& name) {
+    const std::string has_name = fmt::format("{} = {}", column, name.literal());
+    const std::string which = change_.contains("oid") ? "true" + and_oid() : has_name;
+    HELIUM_ASSIGN(const auto rows,
+                  connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, which)));
+    if (rows.empty()) return 0;
+    if (rows[0][1] == "t") return static_cast<uint32_t>(std::stoul(rows[0][0]));
+    return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: change it by SQL",
+                                                name.identifier()));
   }
+  // A change with the field "replaces" must not undo what SQL did after it was ordered. With an oid, that object must
+  // exist, and the expression `value` must be the old or the new value. Without an oid, the name must be free, unless
+  // an earlier attempt has made the object.
+  Status check_unchanged(std::string_view catalog, std::string_view column, const SqlName& name, std::string_view value,
+                         const std::string& new_value) {
+    if (!change_.contains("replaces")) return {};
+    HELIUM_ASSIGN(const uint32_t oid, find_oid(catalog, column, name));
+    if (oid == 0 && !change_.contains("oid")) return {};
+    const std::string wanted = sql_quoted(new_value, '\'');
+    const std::string old = change_.contains("oid") ? literal("replaces") : wanted;
+    HELIUM_ASSIGN(const bool is_as_expected,
+                  has(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, wanted)));
+    if (is_as_expected) return {};
+    return fail(ErrorCode::kExists, fmt::format("SQL has created, changed or dropped {} in the meantime: look at it, "
+                                                "and send the request again if it is still needed", name.identifier()));
+  }
+  std::string and_oid() const {
+    return change_.contains("oid") ? fmt::format(" AND oid = {}", change_.at("oid").get<uint32_t>()) : "";
+  }
+  std::string literal(const char* field) const { return sql_quoted(change_.value(field, "").c_str(), '\''); }
 
   Result<SqlName> name(const char* field) const {
     SqlName given{change_.value(field, "")};
@@ -144,17 +188,12 @@ class CatalogChange {
     return !found.empty();
   }
   Result<bool> has_database(const SqlName& database) { return has("pg_database WHERE datname = " + database.literal()); }
-  // The error has PostgreSQL's words and nothing of the statement.
   Status run(const std::string& sql) {
-    const auto done = connection_.query(sql);
-    if (done) return {};
-    constexpr std::string_view kMark = "ERROR:  ";
-    const size_t at = done.error().message.rfind(kMark);
-    if (at == std::string::npos) return fail(ErrorCode::kUnavailable, "PostgreSQL ended the session");
-    const std::string words = done.error().message.substr(at + kMark.size());
-    return fail(ErrorCode::kExists, words.substr(0, words.find("\nLINE ")));
+    HELIUM_TRY(run_for_caller(connection_, sql));
+    return {};
   }
 
+  const HostPort& postgres_;
   PgConnection& connection_;
   const nlohmann::json& change_;
 };
@@ -162,25 +201,61 @@ class CatalogChange {
 }  // namespace
 
 Result<PgConnection> connect_quietly(const HostPort& postgres) {
-  Result<PgConnection> connection = PgConnection::connect(postgres, "postgres");
-  if (!connection) connection = PgConnection::connect(postgres, "template1");
+  Result<PgConnection> connection = connect_quietly(postgres, "postgres");
+  if (!connection) connection = connect_quietly(postgres, "template1");
+  return connection;
+}
+
+Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string& database) {
+  Result<PgConnection> connection = PgConnection::connect(postgres, database);
   if (connection) HELIUM_TRY(connection->query(kQuietSettings));
   return connection;
 }
 
-Status change_catalog(PgConnection& connection, std::string_view changes_json) {
+Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql) {
+  auto rows = connection.query(sql);
+  if (rows) return rows;
+  constexpr std::string_view kMark = "ERROR:  ";
+  const size_t at = rows.error().message.rfind(kMark);
+  if (at == std::string::npos) return fail(ErrorCode::kUnavailable, "PostgreSQL ended the session");
+  const std::string words = rows.error().message.substr(at + kMark.size(), kErrorBytesShown);
+  return fail(ErrorCode::kExists, words.substr(0, words.find("\nLINE ")));
+}
+
+Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json) {
   HELIUM_TRY(connection.query("SET client_encoding = UTF8"));
   try {
     const nlohmann::json body = nlohmann::json::parse(changes_json);
-    for (const nlohmann::json& change : body.at("changes")) HELIUM_TRY(CatalogChange(connection, change).apply());
+    // PostgreSQL itself records the id of the last request, as a setting of cloud_admin that nothing else reads.
+    const std::string id = body.value("id", "");
+    const char* setting = body.value("is_first_start", false) ? "helium.last_first_start" : "helium.last_change";
+    if (!id.empty()) {
+      HELIUM_ASSIGN(const auto done,
+                    connection.query("SELECT FROM pg_db_role_setting WHERE setrole = 'cloud_admin'::regrole AND " +
+                                     sql_quoted(fmt::format("{}={}", setting, id), '\'') + " = ANY (setconfig)"));
+      if (!done.empty()) return {};
+    }
+    for (const nlohmann::json& change : body.at("changes"))
+      HELIUM_TRY(CatalogChange(postgres, connection, change).apply());
+    if (!id.empty())
+      HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET {} = {}", setting, sql_quoted(id, '\''))));
     return {};
   } catch (const nlohmann::json::exception&) {  // its text may quote a verifier
     return fail(ErrorCode::kInvalid, R"(the body must be {"changes": [{"op": …, "name": …}, …]})");
   }
 }
 
+std::string catalog_query(std::string_view lsn) {
+  return fmt::format(kListCatalog, lsn, kUsableVerifier, wire::kCatalogEntries);
+}
+
+// The LSN is read first, so that the list is at least as new as it.
 Result<std::string> catalog_json(PgConnection& connection) {
-  HELIUM_ASSIGN(const auto rows, connection.query(kListCatalog));
+  constexpr const char* kLsn = "SELECT CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END";
+  HELIUM_ASSIGN(const auto lsn, connection.query(kLsn));
+  HELIUM_ASSIGN(const auto rows,
+                connection.query("SET LOCAL client_encoding = UTF8; " +
+                                 catalog_query(sql_quoted(lsn.at(0).at(0), '\''))));
   return rows.at(0).at(0);
 }
 

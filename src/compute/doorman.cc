@@ -31,6 +31,7 @@ Doorman::~Doorman() {
 
 Status Doorman::start() {
   removed_copy_ = ::unlink(wire::kRolesCopy) == 0;
+  ::unlink(wire::kCatalogCopy);
   if (::mkdir(wire::kSocketFolder, 0700) != 0 && (errno != EEXIST || ::chmod(wire::kSocketFolder, 0700) != 0)) {
     return fail_errno("make the folder for sockets", errno);
   }
@@ -181,6 +182,8 @@ bool Doorman::fall_asleep() {
   bool sleeps = proxies_agree();
   if (sleeps) {
     const auto roles = session_.run([](PgConnection& connection) { return read_roles(connection); });
+    const bool is_primary = compute_.spec().mode == EndpointMode::kPrimary;
+    const std::string catalog = is_primary ? session_.run(catalog_json).value_or("") : "";
     sleeps = !look();
     serve(Clock::duration::zero());  // a client may have knocked meanwhile
     sleeps = sleeps && quiesce_.state() == wire::Quiesce::State::kAgreed;
@@ -189,6 +192,9 @@ bool Doorman::fall_asleep() {
       session_.close_if_older({});
       compute_.request_stop(StopMode::kFast);
       if (roles) keep_roles(*roles);
+      // Without this file the control plane uses what it saw last.
+      const std::string catalog_copy = to_string(compute_.spec().timeline.timeline) + "\n" + catalog;
+      if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
     }
   } else {
     const std::lock_guard lock(mutex_);

@@ -305,7 +305,7 @@ Result<std::string> catalog_after(const Compute& compute, OwnSession& own, std::
   if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
   if (!changes) return own.run(catalog_json);
   HELIUM_ASSIGN(PgConnection connection, connect_quietly(compute.spec().pg_address));
-  HELIUM_TRY(change_catalog(connection, *changes));
+  HELIUM_TRY(change_catalog(compute.spec().pg_address, connection, *changes));
   return catalog_json(connection);
 }
 

@@ -3,16 +3,20 @@
 #include "auth/random.h"
 #include "auth/scram.h"
 #include "control/documents.h"
+#include "control/foreign_file.h"
 #include "control/sealing.h"
 #include "control/turn.h"
 #include "http/client.h"
+#include "wire/proxy_link.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Role, can_login, verifier, sealed_password, created_at, updated_at, oid)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Role, can_login, verifier, sealed_password, created_at, updated_at, oid,
+                                                verifier_lsn, is_set_by_sql, is_pending)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at, oid)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Catalog, roles, databases, creates, clears_passwords, sets_passwords, cleared_lsn)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(CatalogChange, op, name, new_name, owner, role, oid)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
+                                                cleared_lsn, seen_lsn, first_start_id)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id)
 
 namespace {
 
@@ -22,58 +26,91 @@ constexpr Timeout kCatalogLook = std::chrono::seconds(5), kCatalogWork = std::ch
 
 bool is_awaited(const Catalog& catalog) { return catalog.creates || catalog.clears_passwords || catalog.sets_passwords; }
 
-// What PostgreSQL has after the changes, with what `known` adds to it.
-Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary, const std::vector<CatalogChange>& changes,
-                                Catalog known) {
-  json body;
-  for (const CatalogChange& change : changes) {
-    json& item = body["changes"].emplace_back(json{{"op", change.op}});
-    for (const auto& [field, text] : {std::pair("name", &change.name), {"new_name", &change.new_name}, {"owner", &change.owner},
-                                      {"verifier", &change.role.verifier}}) {
-      if (!text->empty()) item[field] = *text;
-    }
-    if (!change.role.can_login) item["no_login"] = true;
-    if (change.oid != 0) item["oid"] = change.oid;
-    if (change.op == "put_role") known.roles[change.name] = change.role;
+// Notes the verifier that PostgreSQL has at `lsn`. If it is not the known one, the API's password is no longer valid.
+void note_verifier(Role& role, const std::string& verifier, Lsn lsn, UnixMillis now) {
+  const bool is_changed = verifier != role.verifier;
+  if (is_changed) {
+    role.verifier = verifier;
+    role.sealed_password.clear();
+    role.is_set_by_sql = true;
+    role.updated_at = now;
   }
-  HELIUM_ASSIGN(
-      const std::string answer,
-      http::expect_ok(changes.empty() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogLook)
-                                      : call_agent(cluster, primary, "POST", "/v1/catalog", json_text(body), kCatalogWork)));
-  try {
-    // A name has the bytes of the database in which it was given: what is no UTF-8 is replaced.
-    const json in = json::parse(json::parse(json_text(answer)).get<std::string>());
-    const UnixMillis now = unix_millis();
-    HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
-    Catalog seen{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn};
-    for (const json& role : in.at("roles")) {
-      const auto place = known.roles.emplace(role.at("name").get<std::string>(), Role{.created_at = now, .updated_at = now}).first;
-      role.at("can_login").get_to(place->second.can_login);
-      role.at("oid").get_to(place->second.oid);
-      seen.roles.insert(*place);
-    }
-    for (const json& database : in.at("databases")) {
-      const auto place = known.databases.emplace(database.at("name").get<std::string>(), Database{.created_at = now}).first;
-      database.at("owner").get_to(place->second.owner);
-      database.at("oid").get_to(place->second.oid);
-      seen.databases.insert(*place);
-    }
-    return seen;
-  } catch (const json::exception& error) {
-    return fail(ErrorCode::kCorrupt, fmt::format("read the catalog of endpoint '{}': {}", primary.name, error.what()));
-  }
+  if (is_changed || role.is_pending || (role.verifier_lsn == 0 && !verifier.empty())) role.verifier_lsn = lsn.bytes();
+  role.is_pending = false;
 }
 
-std::vector<CatalogChange> awaited_changes(const Catalog& wanted, const Catalog& present) {
-  std::vector<CatalogChange> changes;
-  if (wanted.clears_passwords) changes.push_back({"clear_passwords"});
-  for (const auto& [name, role] : wanted.creates ? wanted.roles : present.roles) {
-    if (!role.verifier.empty()) changes.push_back({.op = "put_role", .name = name, .role = role});
+json change_json(const CatalogChange& change) {
+  json item{{"op", change.op}};
+  for (const auto& [field, text] : {std::pair("name", &change.name), {"new_name", &change.new_name},
+                                    {"owner", &change.owner}, {"verifier", &change.role.verifier}}) {
+    if (!text->empty()) item[field] = *text;
+  }
+  if (!change.role.can_login) item["no_login"] = true;
+  if (change.oid != 0) item["oid"] = change.oid;
+  if (!change.id.empty() || change.op == "set_password") item["replaces"] = change.replaces;
+  return item;
+}
+
+// What PostgreSQL has after the request, if there is one, with what `known` adds to it.
+Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary, Catalog known,
+                                const json& request = {}) {
+  HELIUM_ASSIGN(
+      const std::string response,
+      http::expect_ok(request.is_null() ? call_agent(cluster, primary, "GET", "/v1/catalog", "", kCatalogLook)
+                                        : call_agent(cluster, primary, "POST", "/v1/catalog", json_text(request),
+                                                     kCatalogWork)));
+  return merge_catalog(std::move(known), response, unix_millis());
+}
+
+// What the primary left when it fell asleep. The copy does not count if another primary has been seen since.
+Catalog with_copy_of_sleep(const Cluster& cluster, const Endpoint& primary, const Catalog& known) {
+  const std::string copy =
+      read_foreign_file(cluster.endpoint_files(primary.name).folder / wire::kCatalogCopy, wire::kCatalogCopyBytes);
+  const std::string head = to_string(primary.timeline) + "\n";
+  if (!copy.starts_with(head)) return known;
+  const Result<Catalog> seen = merge_catalog(known, copy.substr(head.size()), unix_millis());
+  return seen && seen->seen_lsn >= known.seen_lsn ? *seen : known;
+}
+
+json first_start_request(const Catalog& wanted, const Catalog& present) {
+  json changes = json::array();
+  if (wanted.clears_passwords) changes.push_back(change_json({"clear_passwords"}));
+  for (const auto& [name, role] : wanted.roles) {
+    const auto there = present.roles.find(name);
+    if (wanted.creates && !role.verifier.empty()) {
+      changes.push_back(change_json({.op = "put_role", .name = name, .role = role}));
+    } else if (role.is_pending && there != present.roles.end()) {
+      const std::string old = wanted.clears_passwords ? "" : there->second.verifier;
+      if (old != role.verifier)
+        changes.push_back(change_json({.op = "set_password", .role = role, .oid = there->second.oid, .replaces = old}));
+    }
   }
   for (const auto& [name, database] : wanted.databases) {
-    if (wanted.creates) changes.push_back({.op = "put_database", .name = name, .owner = database.owner});
+    if (wanted.creates) changes.push_back(change_json({.op = "put_database", .name = name, .owner = database.owner}));
   }
-  return changes;
+  return {{"changes", changes}, {"id", wanted.first_start_id}, {"is_first_start", true}};
+}
+
+// `is_change`: what was seen is stored even if somebody else has stored an observation in the meantime.
+Status store_catalog(Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& seen,
+                     bool is_change) {
+  if (seen == known) return {};
+  return cluster.update([&](ClusterConfig& config) -> Status {
+    TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
+    HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, primary.timeline));
+    if (timeline != nullptr && (is_change || stored == known)) stage_catalog(cluster, primary.tenant, *timeline, seen);
+    return {};
+  });
+}
+
+// The child of a protected branch gets new passwords for the API's roles and for owners of databases, and no others.
+Status replace_protected_password(const Cluster& cluster, const TenantConfig& tenant, const Catalog& catalog,
+                                  const std::string& name, Role& role) {
+  const auto is_its = [&](const auto& each) { return each.second.owner == name; };
+  if (!role.verifier.empty() && (!role.is_set_by_sql || std::ranges::any_of(catalog.databases, is_its)))
+    HELIUM_TRY(give_new_password(cluster, tenant, name, role));
+  else role.verifier.clear();
+  return {};
 }
 
 }  // namespace
@@ -82,7 +119,56 @@ std::string encode_change(const CatalogChange& change) { return json_text(change
 Result<CatalogChange> decode_change(std::string_view text) { return decode_document<CatalogChange>("a change of roles", text); }
 
 Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline) {
-  return load_document<Catalog>(cluster, kCatalogKind, to_string(timeline));
+  HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, kCatalogKind, to_string(timeline)));
+  if (catalog.sets_passwords && catalog.first_start_id.empty()) {  // an earlier release did not say which
+    for (auto& [name, role] : catalog.roles) role.is_pending = !role.verifier.empty();
+  }
+  return catalog;
+}
+
+Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now) {
+  try {
+    // A name has the bytes of the database in which it was given: what is no UTF-8 is replaced.
+    const json in = json::parse(json::parse(json_text(response)).get<std::string>());
+    HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
+    Catalog seen{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn, .seen_lsn = known.seen_lsn};
+    for (const json& item : in.at("roles")) {
+      const std::string name = item.at("name").get<std::string>();
+      Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
+      item.at("can_login").get_to(role.can_login);
+      item.at("oid").get_to(role.oid);
+      // An agent of an earlier release sends none.
+      note_verifier(role, item.value("verifier", role.verifier), lsn, now);
+      seen.roles.emplace(name, std::move(role));
+    }
+    for (const json& item : in.at("databases")) {
+      const std::string name = item.at("name").get<std::string>();
+      Database database = known.databases.contains(name) ? known.databases.at(name) : Database{.created_at = now};
+      item.at("owner").get_to(database.owner);
+      item.at("oid").get_to(database.oid);
+      seen.databases.emplace(name, std::move(database));
+    }
+    if (seen != known) seen.seen_lsn = lsn.bytes();
+    return seen;
+  } catch (const json::exception&) {  // its text may quote a verifier
+    return fail(ErrorCode::kCorrupt, "the endpoint's list of roles and databases is malformed");
+  }
+}
+
+Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
+  const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  const Endpoint* primary = primary_among(endpoints, id.timeline);
+  if (primary == nullptr || is_awaited(known)) return known;
+  if (compute_state(cluster, *primary) == ComputeState::kRunning) {
+    if (Result<Catalog> seen = ask_for_catalog(cluster, *primary, known)) return seen;
+  }
+  return with_copy_of_sleep(cluster, *primary, known);
+}
+
+bool keeps_password(const Role& in_use, const Role& of_source) {
+  if (in_use.verifier.empty() && !in_use.is_set_by_sql) return false;  // it never had one
+  return !of_source.is_set_by_sql || of_source.updated_at <= in_use.updated_at;
 }
 
 void stage_catalog(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline, const Catalog& catalog) {
@@ -94,23 +180,42 @@ Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig
   std::string password = auth::random_password();
   role.verifier = auth::make_verifier(password);
   role.updated_at = unix_millis();
+  role.verifier_lsn = 0;
+  role.is_set_by_sql = false;
   HELIUM_ASSIGN(role.sealed_password,
                 tenant.project.stores_passwords ? seal_password(cluster, tenant.id, name, password) : std::string());
   return password;
 }
 
-Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog, bool is_past,
+Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog,
                        std::optional<TimelineId> replaced) {
   const bool is_of_protected = child.creation && tenant.find_timeline(child.ancestor_id.value())->branch.is_protected;
-  HELIUM_ASSIGN(Catalog in_use, replaced ? load_catalog(cluster, *replaced) : Catalog());
-  catalog.clears_passwords |= is_of_protected || (child.creation && child.creation->ancestor_lsn.bytes() < catalog.cleared_lsn);
+  const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
+  const bool is_past = child.creation && !child.creation->exact;
+  HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_catalog(cluster, {tenant.id, *replaced}) : Catalog());
+  catalog.clears_passwords |= is_of_protected || point < catalog.cleared_lsn;
   for (auto& [name, role] : catalog.roles) {
-    const std::string inherited = role.verifier;
-    if (!in_use.roles[name].verifier.empty()) role = in_use.roles[name];
-    if (role.verifier.empty()) continue;
-    if (is_of_protected && role.verifier == inherited) HELIUM_TRY(give_new_password(cluster, tenant, name, role));
-    catalog.sets_passwords |= is_past || role.verifier != inherited;
+    const Role inherited = role;
+    if (const auto kept = in_use.roles.find(name); kept != in_use.roles.end()) {
+      const Role& other = kept->second;
+      if (other.verifier != role.verifier &&
+          (is_of_protected ? !other.verifier.empty() : keeps_password(other, role))) {
+        role = other;
+        role.can_login = inherited.can_login;
+        role.oid = inherited.oid;
+      }
+    }
+    if (is_of_protected && role.verifier == inherited.verifier)
+      HELIUM_TRY(replace_protected_password(cluster, tenant, catalog, name, role));
+    // A verifier that was seen at or before the branch point is not set: the child has that one, or a newer one.
+    role.is_pending = inherited.is_pending || role.verifier != inherited.verifier ||
+                      (is_past && point < inherited.verifier_lsn) ||
+                      (catalog.clears_passwords && !role.verifier.empty());
+    role.verifier_lsn = std::min(inherited.verifier_lsn, point);
+    catalog.sets_passwords |= role.is_pending;
   }
+  catalog.seen_lsn = std::min(catalog.seen_lsn, point);
+  catalog.first_start_id = is_awaited(catalog) ? hex(random_id_bytes()) : "";
   stage_catalog(cluster, tenant.id, child, catalog);
   return {};
 }
@@ -118,21 +223,21 @@ Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineCon
 Status sync_catalog(Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
   const Turn turn("catalog " + to_string(primary.timeline), kCatalogWork);
   if (!turn) return fail(ErrorCode::kTimeout, "another change of roles or databases does not end");
-  HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, primary.timeline));
-  std::vector<CatalogChange> changes;
-  if (is_awaited(known)) {
-    HELIUM_ASSIGN(const Catalog present, ask_for_catalog(cluster, primary, {}, known));
-    changes = awaited_changes(known, present);
+  HELIUM_ASSIGN(Catalog known, load_catalog(cluster, primary.timeline));
+  if (is_awaited(known) || !change) {
+    HELIUM_ASSIGN(Catalog seen, ask_for_catalog(cluster, primary, known));
+    if (is_awaited(known)) {
+      HELIUM_ASSIGN(seen, ask_for_catalog(cluster, primary, known, first_start_request(known, seen)));
+    }
+    HELIUM_TRY(store_catalog(cluster, primary, known, seen, /*is_change=*/false));
+    if (!change) return {};
+    known = std::move(seen);
   }
-  if (change) changes.push_back(*change);
-  HELIUM_ASSIGN(const Catalog seen, ask_for_catalog(cluster, primary, changes, known));
-  if (seen == known) return {};
-  return cluster.update([&](ClusterConfig& config) -> Status {
-    TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
-    HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, primary.timeline));
-    if (timeline != nullptr && (change || stored == known)) stage_catalog(cluster, primary.tenant, *timeline, seen);
-    return {};
-  });
+  Catalog expected = known;
+  if (change->op == "put_role") expected.roles[change->name] = change->role;
+  const json request{{"changes", json::array({change_json(*change)})}, {"id", change->id}};
+  HELIUM_ASSIGN(Catalog seen, ask_for_catalog(cluster, primary, std::move(expected), request));
+  return store_catalog(cluster, primary, known, seen, /*is_change=*/true);
 }
 
 }  // namespace helium::control

@@ -157,22 +157,23 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
   time.time();  // refuses what is no RFC 3339
   if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored: try again");
   check_may_copy(call, ancestor, ancestor.start_lsn);  // before storage is asked anything about it
-  Catalog catalog = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
+  Catalog stored = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
+  Catalog catalog = must(observe_catalog(call.cluster, {call.project().id, ancestor.id}));
   const ClusterConfig& config = call.cluster.config;
   const BranchPoint point =
       must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));
-  return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point.lsn, point.exact}}, std::move(catalog)};
+  return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point.lsn, point.exact}},
+          std::move(stored), std::move(catalog)};
 }
 
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced) {
   check_branch_quota(call);
   TenantConfig& tenant = call.project();
   check_may_copy(call, *tenant.find_timeline(source.offshoot.ancestor), source.offshoot.creation.ancestor_lsn);
-  const std::vector<Operation> open = must(open_operations(call.cluster, tenant.id));
-  const bool may_differ =
-      !source.offshoot.creation.exact || must(load_catalog(call.cluster, source.offshoot.ancestor)) != source.catalog ||
-      std::ranges::any_of(open, [](const Operation& each) { return each.steps.at(0).kind == StepKind::kChangeCatalog; });
-  must(inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, may_differ, replaced));
+  const TimelineId ancestor = source.offshoot.ancestor;
+  if (source.catalog != source.stored && must(load_catalog(call.cluster, ancestor)) == source.stored)
+    stage_catalog(call.cluster, tenant.id, *tenant.find_timeline(ancestor), source.catalog);
+  must(inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced));
   return tenant.timelines.back();
 }
 

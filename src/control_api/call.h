@@ -77,10 +77,12 @@ Routes log_routes();
 // Where a new timeline leaves a branch: at an LSN, a time, or else now. Asks storage, so it comes before submit().
 struct Source {
   Offshoot offshoot;
-  Catalog catalog;
+  Catalog stored;   // the ancestor's, as control.db had it
+  Catalog catalog;  // the same with what PostgreSQL has now
 };
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time);
-// Within submit(), for the timeline that an order has just added: the quota, and its roles.
+// Within submit(), for the timeline that an order has just added: the quota, and its roles. The passwords of
+// `replaced` go on working in it.
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced = std::nullopt);
 // Within submit(): of the branch that the path names.
 TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& source);

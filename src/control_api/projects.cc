@@ -101,6 +101,7 @@ void order_first_catalog(Call& call, TenantConfig& tenant, const Input& wanted, 
   const std::string role = read_role_name(wanted["role_name"], database + "_owner");
   Catalog catalog{.roles = {{role, {.created_at = now.at}}}, .databases = {{database, {role, now.at}}}, .creates = true};
   call.new_password = must(give_new_password(call.cluster, tenant, role, catalog.roles[role]));
+  catalog.first_start_id = hex(random_id_bytes());
   stage_catalog(call.cluster, tenant.id, tenant.timelines.front(), catalog);
 }
 

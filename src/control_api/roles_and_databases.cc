@@ -2,20 +2,22 @@
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control/points_in_time.h"
+#include "control/schema_dump.h"
 #include "control_api/protection.h"
 #include "control_api/views.h"
-#include "io/pg_distribution.h"
 #include "wire/proxy_link.h"
 
 namespace helium::control_api {
 namespace {
 
-// From PostgreSQL if it runs and answers.
+// From PostgreSQL if it runs and answers, or else as it was when the endpoint fell asleep.
 Catalog current_catalog(Call& call) {
   const TimelineId id = call.branch().id;
   const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
   const Endpoint* primary = call.branch().awaits_catalog ? nullptr : primary_among(endpoints, id);
-  if (primary && compute_state(call.cluster, *primary) == ComputeState::kRunning) (void)sync_catalog(call.cluster, *primary);
+  if (!primary || compute_state(call.cluster, *primary) != ComputeState::kRunning)
+    return must(observe_catalog(call.cluster, {call.project().id, id}));
+  (void)sync_catalog(call.cluster, *primary);
   return must(load_catalog(call.cluster, id));
 }
 
@@ -30,6 +32,12 @@ void check_unused(const auto& all, const std::string& name) {
   if (all.contains(name)) refuse(ErrorCode::kExists, fmt::format("'{}' already exists: choose another name", name));
 }
 
+void check_room(const auto& all, const char* what) {
+  if (all.size() >= wire::kCatalogEntries)
+    refuse(kNotAllowed, fmt::format("the API manages at most {} {} of a branch: delete one first",
+                                    wire::kCatalogEntries, what));
+}
+
 // `plan` sees what PostgreSQL has now.
 void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
   Status seen = wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
@@ -42,20 +50,24 @@ void order_changes(Call& call, const std::function<std::vector<CatalogChange>(co
     const Endpoint primary = call.primary_of(call.branch());
     operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
     operation.holds = {"catalog of " + primary.branch_id};
-    for (const CatalogChange& change : plan(must(load_catalog(call.cluster, primary.timeline))))
+    for (CatalogChange& change : plan(must(load_catalog(call.cluster, primary.timeline)))) {
+      change.id = hex(random_id_bytes());
       operation.steps.push_back({.kind = StepKind::kChangeCatalog, .endpoint = primary.name, .input = encode_change(change)});
+    }
   });
 }
 
 std::vector<CatalogChange> put_role(Call& call, const std::string& name, Role role) {
+  const std::string old_verifier = role.verifier;
   if (role.can_login) call.new_password = must(give_new_password(call.cluster, call.project(), name, role));
-  return {{.op = "put_role", .name = name, .role = role}};
+  return {{.op = "put_role", .name = name, .role = role, .oid = role.oid, .replaces = old_verifier}};
 }
 
 void create_role(Call& call) {
   const std::string name = read_role_name(call.body["role"]["name"].required());
   order_changes(call, [&](const Catalog& catalog) {
     check_unused(catalog.roles, name);
+    check_room(catalog.roles, "roles");
     return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = unix_millis()});
   });
 }
@@ -99,6 +111,7 @@ void create_database(Call& call) {
   const std::string name = read_database_name(wanted["name"].required()), owner = wanted["owner_name"].required().text();
   order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
     check_unused(catalog.databases, name);
+    check_room(catalog.databases, "databases");
     entry_of(catalog.roles, owner);
     return {{.op = "put_database", .name = name, .owner = owner}};
   });
@@ -110,10 +123,11 @@ void update_database(Call& call) {
   order_changes(call, [&](const Catalog& catalog) {
     const std::string owner = entry_of(catalog.databases, name).owner, new_owner = wanted["owner_name"].text(owner);
     if (new_name != name) check_unused(catalog.databases, new_name);
-    std::vector<CatalogChange> changes{{"rename_database", name, new_name, owner}};
+    const uint32_t oid = catalog.databases.at(name).oid;
+    std::vector<CatalogChange> changes{{"rename_database", name, new_name, owner, {}, oid}};
     if (new_owner == owner) return changes;
     entry_of(catalog.roles, new_owner);
-    changes.push_back({.op = "put_database", .name = new_name, .owner = new_owner});
+    changes.push_back({.op = "put_database", .name = new_name, .owner = new_owner, .oid = oid, .replaces = owner});
     return changes;
   });
 }
@@ -178,23 +192,13 @@ std::string wake_for_schema(Call& call) {
   return name;
 }
 
-// By that version's pg_dump, over the endpoint's own socket. A dump may hold the passwords of foreign servers.
+// A dump may hold secrets, for example in the bodies of functions.
 json dump_schema(Call& call) {
   const std::string database = call.query["db_name"].required().text();
   call.query["format"].one_of({"sql"});
   const std::string name = wake_for_schema(call);
   const Endpoint endpoint = must(find_endpoint(call.cluster, name));
-  const auto program = must(find_pg_bin_dir(call.cluster.config.pg_distrib_dir, endpoint.pg_version)) / "pg_dump";
-  if (!std::filesystem::exists(program))
-    refuse(ErrorCode::kNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
-  const ProgramResult dumped =
-      must(run_program({"/usr/bin/env", "-i", "-C", call.cluster.endpoint_files(name).folder / "sock", "PGDATABASE=" + database,
-                        "/usr/bin/timeout", "-sKILL", "50", program, "--schema-only", "--no-subscriptions", "-EUTF8",
-                        "-h/proc/self/cwd", "-Ucloud_admin", fmt::format("-p{}", endpoint.pg_port)},
-                       ""));
-  if (dumped.status != 0)
-    refuse(dumped.error.contains("does not exist") ? ErrorCode::kNotFound : ErrorCode::kUnavailable, dumped.error);
-  return {{"sql", without_restrict_key(dumped.output)}};
+  return {{"sql", without_restrict_key(must(run_schema_dump(call.cluster, endpoint, database)))}};
 }
 
 }  // namespace

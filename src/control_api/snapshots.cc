@@ -79,7 +79,10 @@ void restore_snapshot(Call& call) {
     }
     if (call.body["target_branch_id"]) call.branch(target_id);
     must(order_branch(call.project(), operation, source.offshoot));
-    TimelineConfig& timeline = admit_timeline(call, source);
+    // A password that the target has replaced since the snapshot must not work again. A protected one lends none.
+    const TimelineConfig* target = timeline_of(call.project(), target_id);
+    const bool lends_passwords = target != nullptr && !target->branch.is_protected;
+    TimelineConfig& timeline = admit_timeline(call, source, lends_passwords ? std::optional(target->id) : std::nullopt);
     timeline.branch.meant_to_replace = target_id;
     must(made_public(rename_branch(call.project(), timeline, name.text(timeline.branch_name))));
     order_endpoint(call, operation, timeline, none);
@@ -96,7 +99,8 @@ void finalize_restore(Call& call) {
     must(order_swap(operation, target, restored));
     must(made_public(rename_branch(call.project(), restored, call.body["name"].text(name_for_the_old(target, now)))));
     restored.branch.expires_at = 0;
-    must(inherit_catalog(call.cluster, call.project(), restored, must(load_catalog(call.cluster, restored.id)), false, target.id));
+    const Catalog catalog = must(observe_catalog(call.cluster, {call.project().id, restored.id}));
+    must(inherit_catalog(call.cluster, call.project(), restored, catalog, target.id));
   });
 }
 

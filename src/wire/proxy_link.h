@@ -19,6 +19,10 @@ namespace helium::wire {
 inline constexpr const char* kSocketFolder = "sock";
 inline constexpr const char* kAgentSocket = "agent.sock";
 inline constexpr const char* kRolesCopy = "roles";
+// The response of GET /v1/catalog when a primary fell asleep, after a line with the timeline's id.
+inline constexpr const char* kCatalogCopy = "catalog";
+inline constexpr size_t kCatalogCopyBytes = 9 << 20;
+inline constexpr size_t kCatalogEntries = 5000;  // so many roles, and so many databases, are listed: the oldest
 inline std::string postgres_socket(uint16_t port) { return ".s.PGSQL." + std::to_string(port); }
 
 inline constexpr size_t kLinkLineBytes = 1024;

@@ -1,0 +1,25 @@
+// Drops a role or a database although other objects or sessions depend on it.
+//
+// Both functions can be repeated after a failure or a crash. They run no code that a tenant wrote: the sessions have a
+// fixed search_path, and event triggers do not fire.
+// Errors: kExists when PostgreSQL or a rule refuses, with the reason; kUnavailable. Threads: any.
+
+#pragma once
+
+#include <cstdint>
+
+#include "base/result.h"
+#include "io/net.h"
+
+namespace helium::compute {
+
+// Ends the role's sessions. In each database, what it owns goes to the database's owner, or to the role helium_orphans
+// if that owner is a superuser. Its privileges, default privileges, policies and memberships are removed, and so are
+// the grants that it made. A role that owns a database is refused before anything changes.
+Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid);
+
+// Also drops a template. Rolls back the database's prepared transactions, drops its subscriptions (their slots at the
+// publishers stay) and its logical replication slots, and ends its sessions.
+Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
+
+}  // namespace helium::compute
