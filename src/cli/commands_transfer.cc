@@ -17,6 +17,7 @@
 #include "cluster/keys.h"
 #include "cluster/notice.h"
 #include "cluster/output.h"
+#include "control/catalog.h"
 #include "io/durable_file.h"
 #include "storage_client/pageserver_call.h"
 #include "storage_client/timelines.h"
@@ -70,7 +71,7 @@ Status pause_import() {
   return {};
 }
 
-// The copy, ready for the pageserver. What the user should know of it, in lines.
+// The copy, ready for the pageserver. Returns a line with its roles and databases, then the report for the user.
 Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder& folder, const ImportOptions& options) {
   HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
   HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
@@ -127,7 +128,8 @@ Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
 }
 
 // The step that makes it count. Safekeepers hear of it when its first endpoint starts, as of a branch.
-Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name) {
+Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name,
+                                   const control::Catalog& catalog) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id.tenant)));
@@ -139,15 +141,19 @@ Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id,
   timeline.pg_version = static_cast<int>(number_field(made, "pg_version"));
   timeline.system_id = made.value("system_identifier", "");
   tenant->timelines.push_back(timeline);
+  control::stage_catalog(cluster, id.tenant, tenant->timelines.back(), catalog);
   HELIUM_TRY(cluster.store());
   return timeline;
 }
 
 Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOptions& options) {
-  HELIUM_ASSIGN(const std::string notes, stage_import(cluster.config, folder, options));
+  HELIUM_ASSIGN(const std::string staged, stage_import(cluster.config, folder, options));
+  const size_t line_end = staged.find('\n');
+  HELIUM_ASSIGN(const control::Catalog catalog, control::merge_catalog({}, staged.substr(0, line_end), unix_millis()));
+  const std::string notes = "Check the following before you use the branch:\n" + staged.substr(line_end + 1);
   if (::geteuid() == 0) HELIUM_TRY(take_copy_back(folder.path / "pgdata"));
   HELIUM_TRY(store_import(cluster.config, folder.id));
-  HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name));
+  HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name, catalog));
   say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
       to_string(timeline.start_lsn), to_string(folder.id.tenant), timeline.branch_name);
   say("{1}Settings were not imported: 'helium endpoint create {0} --branch-name {0}{2}' takes them as -c name=value", timeline.branch_name,

@@ -1,7 +1,8 @@
 // helium_transfer: the work of 'helium timeline import' and 'export', which give it its arguments.
 //
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR
-//       makes the empty folder PGDATA a cluster that the pageserver can import. On stdout: notes, or with status 1 the error
+//       makes the empty folder PGDATA a cluster that the pageserver can import. On stdout: a line of JSON with
+//       its roles and databases, then notes for the user; or with status 1 the error
 //   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
 //       speaks to the user itself
 
@@ -18,6 +19,7 @@
 #include "io/privileges.h"
 #include "pg/data_folder.h"
 #include "transfer/export.h"
+#include "transfer/import_report.h"
 #include "transfer/settle.h"
 #include "transfer/sources.h"
 
@@ -61,7 +63,11 @@ Status stage(bool from_server, const std::string& source, const fs::path& pgdata
   HELIUM_TRY(find_programs(pg_version));
   HELIUM_TRY(enter_as_postgres_user(pgdata));
   HELIUM_ASSIGN(const auto notes, settle(bin_dir / "postgres", pg_version, locations));
-  for (const std::string& note : notes) fmt::print("{}\n", note);
+  HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
+  fmt::print("{}\n", report.catalog_json);
+  for (const auto& part : {report.notes, notes, notes_on_config(copy.config())}) {
+    for (const std::string& note : part) fmt::print("- {}\n", note);
+  }
   return {};
 }
 

@@ -77,6 +77,17 @@ Status ScratchCopy::add_file(const std::string& path, const NextBytes& next) {
   return {};
 }
 
+Status ScratchCopy::add_config_file(const std::string& name, const NextBytes& next) {
+  std::string text;
+  while (text.size() < kConfigFileBytes) {
+    HELIUM_ASSIGN(const ByteView piece, next());
+    if (piece.empty()) break;
+    text += as_text(piece);
+  }
+  config_.files[name] = std::move(text);
+  return {};
+}
+
 Status ScratchCopy::check_manifest() const {
   std::vector<ManifestFile> files;
   uint64_t bytes = 0;

@@ -12,6 +12,7 @@
 #include "base/bytes.h"
 #include "io/fd.h"
 #include "transfer/backup_files.h"
+#include "transfer/source_config.h"
 
 namespace helium::transfer {
 
@@ -29,6 +30,9 @@ class ScratchCopy {
   Status add_folder(const std::string& path);
   Status add_file(const std::string& path, const NextBytes& next);
   void add_location(uint32_t tablespace, std::string location) { locations_[tablespace] = std::move(location); }
+  // Reads one of kConfigFiles into config(). The file does not become a part of the copy.
+  Status add_config_file(const std::string& name, const NextBytes& next);
+  SourceConfig& config() { return config_; }
 
   // After the last file: all tablespaces came, and a backup is what its manifest says. Takes tablespace_map away, by which
   // PostgreSQL would link to the source's own folders.
@@ -39,6 +43,7 @@ class ScratchCopy {
 
   const std::filesystem::path pgdata_;
   Locations locations_;
+  SourceConfig config_;
 };
 
 bool is_there(const std::filesystem::path& path);

@@ -29,7 +29,8 @@ constexpr const char* kSingleUserLog = "postgres.log";
   pointers.push_back(nullptr);
   if (::getppid() == parent && ::dup2(script.get(), STDIN_FILENO) >= 0 && ::dup2(::open("/dev/null", O_WRONLY), STDOUT_FILENO) >= 0 &&
       ::dup2(log.get(), STDERR_FILENO) >= 0 && ::chdir("/") == 0)
-    ::execle(postgres, postgres, "--single", "-j", "-D", pgdata.c_str(), database, static_cast<char*>(nullptr), pointers.data());
+    ::execle(postgres, postgres, "--single", "-j", "-D", pgdata.c_str(), "--", database, static_cast<char*>(nullptr),
+             pointers.data());
   std::perror(postgres);
   ::_exit(127);
 }

@@ -99,6 +99,20 @@ Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
   return {};
 }
 
+// Only for the report, so what cannot be read is left out.
+void read_source_config(const fs::path& folder, ScratchCopy& copy) {
+  struct stat top {};
+  if (::stat(folder.c_str(), &top) != 0) return;
+  for (const char* name : kConfigFiles) {
+    if (const Result<NextBytes> next = pieces_of_owned_file(folder / name, top.st_uid))
+      (void)copy.add_config_file(name, *next);
+  }
+  std::error_code error;
+  if (fs::is_symlink(folder / "pg_replslot", error)) return;
+  for (fs::directory_iterator it(folder / "pg_replslot", error), end; !error && it != end; it.increment(error))
+    copy.config().slots.insert(it->path().filename());
+}
+
 }  // namespace
 
 Status copy_folder(const fs::path& folder, const CheckVersion& check_version, ScratchCopy& copy) {
@@ -109,6 +123,7 @@ Status copy_folder(const fs::path& folder, const CheckVersion& check_version, Sc
   FolderListing before{folder, pg_version}, after = before;
   HELIUM_TRY(before.add_all_in(""));
   HELIUM_TRY(copy_listed(before, copy));
+  read_source_config(folder, copy);
   HELIUM_TRY(after.add_all_in(""));
   if (before.entries == after.entries) return {};
   return fail(ErrorCode::kInvalid, fmt::format("'{}' changed while it was copied: stop its server, or use --from-server", folder.string()));

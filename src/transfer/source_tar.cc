@@ -29,6 +29,7 @@ class TarReader {
       HELIUM_ASSIGN(const std::string path, member_path(archive_entry_pathname(member)));
       HELIUM_ASSIGN(const std::string placed, member_path(place + path));
       if (is_needed(placed)) HELIUM_TRY(take(member, placed, copy));
+      else if (archive_entry_filetype(member) == AE_IFREG) HELIUM_TRY(note_config(placed, copy));
     }
   }
 
@@ -59,7 +60,17 @@ class TarReader {
     }
     if (type != AE_IFREG || archive_entry_hardlink(member))
       return fail(ErrorCode::kInvalid, fmt::format("its member '{}' is no plain file or folder: use a tar that pg_basebackup made", path));
-    return copy.add_file(path, [this]() -> Result<ByteView> {
+    return copy.add_file(path, pieces_of_member());
+  }
+
+  Status note_config(const fs::path& path, ScratchCopy& copy) {
+    if (path.parent_path().parent_path() == "pg_replslot") copy.config().slots.insert(path.parent_path().filename());
+    const bool is_config = std::ranges::find(kConfigFiles, path.string()) != std::end(kConfigFiles);
+    return is_config ? copy.add_config_file(path, pieces_of_member()) : Status();
+  }
+
+  NextBytes pieces_of_member() {
+    return NextBytes([this]() -> Result<ByteView> {
       const la_ssize_t got = archive_read_data(tar_.get(), buffer_.data(), buffer_.size());
       if (got < 0) return fail(why());
       return ByteView(buffer_).first(static_cast<size_t>(got));
