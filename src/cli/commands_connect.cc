@@ -82,7 +82,8 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Endpoint endpoint, running_endpoint_for(cluster, target));
   // By a descriptor, since the path may be too long for a socket.
-  HELIUM_ASSIGN(const Fd sockets, open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(const Fd sockets,
+                open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   ::fcntl(sockets.get(), F_SETFD, 0);
   words.insert(words.begin(), {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
                                std::to_string(port_in_use(cluster, endpoint)), "-U", "cloud_admin"});

@@ -25,7 +25,7 @@ Result<std::vector<std::string>> dump_command(const Cluster& cluster, const Endp
   HELIUM_ASSIGN(const std::filesystem::path programs,
                 find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   if (!std::filesystem::exists(programs / "pg_dump"))
-    return fail(ErrorCode::kNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
+    return fail(kNoSuchObject, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
   std::vector<std::string> command{
       "/bin/sh", "-c", R"(exec "$@" 3<"$0")", fmt::format("/proc/{}/fd/{}", ::getpid(), sockets.get()),
       "/usr/bin/env", "-i", "-C", "/", "PGDATABASE=" + database,
@@ -52,7 +52,7 @@ Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endp
   HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, sockets, database));
   const Turn turn("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
   if (!turn || !free_places.try_acquire_for(kDumpQueueTimeout))
-    return fail(ErrorCode::kUnavailable, "other schemas are being dumped: try again");
+    return fail(kTryAgain, "other schemas are being dumped: try again");
   Result<ProgramResult> dumped = run_program(command, "");
   free_places.release();
   HELIUM_TRY(dumped);
@@ -63,8 +63,8 @@ Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endp
                                          "run pg_dump --schema-only yourself", kDumpBytesMax >> 20));
   }
   if (dumped->error.contains("does not exist"))
-    return fail(ErrorCode::kNotFound, fmt::format("database '{}' not found", database));
-  return fail(Error{ErrorCode::kUnavailable, "pg_dump failed or timed out: try again", std::move(dumped->error)});
+    return fail(kNoSuchObject, fmt::format("database '{}' not found", database));
+  return fail(Error{kTryAgain, "pg_dump failed or timed out: try again", std::move(dumped->error)});
 }
 
 }  // namespace helium::control

@@ -9,8 +9,8 @@
 
 namespace helium::control {
 
-// The endpoint must run. Errors: kNotFound: no such database, or no pg_dump; kNotAllowed: the schema is too large;
-// kUnavailable.
+// The endpoint must run. Errors: kNoSuchObject: no such database, or no pg_dump; kNotAllowed: the schema is too large;
+// kTryAgain.
 Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endpoint, const std::string& database);
 
 }  // namespace helium::control
