@@ -175,7 +175,7 @@ def draw_exchange(seed):
 
 
 def compare_exchange(branch, seed):
-    """Returns the session through the proxy, which is idle."""
+    """Returns the session through the proxy, which has read all its responses."""
     requests, draw, owner = draw_exchange(seed), random.Random(seed), [("user", OWNER), ("database", "neondb")]
     direct = Session(branch, False).log_in(owner, branch.password).send(b"".join(requests) + TERMINATE)
     expected = direct.finish()
@@ -190,9 +190,15 @@ def compare_exchange(branch, seed):
     while len(proxied.received) < len(expected):
         proxied.receive()
     assert proxied.received == expected, (seed, requests)
-    if expected[-1] != (b"Z", b"I"):
-        proxied.send(query("ROLLBACK")).until(b"Z")
     return proxied
+
+
+def end_transactions(branch, sessions):
+    """It asks pg_stat_activity: after Execute, Query and Sync, PostgreSQL 18 reports "idle" in an open transaction."""
+    pids = branch.sql("SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE state LIKE 'idle in transaction%')")
+    for session in sessions:
+        if struct.unpack("!I", session.key[:4])[0] in pids:
+            session.send(query("ROLLBACK")).until(b"Z")
 
 
 def check_cancel(branch):
@@ -225,6 +231,7 @@ def test_the_proxy_responds_as_postgres_does_and_then_lets_it_sleep(make_cluster
     for first in range(0, rounds, 40):
         branch.sql("SELECT 1")
         sessions = [compare_exchange(branch, seed) for seed in range(first, first + 40)]
+        end_transactions(branch, sessions)
         agent = branch.agent_pid()
         make_drowsy(branch)
         wait_until(lambda: not pid_alive(agent), 120, f"sleep after the seeds from {first} on")
