@@ -477,10 +477,10 @@ TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   ASSERT_TRUE(timeline_->announce_history(ours).has_value());
   ingest(commit(1002));
 
-  const auto lagging = timeline_->announce_history({{1, kStart}});
+  const auto lagging = timeline_->announce_history({{1, kStart}}, first);
   ASSERT_TRUE(lagging.has_value()) << lagging.error().message;
   EXPECT_FALSE(*lagging) << "its WAL is not taken";
-  const auto adopted = timeline_->announce_history({{1, kStart}, {2, first}});
+  const auto adopted = timeline_->announce_history({{1, kStart}, {2, first}}, first);
   ASSERT_TRUE(adopted.has_value()) << "a term that died: " << adopted.error().message;
   EXPECT_FALSE(*adopted);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {4, first}}).has_value()) << "what we hold was written over";
@@ -494,7 +494,11 @@ TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWa
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {4, first}}), true);
-  EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}), false);
+  EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
+  EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value()) << "term 3 has committed WAL";
+  // A safekeeper that has not heard of term 4 replaces our history with a shorter one. Term 3 still only lags.
+  EXPECT_EQ(timeline_->announce_history({{1, kStart}}, first), true);
+  EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value()) << "term 2 has committed WAL";
 }
 
@@ -521,7 +525,7 @@ TEST_F(IngestRecords, WhatIsIngestedBeforeAHistoryBeginsIsShared) {
   const auto shorter = timeline_->announce_history({{4, Lsn(ahead.bytes() + 8)}});
   ASSERT_TRUE(shorter.has_value()) << shorter.error().message;
   EXPECT_TRUE(*shorter);
-  const auto lagging = timeline_->announce_history({{1, kStart}, {2, lsn}});
+  const auto lagging = timeline_->announce_history({{1, kStart}, {2, lsn}}, lsn);
   ASSERT_TRUE(lagging.has_value()) << lagging.error().message;
   EXPECT_FALSE(*lagging) << "it has not heard of the term that was first";
 }

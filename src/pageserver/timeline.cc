@@ -355,11 +355,11 @@ Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted
   return {};
 }
 
-Result<bool> Timeline::announce_history(const TermHistory& history) {
+Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_lsn) {
   std::lock_guard lock(ingest_mutex_);
   if (!is_valid_history(history)) return fail(ErrorCode::kCorrupt, "malformed term history " + to_string(history));
   const Lsn have = last_record_lsn();
-  const HistoryFit fit = fit_history(history_, have, history);
+  const HistoryFit fit = fit_history(history_, have, history, commit_lsn);
   if (fit == HistoryFit::kLags) return false;
   if (fit == HistoryFit::kForgotten)
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history, {}, tells nothing of the terms of ours, {}, whose WAL we "

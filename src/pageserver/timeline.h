@@ -120,7 +120,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Status ingest_all(pg::WalStreamDecoder& decoder);
   // Rule 6: a stream that disagrees with what we have is refused. False: its safekeeper lags behind what we have, and its
   // WAL must not be taken before a history comes that agrees. Errors: kCorrupt.
-  Result<bool> announce_history(const TermHistory& history);
+  // `commit_lsn` is the safekeeper's; without it, the whole history counts as committed.
+  Result<bool> announce_history(const TermHistory& history, Lsn commit_lsn = Lsn::max());
   // For readers of stored WAL: is what they read before `upto` what was ingested? Errors: kCorrupt. Any thread.
   Status check_history(const TermHistory& history, Lsn upto) const;
   TermHistory term_history() const;  // as announced last. Any thread

@@ -177,6 +177,7 @@ Status WalReceiver::stream(const HostPort& source) {
             {{"timeline", to_string(timeline_->id())}, {"safekeeper", to_string(source)}, {"lsn", start}});
 
   pg::WalStreamDecoder decoder(start, timeline_->pg_version());
+  std::optional<TermHistory> announced;  // by this safekeeper
   bool history_agrees = false;
   bool healthy = false;
   auto last_event = Clock::now();
@@ -193,8 +194,15 @@ Status WalReceiver::stream(const HostPort& source) {
     if (event) {
       last_event = now;
       if (const auto* history = std::get_if<WalFeed::History>(&*event)) {
-        HELIUM_ASSIGN(history_agrees, timeline_->announce_history(history->entries));
+        // The commit_lsn that belongs to this history comes with the next message.
+        announced = history->entries;
+        HELIUM_ASSIGN(history_agrees, timeline_->announce_history(*announced, Lsn()));
+      } else if (const auto* keepalive = std::get_if<WalFeed::Keepalive>(&*event)) {
+        if (announced && !history_agrees) {
+          HELIUM_ASSIGN(history_agrees, timeline_->announce_history(*announced, keepalive->commit_lsn));
+        }
       } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
+        if (announced && !history_agrees) HELIUM_TRY(timeline_->announce_history(*announced, wal->commit_lsn));
         if (!history_agrees) return fail(ErrorCode::kCorrupt, "WAL came before a term history that agrees with ours");
         HELIUM_TRY(on_wal(decoder, *wal));
         gathered_at = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kGatherTime : now;

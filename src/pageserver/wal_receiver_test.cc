@@ -99,6 +99,22 @@ TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
   EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
 }
 
+// The safekeeper announces term 1 alone, once. Only its commit_lsn says whether that contradicts our term 3.
+TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork) {
+  const Lsn fork = wal_.add(commit(1001));
+  first_->has(wal_.start, wal_.bytes);
+  ASSERT_TRUE(timeline_->announce_history({{1, wal_.start}, {3, fork}}).has_value());
+  ASSERT_EQ(ingest(commit(1001)), fork);
+  const Lsn have = ingest(commit(1002));
+  receiver_->on_hint(first_->address(), have + 8);
+  ASSERT_TRUE(comes_true([&] { return first_->asked() > 0; }));
+  EXPECT_EQ(timeline_->ingest_error(), "") << "it only lags";
+
+  ASSERT_EQ(wal_.add(commit(1003)), have);  // so it has no WAL to send, only keepalives
+  first_->has(wal_.start, wal_.bytes);
+  EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with ours"); }));
+}
+
 TEST(UploadReports, EachSafekeeperThatHasTheWalIsToldInTurnUntilOneHasHeard) {
   const HostPort a{"a", 1}, b{"b", 1}, behind{"c", 1};
   WalSources sources;

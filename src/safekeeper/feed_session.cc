@@ -70,7 +70,8 @@ class FeedSession {
       if (kind_ == FeedKind::kFeed) timeline_.note_remote_consistent(status->flushed);
       if (!status->reply_requested) continue;
       gather_until_ = {};
-      HELIUM_TRY(send_keepalive(timeline_.view().commit_lsn));
+      // A pageserver compares this position with the history that it was sent last, so it must not be a newer one.
+      HELIUM_TRY(send_keepalive(kind_ == FeedKind::kFeed ? commit_lsn_ : timeline_.view().commit_lsn));
     }
   }
 

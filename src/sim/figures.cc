@@ -20,6 +20,7 @@ void Figures::add(const Figures& other) {
   lost_names += other.lost_names;
   forgotten += other.forgotten;
   skips += other.skips;
+  lagging_histories += other.lagging_histories;
   partitions += other.partitions;
   changes_started += other.changes_started;
   changes_done += other.changes_done;
@@ -30,10 +31,11 @@ std::string to_string(const Figures& f) {
   return fmt::format(
       "schedules {}, events {}, elections {}, records {}, commits {}, records read {}, crashes {}, truncations {}, "
       "catch-ups {}, refusals by full disks {}, lost disks {}, damaged disks {}, lost pages {}, torn pages {}, lost names "
-      "{}, histories shortened {}, skips {}, partitions {}, membership changes {} (done {}, changer died {})",
+      "{}, histories shortened {}, skips {}, lagging histories {}, partitions {}, "
+      "membership changes {} (done {}, changer died {})",
       f.schedules, f.events, f.elections, f.records, f.commits, f.records_read, f.crashes, f.truncations, f.catch_ups,
-      f.full_disks, f.lost_disks, f.damaged, f.lost_pages, f.torn_pages, f.lost_names, f.forgotten, f.skips, f.partitions,
-      f.changes_started, f.changes_done, f.changers_died);
+      f.full_disks, f.lost_disks, f.damaged, f.lost_pages, f.torn_pages, f.lost_names, f.forgotten, f.skips,
+      f.lagging_histories, f.partitions, f.changes_started, f.changes_done, f.changers_died);
 }
 
 }  // namespace helium::sim

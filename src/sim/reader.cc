@@ -49,23 +49,26 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
     world_.truth.violated(fmt::format("{}: commit_lsn fell from {} to {}", who, to_string(served_), to_string(item.commit_lsn)));
   }
   served_ = item.commit_lsn;
-  if (item.history) {
-    // One that lags behind us cannot know the newest entries.
+  if (item.history) announced_ = *item.history;
+  // Like the pageserver, this checks a history that does not agree yet again with every commit_lsn.
+  if (item.history || !history_fits_) {
+    const HistoryFit fit = fit_history(history_, position(), announced_, item.commit_lsn);
+    if (fit == HistoryFit::kDisagrees || fit == HistoryFit::kForgotten) {
+      world_.truth.violated(fmt::format("{}: the pageserver refuses its history {}, committed up to {}: it has {} up to {}",
+                                        who, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
+                                        to_string(position())));
+      return false;
+    }
+    // The checker's own test, which does not depend on fit_history(): WAL that both sides have committed has the same terms.
     const Lsn common = std::min(position(), item.commit_lsn);
-    if (fork_point(history_, common, *item.history).value_or(common) != common) {
-      world_.truth.violated(fmt::format("{}: its history {} disagrees with {}, before {}", who, to_string(*item.history),
+    if (fork_point(history_, common, announced_).value_or(common) != common) {
+      world_.truth.violated(fmt::format("{}: its history {} disagrees with {}, before {}", who, to_string(announced_),
                                         to_string(history_), to_string(common)));
       return false;
     }
-    // As the pageserver sees it, which is not told commit_lsn with the history.
-    const HistoryFit fit = fit_history(history_, position(), *item.history);
-    if (fit == HistoryFit::kDisagrees || fit == HistoryFit::kForgotten) {
-      world_.truth.violated(fmt::format("{}: the pageserver refuses its history {}: it has {} up to {}", who,
-                                        to_string(*item.history), to_string(history_), to_string(position())));
-      return false;
-    }
     history_fits_ = fit == HistoryFit::kAgrees;
-    if (history_fits_) history_ = *item.history;
+    if (history_fits_) history_ = announced_;
+    if (!history_fits_ && item.history) ++world_.figures.lagging_histories;
   }
   if (!item.wal.empty() && !history_fits_) {
     world_.truth.violated(fmt::format("{}: WAL behind a history that does not agree with {}", who, to_string(history_)));

@@ -35,6 +35,7 @@ struct Figures {
   uint64_t lost_pages = 0, torn_pages = 0, lost_names = 0;
   uint64_t forgotten = 0;  // beginnings of term histories
   uint64_t skips = 0;      // of expired WAL
+  uint64_t lagging_histories = 0;  // announced to a reader, and different from its own only after commit_lsn
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
   void add(const Figures& other);
 };

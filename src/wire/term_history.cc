@@ -78,17 +78,16 @@ bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> 
   return fork_point(a, upto, b) == upto;
 }
 
-HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs) {
+HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs,
+                       Lsn their_commit_lsn) {
   const std::optional<Lsn> parting = fork_point(ours, have, theirs);  // the first byte that two terms claim
   if (parting == have) return HistoryFit::kAgrees;
-  if (parting) {
-    // A term may be won and die without a commit; a later one then commits the older WAL that it would have written over.
-    const bool ends_in_a_dead_term = theirs.back().lsn == *parting && theirs.back().term < ours.back().term;
-    const bool lags = ends_in_a_dead_term || log_term_at(theirs, *parting) < log_term_at(ours, *parting);
-    return lags ? HistoryFit::kLags : HistoryFit::kDisagrees;
+  if (parting) return their_commit_lsn <= *parting ? HistoryFit::kLags : HistoryFit::kDisagrees;
+  if (theirs.empty()) return HistoryFit::kLags;
+  if (!ours.empty() && theirs.back().term < ours.front().term) {
+    // All of their terms are older than our first one, so their committed WAL must end where that one begins.
+    return std::min(have, their_commit_lsn) <= ours.front().lsn ? HistoryFit::kLags : HistoryFit::kDisagrees;
   }
-  const bool is_older = theirs.empty() || (!ours.empty() && theirs.back().term < ours.front().term);
-  if (is_older) return HistoryFit::kLags;
   return have <= theirs.front().lsn ? HistoryFit::kAgrees : HistoryFit::kForgotten;
 }
 

@@ -51,13 +51,16 @@ bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> 
 
 // What a reader that holds WAL up to `have`, of history `ours`, is to think of a safekeeper that announces `theirs`. It holds what is
 // committed only, and what a safekeeper forgot is final: without an entry that both tell of, all before the first of theirs is shared.
+// `their_commit_lsn` is a position up to which the log that `theirs` describes is committed. Histories that differ only at or
+// after that position are no contradiction, because uncommitted WAL may still be replaced.
 enum class HistoryFit {
   kAgrees,     // its WAL behind `have` may be taken
-  kLags,       // it has not heard yet of a term whose WAL we hold: it may come to agree, its WAL is not to be taken before
-  kDisagrees,  // a later term than we know of wrote over what we hold: one of the two is wrong
+  kLags,       // its history differs from ours only where it has committed nothing: it may still come to agree
+  kDisagrees,  // both sides have committed the same position in different terms: one of the two is wrong
   kForgotten,  // we hold WAL behind its beginning, of terms that it has forgotten: one of the two is wrong
 };
-HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs);
+HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs,
+                       Lsn their_commit_lsn);
 
 // "1@0/16B3740 2@0/16B5A50"
 std::string to_string(std::span<const TermSwitch> history);

@@ -58,20 +58,31 @@ TEST(TermHistory, AReaderAgreesIfEveryByteItHasIsOfTheSameTerm) {
   EXPECT_TRUE(histories_agree({}, mine, Lsn(100)));
 }
 
-// Ours: terms 1, 2 and 4; term 3 died at 300.
-TEST(TermHistory, WhoHasNotHeardOfATermLagsAndALaterTermDisagrees) {
+// Ours has terms 1, 2 and 4. Term 3 was won at 300 and committed nothing.
+TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
   const TermHistory ours{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
-  EXPECT_EQ(fit_history(ours, Lsn(400), ours), HistoryFit::kAgrees);
-  EXPECT_EQ(fit_history(ours, Lsn(400), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {7, Lsn(400)}}),
-            HistoryFit::kAgrees);
-  EXPECT_EQ(fit_history(ours, Lsn(300), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}), HistoryFit::kAgrees);
-  EXPECT_EQ(fit_history(ours, Lsn(301), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(ours, Lsn(400), TermHistory{{1, Lsn(100)}}), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(ours, Lsn(400), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(ours, Lsn(400), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(300)}}), HistoryFit::kDisagrees);
-  EXPECT_EQ(fit_history(ours, Lsn(400), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(350)}}),
-            HistoryFit::kDisagrees);
-  EXPECT_EQ(fit_history({}, Lsn(50), ours), HistoryFit::kAgrees);
+  const auto fit = [&](uint64_t have, const TermHistory& theirs, uint64_t commit) {
+    return fit_history(ours, Lsn(have), theirs, Lsn(commit));
+  };
+  const TermHistory two{{1, Lsn(100)}, {2, Lsn(200)}};
+  const auto then = [](TermHistory history, uint64_t term, uint64_t lsn) {
+    history.push_back({term, Lsn(lsn)});
+    return history;
+  };
+  EXPECT_EQ(fit(400, ours, 350), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(400, then(ours, 7, 400), 500), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(300, two, 250), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(301, two, 300), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, {{1, Lsn(100)}}, 200), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 300), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, then(two, 5, 300), 301), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(400, then(ours, 5, 350), 351), HistoryFit::kDisagrees);
+  // An older last term is no excuse for committed WAL.
+  EXPECT_EQ(fit(301, two, 301), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryFit::kDisagrees);
+  // A later last term is no conflict while it has committed nothing.
+  EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryFit::kLags);
+  EXPECT_EQ(fit_history({}, Lsn(50), ours, Lsn(400)), HistoryFit::kAgrees);
 }
 
 // The whole history, and what is left of it where its beginning was forgotten.
@@ -116,12 +127,13 @@ TEST(TermHistory, WhatNothingProvesIsNotClaimed) {
   EXPECT_FALSE(histories_agree(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, from_term(4), Lsn(250)));
 
   const TermHistory early{{1, Lsn(100)}, {2, Lsn(200)}};
-  EXPECT_EQ(fit_history(early, Lsn(250), from_term(4)), HistoryFit::kAgrees) << "a reader that was set back to an earlier state";
-  EXPECT_EQ(fit_history(early, Lsn(350), from_term(4)), HistoryFit::kForgotten);
-  EXPECT_EQ(fit_history(early, Lsn(250), from_term(2)), HistoryFit::kAgrees);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(350), {}), HistoryFit::kLags);
-  EXPECT_EQ(fit_history(from_term(4), Lsn(450), from_term(5)), HistoryFit::kAgrees);
+  EXPECT_EQ(fit_history(early, Lsn(250), from_term(4), Lsn(500)), HistoryFit::kAgrees) << "a reader that was set back to an earlier state";
+  EXPECT_EQ(fit_history(early, Lsn(350), from_term(4), Lsn(500)), HistoryFit::kForgotten);
+  EXPECT_EQ(fit_history(early, Lsn(250), from_term(2), Lsn(500)), HistoryFit::kAgrees);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(300)), HistoryFit::kLags);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(301)), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), {}, Lsn(100)), HistoryFit::kLags);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(450), from_term(5), Lsn(500)), HistoryFit::kAgrees);
 }
 
 TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
