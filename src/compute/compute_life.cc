@@ -57,6 +57,7 @@ Status ComputeLife::prepare() {
   has_begun_ = true;
   wake_();
   HELIUM_TRY(role_->claim());
+  if (primary() != nullptr) HELIUM_TRY(primary_lock_.acquire(role_->term()));
   phases_.elected_ms = since();
 
   bootstrapping_ = true;
@@ -67,6 +68,7 @@ Status ComputeLife::prepare() {
 
   HELIUM_TRY(files_.write(bootstrap, role_->recovery(), services_.client(), services_.cache()));
   warm_.adopt(bootstrap.lsn, files_.needs(), services_.cache());
+  HELIUM_TRY(primary_lock_.end_older_primaries());
   HELIUM_TRY(services_.start(bootstrap, *role_));
   HELIUM_TRY(role_->start(files_, services_.cache(), services_.client()));
   phases_.prepared_ms = since();
@@ -107,6 +109,7 @@ void ComputeLife::end() {
   kill_postgres();
   cancel();
   if (!end_descendants(kEndSeconds)) log::error("some PostgreSQL processes cannot be killed");
+  primary_lock_.release();
   role_->stop();
   services_.stop();
   if (const std::optional<vfs::CacheSeal> seal = role_->seal()) has_kept_cache_ = warm_.keep(*seal, services_.cache());

@@ -26,6 +26,7 @@
 #include "compute/endpoint_spec.h"
 #include "compute/local_files.h"
 #include "compute/peers.h"
+#include "compute/primary_lock.h"
 #include "compute/primary_wal.h"
 #include "compute/services.h"
 #include "compute/warm_start.h"
@@ -108,6 +109,7 @@ class ComputeLife {
   bool has_kept_cache_ = false;
   Phases phases_;
 
+  PrimaryLock primary_lock_{spec_.primary_lock_fd};
   LocalFiles files_{spec_};
   Services services_{spec_};
   WarmStart warm_{spec_};

@@ -61,6 +61,7 @@ struct EndpointSpec {
   uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
   Warmth warmth;
   DiskLimits disk_limits{};
+  int primary_lock_fd = -1;  // see primary_lock.h; from the arguments, and open for as long as compute_ctl runs
   double suspend_timeout_seconds = 0;  // it sleeps when it was idle for so long; 0: never
   bool trusts_proxy = false;           // of a point in time: its own passwords are those of the past, and do not count
   std::vector<SafekeeperAddress> safekeepers;

@@ -172,8 +172,8 @@ void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
-Result<int> run(const std::string& endpoint_dir, const std::string& credentials, bool takes_over, Warmth warmth,
-                DiskLimits disk_limits) {
+Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
+                bool takes_over, Warmth warmth, DiskLimits disk_limits) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd leash;
@@ -188,6 +188,11 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
   spec.warmth = warmth;
   spec.disk_limits = disk_limits;
+  Fd primary_lock;  // opened before stepping down: PostgreSQL's user has no access to it
+  if (!primary_lock_path.empty()) {
+    HELIUM_ASSIGN(primary_lock, open_file(primary_lock_path, O_RDONLY));
+    spec.primary_lock_fd = primary_lock.get();
+  }
   set_own_cluster(spec.cluster);
   HELIUM_ASSIGN(const Fd lock, lock_folder());
   ::unlink(kFencedFile);
@@ -238,10 +243,13 @@ int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::take_ready_pipe();
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
-  std::string endpoint_dir, credentials;
+  std::string endpoint_dir, credentials, primary_lock;
   bool only_check = false, takes_over = false;
   CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "the endpoint's folder; endpoint.json in it says what to run");
   app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
+  app.add_option("--primary-lock", primary_lock,
+                 "absolute path of an empty file that all primaries of the timeline on this machine share; a new primary "
+                 "kills the PostgreSQL of older ones");
   app.add_flag("--check-spec", only_check, "only say whether PostgreSQL takes the settings of the endpoint.json on stdin")
       ->excludes(folder);
   app.add_flag("--take-over", takes_over, "another compute serves the timeline now: try PostgreSQL out before it is ended, and give up if stdin "
@@ -267,7 +275,7 @@ int main(int argc, char** argv) {
   }
   const helium::Result<int> status =
       only_check ? helium::compute::check_spec()
-                 : helium::compute::run(endpoint_dir, credentials, takes_over, warmth, disk_limits);
+                 : helium::compute::run(endpoint_dir, credentials, primary_lock, takes_over, warmth, disk_limits);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
     return helium::compute::kExitFailed;

@@ -6,6 +6,7 @@
 #include "control/catalog.h"
 #include "control/documents.h"
 #include "control/endpoint_start.h"
+#include "control/old_primaries.h"
 #include "control/public_error.h"
 #include "control/turn.h"
 #include "control/usage.h"
@@ -40,6 +41,7 @@ Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoin
   if (can_commit && stop_computes(cluster, endpoints, StopMode::kFast, kSuspendPatience)) return {};
   Status ended = stop_computes(cluster, endpoints, StopMode::kImmediate, kSuspendPatience / 3);
   for (const Endpoint& endpoint : endpoints) {
+    if (!ended) kill_postgres_of(cluster, endpoint);
     if (!ended) signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, SIGKILL);
   }
   return ended;

@@ -7,6 +7,7 @@
 #include "control/branch_rules.h"
 #include "control/catalog.h"
 #include "control/endpoint_keys.h"
+#include "control/old_primaries.h"
 #include "control/routes.h"
 #include "storage_client/timelines.h"
 
@@ -92,6 +93,15 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
   if (!holders.empty()) forget_roles_of_rivals(cluster, endpoint);  // one may have fallen asleep meanwhile
 }
 
+// The new agent has killed older primaries already, except those that hold no primary lock: an earlier release started them.
+void kill_replaced_primaries(const Cluster& cluster, const std::vector<Holder>& holders, const std::vector<pid_t>& agents) {
+  for (size_t i = 0; i < holders.size(); ++i) {
+    // Another agent of that endpoint is a later start, which may have taken the branch back.
+    if (holders[i].state == ComputeState::kSilent && find_compute(cluster, holders[i].endpoint) == agents[i])
+      kill_postgres_of(cluster, holders[i].endpoint);
+  }
+}
+
 // It has the branch, unless it was stopped meanwhile; it may have been changed, too.
 Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -117,6 +127,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
     Endpoint endpoint;
     LaunchedCompute compute;
     std::vector<Holder> holders;
+    std::vector<pid_t> holder_agents;
     ClusterIdentity storage;
     {
       HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -131,6 +142,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
       } else {
         HELIUM_ASSIGN(storage, check_pageserver(cluster.config, endpoint.tenant));
         holders = other_holders(cluster, endpoint);
+        for (const Holder& holder : holders) holder_agents.push_back(find_compute(cluster, holder.endpoint).value_or(0));
         const auto serving = std::ranges::find_if(holders, &Holder::serves);
         if (serving != holders.end() && when_served == WhenServed::kLeaveAlone) {
           say("endpoint {} is left alone: {} serves branch '{}'", name, serving->endpoint.name, endpoint.branch_name);
@@ -157,6 +169,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
       compute.leash.reset();  // it ends, unless it was elected
       wait_until_stopped(cluster.endpoint_files(name).pid_file, kFencedEndTimeout);
     }
+    if (ready) kill_replaced_primaries(cluster, holders, holder_agents);
     if (ready || has_taken_over(cluster, endpoint)) tell_of_the_ended(cluster, endpoint, holders);
     if (ready) {
       if (!endpoint.wanted) HELIUM_TRY(want_if_it_runs(cluster, name, storage));
@@ -243,6 +256,7 @@ Status destroy_endpoint(const Cluster& cluster, const std::string& name) {
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).folder, error);
   if (error) return fail(ErrorCode::kIo, fmt::format("remove '{}': {}", cluster.endpoint_files(name).folder.string(), error.message()));
+  if (endpoint) remove_unused_primary_lock(cluster, *endpoint);
   if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   say("endpoint {} destroyed", name);
   return {};

@@ -22,6 +22,7 @@
 #include "cluster/suggest.h"
 #include "control/endpoint_keys.h"
 #include "control/foreign_file.h"
+#include "control/old_primaries.h"
 #include "control/refusals.h"
 #include "control/routes.h"
 #include "http/client.h"
@@ -539,6 +540,7 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.folder)));
   HELIUM_TRY(admit_compute(cluster, endpoint, argv));
+  add_primary_lock(cluster, endpoint, argv);
   Fd leash_end;
   if (takes_over) {
     argv.push_back("--take-over");

@@ -72,8 +72,9 @@ def test_two_endpoints_taking_turns(cluster):
     assert one.sql("SELECT n FROM turns ORDER BY n") == [(n,) for n in range(6)]
 
 
-def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster):
+def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
     """SIGSTOP of the whole compute: it cannot notice. When it wakes up, nothing it does is acknowledged."""
+    monkeypatch.setenv("HELIUM_TEST_SEPARATE_MACHINES", "1")  # otherwise the second endpoint would kill it
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t (who text)")

@@ -3,6 +3,7 @@
 Terms order computes. From the first commit of a later term that was acknowledged on, an earlier one acknowledges nothing
 that was begun after it, nor does it read pages from storage. What it has in its own memory it may go on to serve until it
 hears of its end (there are no leases); it has heard of it when it logged "fenced", and is dead from then on.
+That is the case of two machines, which conftest.py simulates. On one machine the new primary kills the old one.
 """
 
 import dataclasses
