@@ -13,6 +13,7 @@
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
 #include "storage_client/broken.h"
+#include "storage_client/history_check.h"
 #include "storage_client/timelines.h"
 #include "store/open_store.h"
 
@@ -177,6 +178,7 @@ Status start_cluster(bool with_endpoints) {
     if (trouble.state != "detached") tell("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why);
   }
   clear_dead_imports(cluster);
+  for (const std::string& message : find_unmatched_timelines(cluster.config)) tell("warning: {}", message);
   if (!with_endpoints) return first;
   keep_first(first, start_front(cluster));
   std::vector<std::string> wanted;

@@ -13,10 +13,12 @@
 #include "cluster/output.h"
 #include "cluster/pgpass.h"
 #include "cluster/ports.h"
+#include "control/stale_deletion.h"
 #include "io/pg_distribution.h"
 #include "io/privileges.h"
 #include "storage_client/broken.h"
 #include "storage_client/health_check.h"
+#include "storage_client/history_check.h"
 #include "storage_client/timelines.h"
 #include "store/open_store.h"
 
@@ -129,6 +131,32 @@ void examine_branches(const ClusterConfig& config, Findings& found) {
   if (is_healthy && !storage.branches.empty()) found.good("all copies of the WAL are available, and ingest keeps up");
 }
 
+// Looks for state that was put back in time (docs/restored_state.md).
+void examine_histories(const Cluster& cluster, Findings& found) {
+  std::vector<std::string> unmatched = find_unmatched_timelines(cluster.config);
+  if (!unmatched.empty()) {  // a branch may have been created or deleted since control.db was read
+    if (const Result<Cluster> reloaded = Cluster::open()) unmatched = find_unmatched_timelines(reloaded->config);
+  }
+  for (const std::string& message : unmatched) found.problem(message);
+  for (const TenantConfig& tenant : cluster.config.tenants) {
+    const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
+      if (!was_used_after_deletion(cluster, tenant, timeline)) return;
+      found.problem(fmt::format("control.db lists {} as deleted, but it got an endpoint later, so it is not purged: recover it "
+                                "by the API, or destroy its endpoints. See docs/restored_state.md", what));
+    };
+    check_deletion(TimelineId(), "project " + to_string(tenant.id));
+    for (const TimelineConfig& timeline : tenant.timelines) check_deletion(timeline.id, "branch " + timeline.branch.id);
+    if (!check_pageserver(cluster.config, tenant.id)) continue;
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      const std::string conflict = describe_history_conflict(cluster.config, tenant.id, timeline);
+      if (conflict.empty()) continue;
+      // A restore keeps the old timeline, without endpoints, as the ancestor of the new one.
+      if (endpoints_on(cluster, {tenant.id, timeline.id}).empty()) found.warning(conflict);
+      else found.problem(conflict);
+    }
+  }
+}
+
 void examine_endpoint(const Cluster& cluster, const Endpoint& endpoint, Findings& found) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
     return found.problem(fmt::format("endpoint {0} has no branch any more: 'helium endpoint stop {0} --destroy'", endpoint.name));
@@ -159,6 +187,7 @@ Status run_doctor() {
     for (const Daemon& daemon : all_daemons(cluster)) examine_daemon(daemon, found);
     examine_data(cluster, found);
     examine_branches(cluster.config, found);
+    examine_histories(cluster, found);
     for (const Endpoint& endpoint : load_endpoints(cluster)) examine_endpoint(cluster, endpoint, found);
   }
   if (found.problems == 0) return {};

@@ -45,6 +45,12 @@ void ComputeLife::on_damaged() {
   wake_();
 }
 
+// Every further commit would go into a history that the pageserver refuses. The next start fails with the same error.
+void ComputeLife::on_history_conflict(const Error& error) {
+  if (prepared_) log::error("the pageserver has another history: PostgreSQL is stopped", {{"error", error}});
+  on_damaged();
+}
+
 Status ComputeLife::prepare() {
   const auto began = std::chrono::steady_clock::now();
   const auto since = [&] {
@@ -61,7 +67,7 @@ Status ComputeLife::prepare() {
   phases_.elected_ms = since();
 
   bootstrapping_ = true;
-  HELIUM_TRY(services_.connect(role_->term(), [this] { on_fenced(0); }));
+  HELIUM_TRY(services_.connect(*role_, [this] { on_fenced(0); }, [this](const Error& error) { on_history_conflict(error); }));
   HELIUM_ASSIGN(const wire::BootstrapReply bootstrap, role_->bootstrap(services_.client()));
   bootstrapping_ = false;
   phases_.bootstrapped_ms = since();

@@ -95,6 +95,7 @@ class ComputeLife {
  private:
   void on_fenced(uint64_t newer_term);
   void on_damaged();
+  void on_history_conflict(const Error& error);
 
   const EndpointSpec spec_;
   const Wake wake_;

@@ -22,6 +22,7 @@ constexpr milliseconds kRetryDelayMin{20};
 constexpr milliseconds kRetryDelayMax{1000};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // at first
 constexpr uint16_t kVersionWithoutProgress = 2;
+constexpr uint16_t kVersionWithoutHistory = 3;
 constexpr uint64_t kProgressRequestId = UINT64_MAX;  // one at a time, and none of the reads
 
 bool time_may_cure(ErrorCode code) {
@@ -190,8 +191,9 @@ Result<PageClient::Link> PageClient::connect_any() {
   std::optional<Error> why;
   for (const HostPort& pageserver : pageservers) {
     Result<Link> link = connect(pageserver, wire::kPageServiceVersion);
-    if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, kVersionWithoutProgress);
-    if (link || link.error().code == ErrorCode::kFenced) return link;
+    for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
+      if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
+    if (link || is_final(link.error())) return link;
     if (!why || is_definite_refusal(why->code)) why = std::move(link).error().context("pageserver at " + to_string(pageserver));
   }
   return fail(std::move(*why));
@@ -208,7 +210,9 @@ Status PageClient::greet(const Fd& socket, uint16_t version) {
   set_recv_timeout(socket, kGreetingTimeout);
   Bytes greeting;
   if (own_cluster().is_known() || auth::is_on()) greeting = wire::encode(wire::ClusterName{own_cluster(), auth::own_pass().token});
-  const Bytes hello = wire::encode(wire::Hello{options_.timeline, options_.term, options_.primary, version});
+  const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
+  const Bytes hello = wire::encode(
+      wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
   greeting.insert(greeting.end(), hello.begin(), hello.end());
   HELIUM_TRY(send_all(socket, greeting));
   Bytes payload;
@@ -267,11 +271,11 @@ void PageClient::run_reader() {
         why_not_connected_ = ended.error().message;
         changed_.notify_all();
       }
-      if (ended.error().code == ErrorCode::kFenced) return report_fenced(ended.error());
+      if (is_final(ended.error())) return report_fenced(ended.error());
       log::info("pageserver connection lost", {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
     } else {
       const Error& error = connection.error();
-      if (error.code == ErrorCode::kFenced) return report_fenced(error);
+      if (is_final(error)) return report_fenced(error);
       bool first = false;
       {
         const std::lock_guard lock(mutex_);
@@ -309,7 +313,7 @@ Status PageClient::read_answers(const Fd& socket) {
       begin += frame;
       if (!message) continue;
       if (const auto* error = std::get_if<wire::ErrorReply>(&*message)) {
-        if (error->error.code == ErrorCode::kFenced) return fail(error->error);
+        if (is_final(error->error)) return fail(error->error);
         if (error->request_id == 0) return fail(error->error);
       }
       dispatch(*message);
@@ -360,12 +364,17 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
   }
 }
 
+bool PageClient::is_final(const Error& error) const {
+  return error.code == ErrorCode::kFenced || (error.code == ErrorCode::kExists && options_.primary);
+}
+
 void PageClient::report_fenced(const Error& error) {
   {
     const std::lock_guard lock(mutex_);
     final_error_ = error;
   }
-  if (options_.on_fenced) options_.on_fenced();
+  if (error.code == ErrorCode::kFenced && options_.on_fenced) options_.on_fenced();
+  if (error.code == ErrorCode::kExists && options_.on_history_conflict) options_.on_history_conflict(error);
   fail_all(error);
 }
 

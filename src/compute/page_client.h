@@ -50,6 +50,9 @@ class PageClient {
     int pg_version = 15;
     std::function<void()> on_fenced;  // once, from the reader's thread, before any callback sees kFenced
     bool primary = true;              // false: a tool, which reads at exactly the LSN that it names, or not at all
+    TermHistory history{};            // with which the primary was elected
+    // Called instead of on_fenced if the pageserver holds WAL of another history. All requests then fail with kExists.
+    std::function<void(const Error&)> on_history_conflict{};
   };
   // The message's views are valid during the call.
   using Done = std::function<void(Result<const wire::ServerMessage*>)>;
@@ -149,6 +152,7 @@ class PageClient {
   void leave_if_unwanted();  // mutex_ held
   void dispatch(const wire::ServerMessage& message);
   void retry_later(std::map<uint64_t, Pending>::iterator pending);  // mutex_ held
+  bool is_final(const Error& error) const;
   void report_fenced(const Error& error);
   void fail_all(const Error& error);
   bool wait_unless_stopping(std::chrono::milliseconds time);

@@ -30,7 +30,12 @@ bool definite(ErrorCode code) {
 
 PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events)
     : spec_(spec), events_(std::move(events)), feedback_(spec, peers), heritage_(std::move(heritage)) {
-  if (const auto claims = auth::own_claims()) heritage_.terms.owned = wire::TermRange::of_start(claims->number);
+  if (const auto claims = auth::own_claims()) {
+    heritage_.terms.owned = wire::TermRange::of_start(claims->number);
+    // A machine that was put back in time issues the same start number again. A random first term keeps the two starts
+    // apart in term histories, even if both begin at the same position.
+    heritage_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
+  }
   if (!heritage_.wal_service.empty()) return;
   for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
 }
@@ -75,6 +80,12 @@ Status PrimaryWal::claim() {
   electing_ = true;
   HELIUM_ASSIGN(elected_, elect());
   electing_ = false;
+  if (const Lsn committed = heritage().commit_lsn; elected_.start_lsn < committed) {
+    return fail(ErrorCode::kExists,
+                fmt::format("the safekeepers were put back to an earlier state: their WAL ends at {}, but this endpoint has "
+                            "committed WAL up to {}. Put their newest directories back, or see 'helium doctor'",
+                            to_string(elected_.start_lsn), to_string(committed)));
+  }
   term_ = elected_.term;
   start_lsn_ = elected_.start_lsn.bytes();
   log::info("elected", {{"term", elected_.term}, {"lsn", elected_.start_lsn}, {"donor", to_string(elected_.donor)}});
@@ -218,6 +229,7 @@ Heritage PrimaryWal::heritage() const {
   const std::lock_guard lock(mutex_);
   if (!proposer_) return heritage_;
   Heritage present{.wal_service = {}, .terms = proposer_->terms()};
+  present.commit_lsn = std::max(heritage_.commit_lsn, proposer_->commit_lsn());
   for (const auto& state : proposer_->safekeepers()) present.wal_service.push_back({state.id, state.address});
   return present;
 }

@@ -29,6 +29,7 @@ struct Heritage {
   std::vector<walclient::Safekeeper> wal_service;  // where the safekeepers are; empty: as the spec says
   // A life after one that was elected never takes the timeline back from a compute that came meanwhile: claim() says kFenced.
   walclient::EarlierTerms terms;
+  Lsn commit_lsn{};  // this agent has seen WAL committed up to here, so no later election may end before it
 };
 
 class PrimaryWal final : public WalRole {
@@ -41,6 +42,7 @@ class PrimaryWal final : public WalRole {
 
   void cancel() override;
   uint64_t term() const override { return term_.load(); }
+  TermHistory term_history() const override { return proposer_->term_history(); }
   Lsn start_lsn() const override { return Lsn(start_lsn_.load()); }
   Lsn read_lsn() const override { return shipped_lsn(); }
   std::vector<StorageWait> waits() const override;

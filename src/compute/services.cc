@@ -51,19 +51,23 @@ Status Services::make_cache() {
   return {};
 }
 
-Status Services::connect(uint64_t term, std::function<void()> on_fenced) {
+Status Services::connect(const WalRole& role, std::function<void()> on_fenced,
+                         std::function<void(const Error&)> on_history_conflict) {
   const std::lock_guard lock(mutex_);
   if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
   PageClient::Options options{
       .pageservers = pageservers_,
       .timeline = spec_.timeline,
-      .term = term,
+      .term = role.term(),
       .pg_version = spec_.pg_version,
       .on_fenced = std::move(on_fenced),
       .primary = spec_.mode == EndpointMode::kPrimary,
+      .history = role.term_history(),
+      .on_history_conflict = std::move(on_history_conflict),
   };
   client_ = std::make_shared<PageClient>(options);
   options.on_fenced = nullptr;  // its errors reach nobody
+  options.on_history_conflict = nullptr;
   ahead_client_ = std::make_shared<PageClient>(options);
   return {};
 }

@@ -26,7 +26,8 @@ class Services {
   explicit Services(const EndpointSpec& spec) : spec_(spec) {}
 
   Status make_cache();  // its folders are there, and empty
-  Status connect(uint64_t term, std::function<void()> on_fenced);
+  // The callbacks are those of PageClient::Options.
+  Status connect(const WalRole& role, std::function<void()> on_fenced, std::function<void(const Error&)> on_history_conflict);
   Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);  // `role` outlives stop()
 
   vfs::CacheServer& cache() const { return *cache_; }

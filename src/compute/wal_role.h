@@ -44,6 +44,7 @@ class WalRole {
   // --- any thread, at any time
   virtual void cancel() = 0;  // those above return soon
   virtual uint64_t term() const { return 0; }
+  virtual TermHistory term_history() const { return {}; }  // with which a primary was elected; after claim()
   virtual Lsn start_lsn() const = 0;
   virtual Lsn read_lsn() const = 0;  // what pages are read at; it never falls
   // Storage's name for a position of PostgreSQL: a synthetic checkpoint that was not shipped does not count.

@@ -9,6 +9,7 @@
 #include "cluster/pgpass.h"
 #include "io/durable_file.h"
 #include "io/untrusted_file.h"
+#include "storage_client/history_check.h"
 #include "wire/term_range.h"
 
 namespace helium::control {
@@ -30,7 +31,12 @@ uint64_t latest_start_at_safekeepers(const ClusterConfig& config, const TenantTi
 Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
   if (!cluster.config.auth) return {};
   auth::Claims claims{endpoint.writes() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
-  const uint64_t seen = endpoint.writes() ? latest_start_at_safekeepers(cluster.config, claims.timeline) : 0;
+  uint64_t seen = 0;
+  if (endpoint.writes()) {
+    // The counter of starts and the safekeepers may both have been put back in time, so the pageserver counts too.
+    const uint64_t term = pageserver_history(cluster.config, claims.timeline).value_or(PageserverHistory()).latest_term;
+    seen = std::max(latest_start_at_safekeepers(cluster.config, claims.timeline), term / wire::kTermsPerStart);
+  }
   HELIUM_ASSIGN(const auth::Keyring keys, open_keys(cluster));
   HELIUM_ASSIGN(claims.number, keys.next_start(seen));
   HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(holder_of_endpoint(endpoint.name), claims));

@@ -9,6 +9,7 @@
 #include "control/endpoint_keys.h"
 #include "control/old_primaries.h"
 #include "control/routes.h"
+#include "storage_client/history_check.h"
 #include "storage_client/timelines.h"
 
 namespace helium::control {
@@ -32,6 +33,23 @@ Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
                                                   endpoint.name, to_string(endpoint.timeline), endpoint.name));
   }
   return endpoint.mode == EndpointMode::kStatic ? Status() : create_at_safekeepers(cluster, tenant->id, *timeline);
+}
+
+// Refuses to start an endpoint on state that was put back in time (docs/restored_state.md).
+Status check_state_is_current(const Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.mode == EndpointMode::kStatic) return {};
+  const fs::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
+  const TimelineId last_timeline = decode_endpoint(read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
+  if (const std::string why = describe_unregistered_timeline(cluster.config, {endpoint.tenant, last_timeline}); !why.empty()) {
+    return fail(ErrorCode::kExists,
+                fmt::format("endpoint '{0}' last ran on a timeline that replaced branch '{1}', and would now serve the older "
+                            "one: {2}. Afterwards, 'helium timeline restore {1} --from NAME' gives the branch its newest data",
+                            endpoint.name, endpoint.branch_name, why));
+  }
+  // Any other error is left to the agent, which waits for storage or reports it.
+  const Status checked =
+      check_one_history(cluster.config, endpoint.tenant, *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}));
+  return checked || checked.error().code == ErrorCode::kExists ? checked : Status();
 }
 
 // It is the one that 'helium start' starts: a branch has one writer.
@@ -151,6 +169,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         HELIUM_TRY(check_holders(endpoint, holders, when_served == WhenServed::kTakeOver));
         if (attempt == 1) say("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version, to_string(endpoint.timeline));
         HELIUM_TRY(prepare_timeline(cluster, endpoint));
+        HELIUM_TRY(check_state_is_current(cluster, endpoint));
         HELIUM_TRY(take_ports(cluster, endpoint));
         make_room_to_launch(cluster, endpoint);
         takes_over |= !holders.empty();

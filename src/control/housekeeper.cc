@@ -10,6 +10,7 @@
 #include "control/endpoint_start.h"
 #include "control/points_in_time.h"
 #include "control/routes.h"
+#include "control/stale_deletion.h"
 #include "storage_client/timelines.h"
 
 namespace helium::control {
@@ -50,7 +51,10 @@ Status Housekeeper::tick() {
 void Housekeeper::order_due(Cluster& cluster, Instant now) {
   const int64_t recovery_ms = int64_t{1000} * cluster.config.control.recovery_seconds;
   std::map<TenantId, std::vector<Chore>> due;
-  for (const TenantConfig& tenant : cluster.config.tenants) due[tenant.id] = due_chores(tenant, now, recovery_ms);
+  for (const TenantConfig& tenant : cluster.config.tenants) {
+    due[tenant.id] = due_chores(tenant, now, recovery_ms);
+    std::erase_if(due[tenant.id], [&](const Chore& each) { return was_used_after_deletion(cluster, tenant, each.timeline); });
+  }
   for (const auto& [id, chores] : due) {
     if (chores.empty()) continue;
     size_t open = open_operations(cluster, id).value_or(std::vector<Operation>()).size();

@@ -30,6 +30,10 @@ json describe(const TimelineEntry& entry) {
   info["disk_consistent_lsn"] = to_string(timeline.disk_consistent_lsn());
   info["remote_consistent_lsn"] = to_string(timeline.store()->uploaded_lsn());
   info["oldest_lsn"] = to_string(timeline.oldest_lsn());
+  info["known_commit_lsn"] = to_string(timeline.known_commit_lsn());
+  info["term_history"] = json::array();  // read after last_record_lsn, so that it covers that position
+  for (const TermSwitch& each : timeline.term_history())
+    info["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
   info["latest_term"] = timeline.fence().latest_term();
   info["wal_source"] = entry.receiver->source();
   info["ingest_error"] = timeline.ingest_error();
@@ -48,6 +52,8 @@ json describe(const Tenant& tenant) {
   if (const Status active = tenant.check_active(); !active) {
     info["state"] = tenant.is_broken() ? "Broken" : active.error().code == ErrorCode::kFenced ? "Stale" : "Attaching";
     info["reason"] = tenant.is_broken() ? tenant.why_broken() : active.error().message;
+    if (const std::string why = tenant.attach_error(); info["state"] == "Attaching" && !why.empty())
+      info["reason"] = active.error().message + " (" + why + ")";
   }
   return info;
 }

@@ -28,6 +28,7 @@ struct PageServiceServer::Connection {
   std::thread thread;
   std::atomic<bool> greeted{false};
   std::atomic<bool> ended{false};
+  mutable std::atomic<bool> has_same_history{false};  // for good, so that reads need not compare again
   bool is_counted = false;  // among its timeline's primaries
 
   std::mutex flight_mutex;
@@ -66,7 +67,14 @@ struct PageServiceServer::Connection {
   }
   // Its timeline was closed under it, to be rebuilt: the client comes back, to the new one.
   bool is_stale() const { return timeline->is_closed(); }
+  Status check_history() const {
+    if (hello.history.empty() || has_same_history.load(std::memory_order_relaxed)) return {};
+    HELIUM_ASSIGN(const bool is_final, timeline->check_primary_history(hello.history));
+    if (is_final) has_same_history.store(true, std::memory_order_relaxed);
+    return {};
+  }
   Status check_wanted() const {
+    HELIUM_TRY(check_history());
     if (is_superseded()) return fail(fenced());
     return is_stale() ? fail(stale()) : Status();
   }
@@ -266,6 +274,7 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
     return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: the latest one of timeline {} is {}", hello->term,
                                                  hello->timeline.timeline, known));
   }
+  HELIUM_TRY(connection->check_history());
   if (hello->primary) {
     connection->timeline->fence().add_primary(hello->term);
     connection->is_counted = true;
@@ -355,8 +364,13 @@ Result<Bytes> PageServiceServer::read(const Connection& connection, const Client
   if (const auto* info = std::get_if<wire::RelInfoRequest>(&message)) return answer_rel_info(timeline, *info, lsn_of(*info));
   if (const auto* rels = std::get_if<wire::ListRelsRequest>(&message)) return answer_list_rels(timeline, *rels, lsn_of(*rels));
   if (const auto* slru = std::get_if<wire::ListSlruRequest>(&message)) return answer_list_slru(timeline, *slru, lsn_of(*slru));
-  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message))
+  if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message)) {
+    if (connection.hello.primary) {
+      if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_first_attach_ended());
+      HELIUM_TRY(timeline.check_primary_start(bootstrap->lsn));
+    }
     return answer_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
+  }
   if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message)) return answer_bootstrap_files(timeline, *files);
   return fail(ErrorCode::kInvalid, "a greeting may be said only once");
 }

@@ -35,6 +35,10 @@ class Client {
     if (cluster.is_known()) send(wire::encode(wire::ClusterName{cluster}));
     send(wire::encode(wire::Hello{id, term, term > 0}));
   }
+  Client(uint16_t port, const wire::Hello& hello) : socket_(*tcp_connect({"127.0.0.1", port}, std::chrono::seconds(5))) {
+    set_recv_timeout(socket_, std::chrono::seconds(10));
+    send(wire::encode(hello));
+  }
   void send(const Bytes& frame) { EXPECT_TRUE(send_all(socket_, frame).has_value()); }
   bool gets_an_answer() {  // which stays unread
     char first;
@@ -309,6 +313,38 @@ TEST_F(PageService, ASupersededComputeIsToldAtOnceAndGetsNothingMore) {
   // A later term in the WAL stream fences as well.
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}, {5, at_}}).has_value());
   EXPECT_EQ(new_compute.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
+}
+
+TEST_F(PageService, APrimaryGetsNoBootstrapBeforeTheEndOfCommittedWal) {
+  const Lsn end = ingest(commit(1002));
+  Client primary(server_->port(), id_, 1), tool(server_->port(), id_, 0);  // the same term as the WAL after `at_`
+  for (Client* each : {&primary, &tool}) {
+    each->expect<wire::HelloAck>();
+    each->send(encode(wire::BootstrapRequest{1, at_, ""}));
+  }
+  const Error refusal = primary.expect<wire::ErrorReply>().error;
+  EXPECT_EQ(refusal.code, ErrorCode::kExists);
+  EXPECT_TRUE(refusal.message.contains("helium timeline restore BRANCH --lsn " + to_string(end))) << refusal.message;
+  EXPECT_EQ(tool.expect<wire::BootstrapReply>().lsn, at_);
+
+  primary.send(encode(wire::BootstrapRequest{2, end, ""}));
+  EXPECT_EQ(primary.expect<wire::BootstrapReply>().lsn, end);
+  timeline_->note_committed(end + 8);
+  primary.send(encode(wire::BootstrapRequest{3, end, ""}));
+  EXPECT_EQ(primary.expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
+}
+
+TEST_F(PageService, APrimaryGetsNoPagesOnceWalOfAnotherHistoryIsIngested) {
+  const wire::Hello hello{id_, 2, true, wire::kPageServiceVersion, {{1, kStart}, {2, at_}}};
+  Client primary(server_->port(), hello);
+  primary.expect<wire::HelloAck>();
+  primary.send(encode(pages(1, Lsn::max(), at_, {0})));
+  EXPECT_EQ(primary.expect<wire::GetPagesReply>().pages.size(), 1u);
+
+  ingest(full_page(kRel, 0, 9));  // of term 1
+  primary.send(encode(pages(2, Lsn::max(), at_, {0})));
+  EXPECT_EQ(primary.expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
+  EXPECT_EQ(Client(server_->port(), hello).expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
 }
 
 TEST_F(PageService, AnAbsurdTermIsRefusedAndEndsNobody) {

@@ -5,11 +5,13 @@
 #include "base/log.h"
 #include "layer/unfinished_folder.h"
 #include "pageserver/format.h"
+#include "pageserver/offloaded_wal.h"
 
 namespace helium::pageserver {
 namespace {
 
 constexpr std::string_view kTenantMarker = "helium tenant 1\n";
+constexpr std::chrono::seconds kFirstAttachTimeout{10};
 
 layer::StoreOptions store_options_of(const TenantsOptions& options, const TenantId& tenant) {
   layer::StoreOptions store = options.store;
@@ -86,6 +88,8 @@ TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::
   } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options_.timeline)) {
     entry.timeline = std::move(*timeline);
     entry.receiver = std::make_shared<WalReceiver>(entry.timeline);
+    if (const auto end = offloaded_wal_ends_.find(member.id); end != offloaded_wal_ends_.end())
+      entry.timeline->note_committed(end->second);
   } else {
     entry.broken = timeline.error().message;
   }
@@ -134,6 +138,10 @@ Status Tenant::catch_up() {
     active = stores_.attach(take_);
     loaded_at_ = options_.store.clock();
     follow_stores();
+    if (active) note_offloaded_wal();
+    first_attach_ended_ = true;
+    const std::lock_guard lock(mutex_);
+    attach_error_ = active ? "" : active.error().message;
     HELIUM_TRY(active);
   }
   HELIUM_TRY(finish_deletions());
@@ -141,6 +149,24 @@ Status Tenant::catch_up() {
   if (stores_.check_no_promotion()) return configured;
   const Status promoted = stores_.finish_promotions([this] { follow_stores(); });
   return configured ? promoted : configured;
+}
+
+Status Tenant::check_first_attach_ended() const {
+  if (!stores_.remote() || first_attach_ended_ || Clock::now() - constructed_at_ > kFirstAttachTimeout) return {};
+  return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
+}
+
+std::string Tenant::attach_error() const {
+  const std::lock_guard lock(mutex_);
+  return attach_error_;
+}
+
+void Tenant::note_offloaded_wal() {
+  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_);
+  if (!ends) return log::info("cannot list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
+  offloaded_wal_ends_ = std::move(*ends);
+  for (const auto& [id, end_lsn] : offloaded_wal_ends_)
+    if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
 }
 
 Status Tenant::load_config() {

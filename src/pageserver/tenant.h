@@ -81,6 +81,10 @@ class Tenant {
   Status check_active() const;
   // Attaches it, reads its settings, ends deletions and promotions: as far as these are still to do.
   Status catch_up();
+  // Returns kUnavailable while the first attach is still running, because the object store may be newer than the local
+  // disk. A primary does not start before then. An object store that fails or hangs delays it by a few seconds at most.
+  Status check_first_attach_ended() const;
+  std::string attach_error() const;  // why the last attach failed; empty if it did not
   // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
   // else has is only closed.
   Status give_up(std::string_view successor);
@@ -130,6 +134,7 @@ class Tenant {
   TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
+  void note_offloaded_wal();  // with tree_mutex_ for itself
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void follow_stores();  // with tree_mutex_ for itself
@@ -148,15 +153,19 @@ class Tenant {
   std::atomic<layer::UnixSeconds> lost_at_{0};
   std::string broken_;  // constant after construction
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
+  std::atomic<bool> first_attach_ended_{false};
+  const Clock::time_point constructed_at_ = Clock::now();
 
   std::mutex imports_mutex_;  // before tree_mutex_, and held while waiting to have that alone: no import slips in
   std::set<ImageProgress*> imports_;
   std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
   layer::TenantStore stores_;
   WalExpiry wal_expiry_;
+  std::map<TimelineId, Lsn> offloaded_wal_ends_;  // as of the attach; guarded like stores_
 
   mutable std::mutex mutex_;  // guards what follows; never held for long
   std::map<TimelineId, TimelineEntry> timelines_;
+  std::string attach_error_;
   Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
 };
 

@@ -8,6 +8,7 @@
 #include "pageserver/format.h"
 #include "pageserver/metrics.h"
 #include "pg/wal_position.h"
+#include "wire/primary_history.h"
 
 namespace helium::pageserver {
 
@@ -28,6 +29,7 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
   timeline->store_->set_interpreter(&timeline->interpreter_);  // close() and the destructor stop the store first
   // Also with a state: a rebuild may drop that, and an ancestor that stands before the branch point comes by only once.
   if (timeline->ancestor_) timeline->ancestor_->want_position(timeline->store_->ancestor_lsn());
+  if (timeline->ancestor_) timeline->ancestor_->note_committed(timeline->store_->ancestor_lsn());
   return timeline;
 }
 
@@ -367,13 +369,14 @@ Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_l
   if (fit == HistoryFit::kDisagrees)
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                  to_string(history), to_string(history_), have));
+  std::lock_guard progress_lock(progress_mutex_);
   history_ = history;
   if (!history_.empty()) fence_.saw_in_history(history_.back().term);
   return true;
 }
 
 TermHistory Timeline::term_history() const {
-  std::lock_guard lock(ingest_mutex_);
+  std::lock_guard lock(progress_mutex_);
   return history_;
 }
 
@@ -382,6 +385,38 @@ Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
   if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                to_string(history), to_string(history_), upto));
+}
+
+void Timeline::note_committed(Lsn lsn) {
+  std::lock_guard lock(progress_mutex_);
+  noted_commit_lsn_ = std::max(noted_commit_lsn_, lsn);
+}
+
+Lsn Timeline::known_commit_lsn() const {
+  std::lock_guard lock(progress_mutex_);
+  return std::max(noted_commit_lsn_, last_record_lsn());
+}
+
+Error Timeline::history_conflict(const std::string& what) const {
+  return {ErrorCode::kExists,
+          fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}. Put their newest directories "
+                      "back, or stop the branch's endpoints and continue from what the pageserver has with 'helium "
+                      "timeline restore BRANCH --lsn {}'. 'helium doctor' says what that would leave out",
+                      id_.timeline, what, last_record_lsn())};
+}
+
+Status Timeline::check_primary_start(Lsn start_lsn) const {
+  const Lsn committed = known_commit_lsn();
+  if (committed <= start_lsn) return {};
+  return fail(history_conflict(fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
+}
+
+Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
+  std::lock_guard lock(progress_mutex_);
+  const wire::PrimaryFit fit = wire::fit_primary(history_, last_record_lsn(), elected);
+  if (fit != wire::PrimaryFit::kConflicts) return fit == wire::PrimaryFit::kSame;
+  return fail(history_conflict(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
+                                           elected.back().term, elected.back().lsn, last_record_lsn())));
 }
 
 void Timeline::set_ingest_error(std::string why) {

@@ -125,6 +125,17 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // For readers of stored WAL: is what they read before `upto` what was ingested? Errors: kCorrupt. Any thread.
   Status check_history(const TermHistory& history, Lsn upto) const;
   TermHistory term_history() const;  // as announced last. Any thread
+
+  // Records that the timeline's WAL was committed up to `lsn`, which the pageserver may not have ingested. Any thread.
+  void note_committed(Lsn lsn);
+  // The highest position that is known to be committed: by ingest, a branch point, or WAL in the object store.
+  Lsn known_commit_lsn() const;
+  // Checks that a primary that was elected at `start_lsn` lacks no committed WAL. Errors: kExists, with the way out.
+  Status check_primary_start(Lsn start_lsn) const;
+  // Checks that all ingested WAL is part of the log of a primary with the history `elected` (wire/primary_history.h).
+  // Returns true if the answer is final. Errors: kExists, with the way out. Any thread; never waits for ingest.
+  Result<bool> check_primary_history(const TermHistory& elected) const;
+
   void set_ingest_error(std::string why);  // empty: it goes well again
   std::string ingest_error() const;
 
@@ -164,6 +175,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store, std::shared_ptr<Timeline> ancestor,
            TimelineMetadata metadata, TimelineOptions options);
 
+  Error history_conflict(const std::string& what) const;
   Lsn normalized(Lsn lsn) const;
   Result<bool> is_last_inherited_commit(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
@@ -196,7 +208,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   mutable std::mutex ingest_mutex_;  // guards the three below; held while WAL is applied, never while waiting for the disk
   std::unique_ptr<Ingest> ingest_;
-  TermHistory history_;      // as announced, maybe longer than what we have
+  TermHistory history_;      // as announced, maybe longer than what we have; changed under progress_mutex_, too
   Clock::time_point last_freeze_ = Clock::now();
 
   mutable std::atomic<int> data_checksums_{-1};  // not looked up yet
@@ -205,6 +217,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   std::optional<StartPoint> newest_;   // at last_record_lsn
   RecentRecords recent_;
   std::multiset<Lsn> wanted_;
+  Lsn noted_commit_lsn_;
   std::string ingest_error_;
 };
 

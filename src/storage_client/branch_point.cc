@@ -7,6 +7,7 @@
 #include "base/timestamp.h"
 #include "cluster/notice.h"
 #include "pg/wal_position.h"
+#include "storage_client/history_check.h"
 #include "storage_client/now.h"
 #include "storage_client/pageserver_call.h"
 
@@ -73,6 +74,9 @@ Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, co
 
 Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
+  // Safekeepers that were put back in time do not matter here, as long as the pageserver has all committed WAL.
+  HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
+  if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn)) HELIUM_TRY(check_one_history(config, tenant, timeline));
   return wait_for_ingest(config, {tenant, timeline.id}, now);
 }
 
@@ -83,7 +87,7 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
     return BranchPoint{ancestor.id, lsn, false, {}};
   }
   if (moment.lsn.empty()) {
-    HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
+    HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     // What it has of this branch, but not yet of the branch's own ancestors, it cannot branch from: soon after its start.
     HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, ancestor.id}));
     if (now > std::max(seen.start_lsn, seen.readable_lsn) && now <= seen.last_record_lsn)
@@ -95,7 +99,7 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
   const TenantTimelineId id{tenant, ancestor.id};
   HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, id));
   if (lsn > seen.last_record_lsn) {
-    HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, ancestor));
+    HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     if (lsn > now) {
       return fail(ErrorCode::kInvalid,
                   fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one",

@@ -118,6 +118,15 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
   message.timeline.timeline.bytes = in.array<16>();
   message.term = in.u64();
   message.primary = in.flag();
+  if (message.version >= 4 && in.remaining() > 0) {
+    message.history.resize(in.count(8 + 8));
+    for (TermSwitch& entry : message.history) {
+      entry.term = in.u64();
+      entry.lsn = in.lsn();
+    }
+    in.refuse_unless(message.primary && !message.history.empty() && message.history.size() <= kMaxHelloTerms &&
+                     is_valid_history(message.history) && message.history.back().term == message.term);
+  }
   if (!in.complete()) return malformed("Hello");
   return message;
 }
@@ -369,6 +378,14 @@ Bytes encode(const Hello& message) {
   out.raw(message.timeline.timeline.bytes.data(), 16);
   out.u64(message.term);
   out.u8(message.primary);
+  if (message.version >= 4 && !message.history.empty()) {
+    CHECK(message.history.size() <= kMaxHelloTerms);
+    out.u32(static_cast<uint32_t>(message.history.size()));
+    for (const TermSwitch& entry : message.history) {
+      out.u64(entry.term);
+      out.lsn(entry.lsn);
+    }
+  }
   return out.finish();
 }
 

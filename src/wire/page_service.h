@@ -33,16 +33,18 @@
 #include "base/result.h"
 #include "pg/control_file.h"
 #include "pg/rel.h"
+#include "wire/term_history.h"
 
 namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
-inline constexpr uint16_t kPageServiceVersion = 3;     // ours; a client says its own
+inline constexpr uint16_t kPageServiceVersion = 4;     // ours; a client says its own
 inline constexpr uint16_t kPageServiceVersionMin = 1;  // of clients that a server still answers
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
 inline constexpr size_t kReplyPartLength = 4 * 1024 * 1024;
 inline constexpr size_t kMaxReplyLength = size_t{2} * 1024 * 1024 * 1024 - 1;  // of one reply, in however many parts
+inline constexpr size_t kMaxHelloTerms = 64;
 inline constexpr uint32_t kMaxCursorLength = 64;
 inline constexpr uint32_t kMaxPagesPerRequest = 128;
 inline constexpr uint32_t kPageSize = 8192;
@@ -92,6 +94,9 @@ struct Hello {
   uint64_t term = 0;     // the asker's own term; 0 for tools, which are never fenced
   bool primary = false;  // a compute that writes; false for tools and replicas
   uint16_t version = kPageServiceVersion;
+  // From version 4 on: the last entries, at most kMaxHelloTerms, of the term history with which a primary was elected.
+  // The pageserver answers kExists, now or to any later request, if it holds WAL of another history. Not sent if empty.
+  TermHistory history{};
   friend bool operator==(const Hello&, const Hello&) = default;
 };
 

@@ -257,6 +257,21 @@ TEST(PageService, ProgressTravelsAsInVersion3) {
     EXPECT_FALSE(decode_server_message(header_of(reply).type, payload_of(reply).first(size)));
 }
 
+TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
+  std::ifstream file(source_path("tests/compat/page_service_hello_v4.bin"), std::ios::binary);
+  const std::string golden{std::istreambuf_iterator<char>(file), {}};
+  Hello hello{{}, 7, true, 4, {{3, Lsn(0x16B3740)}, {7, Lsn(0x16B5A50)}}};
+  hello.timeline.tenant.bytes.fill(0x11);
+  hello.timeline.timeline.bytes.fill(0x22);
+  const auto decode = [](const Bytes& frame) { return decode_client_message(header_of(frame).type, payload_of(frame)); };
+  EXPECT_EQ(as_text(encode(hello)), golden);
+  EXPECT_EQ(std::get<Hello>(decode(encode(hello)).value()), hello);
+  hello.term = 8;
+  EXPECT_FALSE(decode(encode(hello))) << "the history must end in the primary's term";
+  hello.version = 3;
+  EXPECT_TRUE(std::get<Hello>(decode(encode(hello)).value()).history.empty());
+}
+
 TEST(PageService, ALaterProtocolVersionIsNamed) {
   Bytes frame = encode(Hello{});
   frame[kFrameHeaderSize + 4] = std::byte{kPageServiceVersion + 1};

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "wire/primary_history.h"
 #include "wire/quorum.h"
 
 namespace helium {
@@ -139,6 +140,24 @@ TEST(TermHistory, WhatNothingProvesIsNotClaimed) {
 TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
   EXPECT_EQ(cut_history(from_term(4), Lsn(250)), (TermHistory{{4, Lsn(300)}})) << "it says from where on it tells";
   EXPECT_EQ(log_term_at(from_term(4), Lsn(250)), 0u);
+}
+
+TEST(PrimaryHistory, APageserverConflictsIfItHoldsWalOutsideThePrimarysLog) {
+  using wire::PrimaryFit;
+  const TermHistory elected{{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(300)}};
+  const auto fit = [&](const TermHistory& ours, uint64_t have) { return wire::fit_primary(ours, Lsn(have), elected); };
+  EXPECT_EQ(fit({}, 100), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryFit::kNotYet) << "term 3 committed nothing";
+  EXPECT_EQ(fit(elected, 300), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit(elected, 301), PrimaryFit::kSame);
+  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryFit::kSame) << "it was replaced, which the fence handles";
+  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryFit::kNotYet) << "likewise";
+
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryFit::kConflicts) << "an earlier term went on";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryFit::kConflicts);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryFit::kConflicts) << "a term was used twice";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryFit::kConflicts) << "other WAL of the same length";
 }
 
 TEST(Quorum, TheHighestPositionThatSoManyHaveReached) {

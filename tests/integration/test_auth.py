@@ -127,15 +127,16 @@ def test_a_token_ends_with_the_next_start_though_the_counter_is_lost(shared, mai
     main.restart("immediate")
     main.sql("CREATE TABLE of_the_successor ()")
     later = wait_for_all_members(shared)
-    assert later == term + TERMS_PER_START
+    assert later // TERMS_PER_START == term // TERMS_PER_START + 1
     assert b"of_the_successor" not in stream.rest()
     assert opened_by(shared, token) == {"push"}  # where it learns that it is over
-    assert not Push(shared, token).vote(later - 1)
+    last_of_its_start = later - later % TERMS_PER_START - 1
+    assert not Push(shared, token).vote(last_of_its_start)
     for forge in (Push.vote, Push.elected, Push.append):
         with pytest.raises(Refused, match="not one of this token's start"):
             forge(Push(shared, token), later)
     with pytest.raises(Refused, match="superseded"):
-        PageService(shared, token, later - 1)
+        PageService(shared, token, last_of_its_start)
 
 
 def test_huge_terms_harm_nobody(shared, main):

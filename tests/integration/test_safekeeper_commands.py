@@ -41,14 +41,15 @@ def test_list_and_status(cluster):
                 and all(0 <= peer["heard_ms_ago"] < 30000 for peer in peers.values()))
     wait_until(told, 20, "safekeeper 2 knowing its own and its peers' positions")
     (timeline,) = json.loads(cluster.helium("safekeeper", "status", "2", "--json"))["timelines"]
-    assert timeline["term"] == timeline["log_term"] == 1 << 24 and timeline["generation"] >= 1
+    term = endpoint.status()["term"]
+    assert timeline["term"] == timeline["log_term"] == term and term >> 24 == 1 and timeline["generation"] >= 1
     assert timeline == {**http("GET", cluster.safekeeper_http + 1, cluster.timeline_path()),
                         "peers": timeline["peers"], "readers": timeline["readers"]} or endpoint.lsn() != lsn
 
     wait_until(lambda: cluster.safekeeper(1)["peers"], 20, "safekeeper 1 having heard of a peer")
     text = cluster.helium("safekeeper", "status", "1")
     assert f"safekeeper 1 is running, pid: {cluster.pid('sk1')}" in text
-    assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+{1 << 24}\s+{1 << 24}\s", text), text
+    assert re.search(rf"{cluster.main_id}\s+main\s+active\s+1\s+{term}\s+{term}\s", text), text
     for heading in ("PEER", "HEARD", "LOG TERM", "BACKUP LSN"):
         assert heading in text
     wait_until(lambda: any(" feed " in cluster.helium("safekeeper", "status", str(n)) for n in (1, 2, 3)), 20,
@@ -149,7 +150,7 @@ def test_metrics_show_latencies_and_positions(cluster):
     labels = f'{{tenant_id="{cluster.tenant_id}",timeline_id="{cluster.main_id}"}}'
     values = dict(re.findall(rf"^(safekeeper_\w+){re.escape(labels)} (\S+)$", text, re.M))
     assert 0 < float(values["safekeeper_commit_lsn"]) <= float(values["safekeeper_flush_lsn"])
-    assert float(values["safekeeper_term"]) == 1 << 24
+    assert int(float(values["safekeeper_term"])) >> 24 == 1
     assert re.search(r"^safekeeper_timelines_not_shown 0$", text, re.M)
     if shutil.which("promtool"):
         result = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True)
