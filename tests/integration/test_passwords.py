@@ -85,9 +85,10 @@ def test_a_restore_keeps_a_change_that_the_api_has_not_seen(api, main):
 def test_a_reset_takes_the_password_that_sql_gave_the_parent_later(api, main):
     parent = main.child()
     child = parent.child()
+    own = api("POST", f"{child.path}/roles/{OWNER}/reset_password")["role"]["password"]
     parent.sql(f"ALTER ROLE {OWNER} PASSWORD 'fresh'")
     api("POST", f"{child.path}/restore", {"source_branch_id": parent.id})
-    assert working(child, parent.password, "fresh") == ["fresh"]
+    assert working(child, parent.password, own, "fresh") == ["fresh"]
 
 
 def test_a_retried_operation_does_not_undo_what_sql_did_in_between(api, main):
