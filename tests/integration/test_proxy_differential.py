@@ -198,7 +198,9 @@ def end_transactions(branch, sessions):
     pids = branch.sql("SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE state LIKE 'idle in transaction%')")
     for session in sessions:
         if struct.unpack("!I", session.key[:4])[0] in pids:
-            session.send(query("ROLLBACK")).until(b"Z")
+            session.send(query("ROLLBACK"))
+            while session.receive()[0] != b"Z":  # in that state ROLLBACK fails, which ends the transaction as well
+                pass
 
 
 def check_cancel(branch):
