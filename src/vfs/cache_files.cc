@@ -102,6 +102,7 @@ void CacheFiles::finish_database(const EntryKey& database) {
   const std::lock_guard lock(known_mutex_);
   const EntryRef entry = arena_.find(database);
   if (!entry) return;
+  kept_.drop_rest_of_database(database.spcnode, database.dbnode);
   arena_.entry(entry.index).flags.fetch_or(kFlagResolved);
   const uint32_t used = arena_.header().entries_used.load();
   for (uint32_t index = 1; index < used; ++index) {

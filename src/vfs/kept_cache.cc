@@ -78,10 +78,27 @@ Status KeptCache::hand_over(const RelationId& id, const std::function<Status(con
   if (!index || is_gone_[*index]) return {};
   HELIUM_ASSIGN(const KeptRelation kept, relation(*index));
   HELIUM_TRY(take(kept));
-  is_gone_[*index] = true;
-  if (*index == hand_) under_hand_.reset();
-  if (kept.is_unlogged()) unlogged_slots_ -= kept.slots();
+  mark_gone(*index, kept);
   return {};
+}
+
+void KeptCache::mark_gone(uint32_t index, const KeptRelation& kept) {
+  is_gone_[index] = true;
+  if (index == hand_) under_hand_.reset();
+  if (kept.is_unlogged()) unlogged_slots_ -= kept.slots();
+}
+
+void KeptCache::drop_rest_of_database(uint32_t spcnode, uint32_t dbnode) {
+  const std::lock_guard lock(mutex_);
+  for (uint32_t index = 0; index < is_gone_.size(); ++index) {
+    if (is_gone_[index]) continue;
+    const Result<KeptRelation> kept = relation(index);
+    if (!kept || kept->id < RelationId{dbnode, spcnode, 0}) continue;
+    if (kept->id.dbnode != dbnode || kept->id.spcnode != spcnode) break;  // the manifest is sorted
+    for (const KeptRun& run : kept->runs)
+      for (uint32_t i = 0; i < run.count; ++i) slots_.give(run.slot + i);
+    mark_gone(index, *kept);
+  }
 }
 
 uint32_t KeptCache::give_up(uint32_t slots) {

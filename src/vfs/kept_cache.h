@@ -50,6 +50,9 @@ class KeptCache {
 
   // Offers the relation, if it is here. Once `take` has succeeded, its slots are the taker's, who must not ask for room meanwhile.
   Status hand_over(const RelationId& id, const std::function<Status(const KeptRelation&)>& take);
+  // Frees the slots of all relations of a database that have not been handed over. Call it when every relation that
+  // exists there has been: the others were dropped, and nobody will ask for them.
+  void drop_rest_of_database(uint32_t spcnode, uint32_t dbnode);
   // Frees up to so many slots of logged relations, and says how many.
   uint32_t give_up(uint32_t slots);
   uint32_t unlogged_slots() const { return unlogged_slots_.load(); }
@@ -57,6 +60,7 @@ class KeptCache {
 
  private:
   Result<KeptRelation> relation(uint32_t index) const;  // under mutex_
+  void mark_gone(uint32_t index, const KeptRelation& kept);  // under mutex_
 
   const BlockSlots slots_;
   std::atomic<uint32_t> unlogged_slots_ = 0;

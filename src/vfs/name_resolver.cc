@@ -83,13 +83,28 @@ void NameResolver::make_relation_known(const Arena::Named& relation, const ForkS
   const auto go_on = then<PagesByBlock>([this, relation, sizes, init, done](PagesByBlock pages) {
     Bytes fork;
     for (auto& [blkno, page] : pages) {
-      if (page) fork.insert(fork.end(), page->begin(), page->end());
-      // One that has become known meanwhile may have been dropped, too.
-      else if (!is_known(relation.key)) return done(fail(std::move(page).error().context("init fork " + pg::to_string(init))));
+      if (page) {
+        fork.insert(fork.end(), page->begin(), page->end());
+      } else if (!is_known(relation.key)) {  // one that has become known meanwhile may have been dropped, too
+        return accept_if_dropped(relation, std::move(page).error().context("init fork " + pg::to_string(init)), done);
+      }
     }
     done(files_.make_relation_known(relation, sizes, fork));
   });
   collect_pages(*source_, init, blknos, Lsn(), Priority::kAwaited, go_on);
+}
+
+// PostgreSQL commits the drop of a relation before it touches the files, so storage may have dropped the init fork
+// since it reported the sizes. If storage confirms that, the relation becomes known as one without files.
+void NameResolver::accept_if_dropped(const Arena::Named& relation, const Error& error, const Done& done) {
+  if (error.code != ErrorCode::kNotFound) return done(fail(error));
+  ++rel_infos_;
+  source_->ask_rel_info(relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
+                        then<Result<ForkSizes>>([this, relation, error, done](const Result<ForkSizes>& sizes) {
+                          if (!sizes) done(fail(sizes.error()));
+                          else if (*sizes != ForkSizes{}) done(fail(error));
+                          else done(files_.make_relation_known(relation, {}, {}));
+                        }));
 }
 
 // --- databases ---

@@ -44,6 +44,7 @@ class NameResolver {
   void resolve(const Arena::Named& relation, const Done& done);
   std::optional<ForkSizes> learnt_sizes(const EntryKey& relation);
   void make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, const Done& done);
+  void accept_if_dropped(const Arena::Named& relation, const Error& error, const Done& done);
 
   void list(const EntryKey& database, const Done& done);
   void learn_database(const EntryKey& relation);  // once it is worth it
