@@ -1,13 +1,13 @@
 // A folder as a source. It is listed before and after the copy: a server in another container has no process that we could see.
 
 #include <fcntl.h>
-#include <signal.h>
 #include <sys/stat.h>
 
 #include "io/durable_file.h"
 #include "pg/data_folder.h"
 #include "transfer/progress.h"
 #include "transfer/sources.h"
+#include "vfs/process_identity.h"
 
 namespace helium::transfer {
 namespace {
@@ -64,7 +64,7 @@ Status check_no_server(const fs::path& folder) {
   const std::string lock = read_text_file(folder / "postmaster.pid").value_or("");
   const size_t from = lock.starts_with('-') ? 1 : 0;  // in single-user mode
   const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
-  if (pid <= 0 || (::kill(pid, 0) != 0 && errno == ESRCH)) return {};
+  if (pid <= 0 || vfs::has_ended({static_cast<uint32_t>(pid), 0})) return {};
   return fail(ErrorCode::kInvalid, fmt::format("a server runs in '{}' (process {}, says postmaster.pid): stop it, or use --from-server",
                                                folder.string(), pid));
 }

@@ -5,6 +5,7 @@ add_library(helium_vfs SHARED preload/read_only.cc
   preload/real.cc preload/process.cc preload/place.cc preload/blocks.cc preload/files.cc preload/wal.cc
   preload/auxiliary.cc preload/system_settings.cc preload/room.cc preload/fd_place.cc preload/hooks.cc preload/other_ways.cc
   preload/block_writes.cc preload/errand.cc preload/shutdown.cc block_slots.cc futex.cc
+  preload/base_backup.cc preload/cancellation.cc process_identity.cc
   preload/outbox.cc preload/statistics.cc preload/old_wal.cc preload/launcher.cc preload/shared_memory.cc
   preload/new_files.cc preload/new_sequences.cc
   arena.cc path_map.cc tablespace_files.cc wal_reserve.cc ../base/sha256.cc ../pg/auxiliary_file.cc ../pg/system_settings.cc)

@@ -29,37 +29,45 @@ uint32_t hash(const EntryKey& key) {
 // The right to hand out and take back entries and units. Held for less than a microsecond, with signals held: a handler may
 // open files, and may leave for ever. Each step under it leaves the lists whole, so that whoever finds that the owner was
 // killed goes on: what that one had in hand stays unused.
+//
+// The mutex is robust: the kernel marks it when its owner dies, before that process becomes a zombie. So no waiter
+// depends on the owner being reaped, or has to judge a pid. Waiters poll, so a killed waiter cannot lose a wakeup.
 class ArenaLock {
  public:
-  explicit ArenaLock(std::atomic<uint32_t>& owner) : owner_(owner) {
+  explicit ArenaLock(pthread_mutex_t& mutex) : mutex_(mutex) {
     sigset_t all;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before_);
     const int saved = errno;
-    const auto me = static_cast<uint32_t>(getpid());
     for (int round = 0;; ++round) {
-      uint32_t other = 0;
-      if (owner_.compare_exchange_strong(other, me)) break;
-      if (round < kYields) {
-        sched_yield();
-        continue;
-      }
-      if (kill(static_cast<pid_t>(other), 0) != 0 && errno == ESRCH && owner_.compare_exchange_strong(other, me)) break;
+      const int result = pthread_mutex_trylock(&mutex_);
+      if (result == EOWNERDEAD) pthread_mutex_consistent(&mutex_);
+      if (result == 0 || result == EOWNERDEAD) break;
       const timespec nap{0, 50'000};
-      nanosleep(&nap, nullptr);
+      if (round < kYields) sched_yield();
+      else nanosleep(&nap, nullptr);
     }
     errno = saved;
   }
   ~ArenaLock() {
-    owner_.store(0);
+    pthread_mutex_unlock(&mutex_);
     pthread_sigmask(SIG_SETMASK, &before_, nullptr);
   }
   ArenaLock(const ArenaLock&) = delete;
   ArenaLock& operator=(const ArenaLock&) = delete;
 
+  static void initialize(pthread_mutex_t& mutex) {
+    pthread_mutexattr_t attributes;
+    pthread_mutexattr_init(&attributes);
+    pthread_mutexattr_setpshared(&attributes, PTHREAD_PROCESS_SHARED);
+    pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
+    pthread_mutex_init(&mutex, &attributes);
+    pthread_mutexattr_destroy(&attributes);
+  }
+
  private:
   static constexpr int kYields = 16;
-  std::atomic<uint32_t>& owner_;
+  pthread_mutex_t& mutex_;
   sigset_t before_;
 };
 
@@ -88,6 +96,7 @@ void Arena::format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wa
   header.block_slots_offset = header.sample_offset + align_up(sizeof(Sample), 4096);
   header.block_slot_count = block_slots;
   header.wal_segment_bytes = wal_segment_bytes;
+  ArenaLock::initialize(header.lock);
   header.entries_used.store(1);
   header.units_used.store(1);
   header.version = kArenaVersion;

@@ -26,6 +26,8 @@
 
 #pragma once
 
+#include <pthread.h>
+
 #include <atomic>
 #include <compare>
 #include <cstddef>
@@ -37,6 +39,7 @@
 #include "vfs/block_state.h"
 #include "vfs/outbox_words.h"
 #include "vfs/path_map.h"
+#include "vfs/process_identity.h"
 
 namespace helium::vfs {
 
@@ -58,6 +61,7 @@ enum class MailKind : uint32_t {
   kList = 3,     // entry: a database; make all of its relations known
   kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
   kTemporary = 5,  // let a temporary file grow by `blkno` blocks (temporary_files.h); EAGAIN: soon
+  kFetchForBackup = 6,  // like kFetch, but a block that storage does not have gives ENOENT and is not logged
   kWalToRead = 8,     // segment `blkno` of WAL: wal_request.h
   kWalToArchive = 9,
   kSlot = 16,    // free a slot for the Need `blkno`; EAGAIN: soon
@@ -80,6 +84,15 @@ struct alignas(64) ProcessSlot {
   std::atomic<uint32_t> blkno;
   std::atomic<uint32_t> life;  // of the entry
   std::atomic<uint64_t> hits, misses;  // blocks read by all who ever had the slot; only its owner writes
+  std::atomic<uint64_t> start_ticks;   // of the owner (process_identity.h); 0 while the owner changes
+
+  ProcessIdentity owner() const { return {pid.load(), start_ticks.load()}; }
+  // Frees the slot if `owner_pid` still has it.
+  void release(uint32_t owner_pid) {
+    if (pid.load() != owner_pid) return;
+    start_ticks.store(0);
+    pid.compare_exchange_strong(owner_pid, 0);
+  }
 };
 static_assert(sizeof(ProcessSlot) == 64);
 
@@ -187,6 +200,7 @@ struct ArenaHeader {
   uint32_t expect_parent;
   uint32_t block_slot_count;  // capacity
   uint64_t sample_offset, block_slots_offset;
+  uint64_t agent_start_ticks;  // see process_identity.h
 
   alignas(64) std::atomic<uint32_t> fence;  // not zero: end yourself
   std::atomic<uint32_t> interception;       // not zero: a postgres saw that its calls come to us
@@ -214,7 +228,6 @@ struct ArenaHeader {
 
   alignas(64) std::atomic<uint32_t> entries_used;  // ever, from the front
   std::atomic<uint32_t> units_used;
-  std::atomic<uint32_t> lock;              // pid of who hands out or takes back what follows; 0 free
   std::atomic<uint32_t> removals;          // entries that left their chains: who searched one meanwhile searches again
   std::atomic<uint32_t> free_entry, free_chunk, free_directory;  // the first ones
   std::atomic<uint32_t> entries_free, units_free;                // how many
@@ -235,6 +248,9 @@ struct ArenaHeader {
   alignas(64) OutboxWords outbox;
 
   alignas(64) std::atomic<int64_t> temporary_credit;  // bytes that may be written to temporary files without asking
+
+  // Held while entries and units are allocated or freed. The mutex is robust and shared between processes.
+  alignas(64) pthread_mutex_t lock;
 };
 inline constexpr uint64_t kHeaderBytes = 4096;
 static_assert(sizeof(ArenaHeader) <= kHeaderBytes);
@@ -255,7 +271,8 @@ constexpr uint32_t arena_fingerprint() {
       offsetof(ProcessSlot, mail), offsetof(ProcessSlot, entry), offsetof(ProcessSlot, blkno), offsetof(ProcessSlot, life), offsetof(Entry, next),
       offsetof(Entry, lock), offsetof(Entry, life), offsetof(Entry, shape), offsetof(Entry, limit),
       offsetof(Entry, first_chunk), offsetof(Entry, directory), offsetof(Entry, size), sizeof(Sample),
-      sizeof(BlockSlots::Head), offsetof(ArenaHeader, epoch), offsetof(ArenaHeader, sample_offset)};
+      sizeof(BlockSlots::Head), offsetof(ArenaHeader, epoch), offsetof(ArenaHeader, sample_offset),
+      offsetof(ArenaHeader, agent_start_ticks), offsetof(ProcessSlot, start_ticks)};
   uint32_t hash = 2166136261u;
   for (const size_t fact : facts) hash = (hash ^ static_cast<uint32_t>(fact)) * 16777619u;
   return hash;

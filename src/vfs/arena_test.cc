@@ -183,11 +183,13 @@ TEST_F(ArenaTest, NamesThatStayAreFoundWhileOthersComeAndGo) {
 // Killed while it had the arena's lock.
 TEST_F(ArenaTest, TheLockOfADeadProcessIsTakenOver) {
   const pid_t child = fork();
-  if (child == 0) _exit(0);
-  waitpid(child, nullptr, 0);
-  arena_.header().lock.store(static_cast<uint32_t>(child));
+  if (child == 0) _exit(pthread_mutex_lock(&arena_.header().lock));
+  siginfo_t info{};
+  ASSERT_EQ(waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | WNOWAIT), 0);  // it stays a zombie
   EXPECT_TRUE(arena_.find_or_add(file(1)));
-  EXPECT_EQ(arena_.header().lock.load(), 0u);
+  ASSERT_EQ(pthread_mutex_trylock(&arena_.header().lock), 0);
+  pthread_mutex_unlock(&arena_.header().lock);
+  waitpid(child, nullptr, 0);
 }
 
 // The table of docs/formats/compute_shared_memory.md.
@@ -198,8 +200,10 @@ static_assert(offsetof(ArenaHeader, doorbell) == 192 && offsetof(ArenaHeader, wa
 static_assert(offsetof(ArenaHeader, wal_insert_upto) == 280 && offsetof(ArenaHeader, wal_page_lsn) == 296);
 static_assert(offsetof(ArenaHeader, flushed_seq) == 320 && offsetof(ArenaHeader, wal_syncs) == 344);
 static_assert(offsetof(ArenaHeader, unclear_seq) == 352 && offsetof(ArenaHeader, wal_spins_in_vain) == 376);
-static_assert(offsetof(ArenaHeader, entries_used) == 384 && offsetof(ArenaHeader, lock) == 392 && offsetof(ArenaHeader, free_entry) == 400);
-static_assert(offsetof(ArenaHeader, entries_free) == 412 && offsetof(ArenaHeader, databases_known) == 420);
+static_assert(offsetof(ArenaHeader, entries_used) == 384 && offsetof(ArenaHeader, free_entry) == 396);
+static_assert(offsetof(ArenaHeader, entries_free) == 408 && offsetof(ArenaHeader, databases_known) == 416);
+static_assert(offsetof(ArenaHeader, agent_start_ticks) == 96 && offsetof(ArenaHeader, lock) == 3264);
+static_assert(offsetof(ProcessSlot, start_ticks) == 40);
 static_assert(offsetof(ArenaHeader, mail_bits) == 448);
 static_assert(offsetof(ArenaHeader, hint_head) == 960 && offsetof(ArenaHeader, hints) == 968);
 static_assert(offsetof(ArenaHeader, auxiliary_key) == 3072 && offsetof(ArenaHeader, auxiliary_ready) == 3104);

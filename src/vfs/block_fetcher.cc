@@ -195,9 +195,12 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   else if (fill.outcome != FillOutcome::kFilled) return;  // the later flight answers
   const auto [first, end] = waiters_.equal_range(id);
   const int error = !has_failed ? 0 : is_ahead ? EAGAIN : Mailboxes::errno_of(fill.outcome.error());
-  if (first != end && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)
+  // A base backup holds no lock, so it may ask for a block that storage has dropped before PostgreSQL has.
+  const bool is_missing = error == EIO && fill.outcome.error().code == ErrorCode::kNotFound;
+  const auto expects_it = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
+  if (!std::all_of(first, end, expects_it) && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)
     log::warn("cannot fetch block", {{"file", name_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
-  for (auto each = first; each != end; ++each) replies.emplace_back(each->second, error);
+  for (auto each = first; each != end; ++each) replies.emplace_back(each->second, expects_it(*each) ? ENOENT : error);
   waiters_.erase(first, end);
 }
 

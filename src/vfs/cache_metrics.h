@@ -35,6 +35,7 @@ struct ProcessWait {
 // Counters since the start.
 struct CacheMetrics {
   uint64_t requests = 0;           // mailbox requests answered
+  uint64_t worker_turns = 0;       // iterations of the workers' loops; it rises twice a second unless they all hang
   uint64_t rel_infos = 0;          // relations asked for
   uint64_t list_rels = 0;
   uint64_t blocks_wanted = 0;      // blocks a process waited for

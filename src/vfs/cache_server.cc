@@ -75,7 +75,7 @@ class Server final : public CacheServer {
  public:
   Server(CacheOptions options, Mapping mapping, Fd cache_dir)
       : options_(std::move(options)), mapping_(std::move(mapping)), cache_dir_(std::move(cache_dir)) {
-    arena_.header().agent_pid = static_cast<uint32_t>(getpid());
+    publish_identity();
     arena_.header().expect_parent = options_.expect_parent;
   }
   ~Server() override { stop(); }
@@ -119,7 +119,7 @@ class Server final : public CacheServer {
     HELIUM_TRY(room_.start(options_.budget_bytes));
     HELIUM_TRY(add_database(pg::kGlobalTablespace, 0));
     arena_.header().databases_known.store(1);
-    arena_.header().agent_pid = static_cast<uint32_t>(getpid());
+    publish_identity();
     source_ = source;
     requests_.start(source);
     keeper_.start(source);
@@ -176,8 +176,8 @@ class Server final : public CacheServer {
     std::vector<pid_t> alive;
     const uint32_t used = arena_.header().slots_used.load();
     for (uint32_t i = 0; i < used; ++i) {
-      const auto pid = static_cast<pid_t>(arena_.slot(i).pid.load());
-      if (pid > 1 && (kill(pid, 0) == 0 || errno != ESRCH)) alive.push_back(pid);
+      const ProcessIdentity owner = arena_.slot(i).owner();
+      if (const auto pid = static_cast<pid_t>(owner.pid); pid > 1 && !has_ended(owner)) alive.push_back(pid);
     }
     return alive;
   }
@@ -206,6 +206,12 @@ class Server final : public CacheServer {
   }
 
  private:
+  void publish_identity() {
+    const ProcessIdentity agent = own_identity();
+    arena_.header().agent_pid = agent.pid;
+    arena_.header().agent_start_ticks = agent.start_ticks;
+  }
+
   Status add_database(uint32_t spcnode, uint32_t dbnode) {
     if (!arena_.find_or_add(database_key(spcnode, dbnode))) return fail(ErrorCode::kNoSpace, "the shared arena is full");
     return dbnode == 0 ? Status{} : files_.make_database_folder(spcnode, dbnode);

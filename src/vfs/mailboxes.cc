@@ -30,8 +30,10 @@ std::optional<MailRequest> Mailboxes::take() {
       uint32_t raw = slot.mail.load();
       const MailWord posted{raw};
       if (posted.state() != MailState::kPosted) continue;  // withdrawn; the next post rings again
-      const MailRequest request{{slot_index, posted.ticket()},
-                                static_cast<MailKind>(slot.kind.load()),
+      const auto kind = static_cast<MailKind>(slot.kind.load());
+      const bool is_backup = kind == MailKind::kFetchForBackup;
+      const MailRequest request{{slot_index, posted.ticket(), is_backup},
+                                is_backup ? MailKind::kFetch : kind,
                                 {slot.entry.load(), slot.life.load()},
                                 slot.blkno.load()};
       // What we read belongs together only if the word is still the same.
@@ -84,12 +86,12 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
 
 int Mailboxes::errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
 
+// The cheap test is enough here: nobody waits for a slot, and a process that finds none free uses has_ended().
 void Mailboxes::reap_dead_processes() {
   const uint32_t used = arena_.header().slots_used.load();
   for (uint32_t i = 0; i < used; ++i) {
-    uint32_t pid = arena_.slot(i).pid.load();
-    if (pid != 0 && kill(static_cast<pid_t>(pid), 0) != 0 && errno == ESRCH)
-      arena_.slot(i).pid.compare_exchange_strong(pid, 0);
+    const uint32_t pid = arena_.slot(i).pid.load();
+    if (pid != 0 && kill(static_cast<pid_t>(pid), 0) != 0 && errno == ESRCH) arena_.slot(i).release(pid);
   }
 }
 

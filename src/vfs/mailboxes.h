@@ -21,6 +21,7 @@ namespace helium::vfs {
 struct Waiter {
   uint32_t slot = 0;
   uint16_t ticket = 0;
+  bool is_backup = false;  // the request was kFetchForBackup
 };
 
 // As a process wrote it: not to be trusted.

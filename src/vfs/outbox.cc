@@ -8,6 +8,7 @@
 
 #include "io/durable_file.h"
 #include "vfs/futex.h"
+#include "vfs/process_identity.h"
 
 namespace helium::vfs {
 namespace {
@@ -21,8 +22,10 @@ Status Outbox::wait_done(const std::stop_token& stop) {
   const auto deadline = std::chrono::steady_clock::now() + kOutboxPatience;
   for (uint32_t done; (done = header_.outbox.done.load()) != header_.outbox.asked.load();) {
     if (stop.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    const auto wal_writer = static_cast<pid_t>(header_.errand_pids[0].load());  // 0: it has not slept yet
-    if ((wal_writer > 1 && kill(wal_writer, SIGURG) != 0) || std::chrono::steady_clock::now() > deadline)
+    const uint32_t wal_writer = header_.errand_pids[0].load();  // 0: it has not slept yet
+    const auto pid = static_cast<pid_t>(wal_writer);
+    const bool is_gone = pid > 1 && (has_ended({wal_writer, 0}) || kill(pid, SIGURG) != 0);
+    if (is_gone || std::chrono::steady_clock::now() > deadline)
       return fail(ErrorCode::kUnavailable, "PostgreSQL's WAL writer does not answer");
     futex_wait(header_.outbox.done, done, kOutboxTick.count());
   }

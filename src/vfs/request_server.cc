@@ -36,6 +36,7 @@ void RequestServer::work() {
   ArenaHeader& header = arena_.header();
   auto kept = std::chrono::steady_clock::now(), released = kept;
   while (!stopping_.load()) {
+    turns_.fetch_add(1, std::memory_order_relaxed);
     const uint32_t bell = header.doorbell.load();
     const auto now = std::chrono::steady_clock::now();
     if (now - kept > (header.disk_full.load() != 0 ? kHouseWhenFull : kHouse)) {
@@ -108,6 +109,7 @@ void RequestServer::handle(const MailRequest& request) {
     case MailKind::kFetch:
       if (is_file(what.key)) return blocks_.fetch(request.from, what, BlockRange::unpack(request.blkno));
       break;
+    case MailKind::kFetchForBackup:
     case MailKind::kSlot:
     case MailKind::kWalToRead:
     case MailKind::kWalToArchive:
@@ -118,6 +120,7 @@ void RequestServer::handle(const MailRequest& request) {
 }
 
 void RequestServer::add_metrics(CacheMetrics& metrics) const {
+  metrics.worker_turns = turns_.load(std::memory_order_relaxed);
   mail_.add_metrics(metrics);
   names_.add_metrics(metrics);
   blocks_.add_metrics(metrics);

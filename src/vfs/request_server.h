@@ -50,6 +50,7 @@ class RequestServer {
   std::atomic<const WalRequestHandler*> wal_handler_ = nullptr;
   std::vector<std::thread> threads_;
   std::atomic<bool> stopping_ = false;
+  std::atomic<uint64_t> turns_ = 0;
 
   std::mutex mutex_;
   std::deque<NameResolver::Job> jobs_;  // guarded by mutex_; at most one for each open question

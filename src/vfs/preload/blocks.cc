@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "vfs/preload/base_backup.h"
+#include "vfs/preload/cancellation.h"
 #include "vfs/preload/hook.h"
 #include "vfs/preload/io_vector.h"
 #include "vfs/preload/real.h"
@@ -12,6 +14,8 @@ namespace {
 
 constexpr uint32_t kRunBlocks = 32;  // of one system call
 constexpr uint32_t kAdviceBlocks = 256;
+constexpr uint32_t kRemovalPollMicros = 20'000;
+constexpr uint64_t kRemovalTimeoutMicros = 60'000'000;
 
 // What a call has yet to read.
 struct Rest {
@@ -67,6 +71,24 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
   return got == 0 ? refuse(EIO) : got;
 }
 
+// Storage learns of a drop or truncation from WAL, before PostgreSQL changes the file. A base backup that finds a block
+// missing in between waits for that change. If none comes, storage has lost the block, and the backup must fail.
+// Returns 0 to look again, or -1 with errno.
+ssize_t wait_for_removal(EntryRef file, uint32_t blkno) {
+  const uint64_t deadline = now_micros() + kRemovalTimeoutMicros;
+  const Entry& entry = g_process.arena.entry(file.index);
+  while (g_process.arena.is_alive(file) && g_process.arena.look(entry, blkno).plan() == ReadPlan::kFetch) {
+    if (now_micros() >= deadline) return refuse(EIO);
+    if (is_wanted_out()) {
+      report_failure_as_interrupt();
+      return refuse(ECANCELED);
+    }
+    usleep(kRemovalPollMicros);
+    check_alive();
+  }
+  return 0;
+}
+
 // As far as the first block's state reaches: a small cache never has all blocks of a call at once. 0: look again.
 ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* caller) {
   const Entry& entry = g_process.arena.entry(file.index);
@@ -78,7 +100,9 @@ ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* call
       return rest.bytes_in(1);
     case ReadPlan::kFetch: {
       const BlockRange wanted{rest.blkno(), std::min(rest.blocks(), BlockRange::kPackedCountMax)};
-      const int error = ask(MailKind::kFetch, file, wanted.packed(), Cancel::kAllowed, caller);
+      const MailKind kind = is_backup_read() ? MailKind::kFetchForBackup : MailKind::kFetch;
+      const int error = ask(kind, file, wanted.packed(), Cancel::kAllowed, caller);
+      if (error == ENOENT) return wait_for_removal(file, wanted.first);
       return error == 0 || error == EAGAIN ? 0 : refuse(error);
     }
     case ReadPlan::kWait: pause_briefly(pauses++); break;
@@ -100,7 +124,10 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
       pause_briefly(pauses++);
       continue;
     }
-    if (!g_process.arena.is_alive(file)) return refuse(EIO);  // after the counter: a removal shows in one of the two
+    if (!g_process.arena.is_alive(file)) {  // after the counter: a removal shows in one of the two
+      if (is_backup_read()) break;  // it pads the file with zeros, and replay of the backup's WAL removes the file
+      return refuse(EIO);
+    }
     const uint64_t size = g_process.arena.size(file), at = static_cast<uint64_t>(offset) + done;
     const auto left = static_cast<uint32_t>(at < size ? std::min(size - at, into.size() - done) : 0);
     const ssize_t got = left == 0 ? 0 : read_some(file, {into, done, static_cast<uint32_t>(at), left}, pauses, caller);

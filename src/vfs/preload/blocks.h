@@ -1,7 +1,8 @@
 // Reading, writing and truncating files of blocks, over the states of block_state.h.
 //
 // Errors: as the system call, plus EIO (storage could not give the block, or the file was removed and the fd is
-//   of its earlier life) and ECANCELED (the wait was ended because somebody wants the query out).
+//   of its earlier life) and ECANCELED (the wait was ended because somebody wants the query out). A base backup that
+//   reads a removed file gets the end of the file instead of EIO.
 // The files themselves are empty: sizes are in the arena, bytes in slots. blocks.cc reads, block_writes.cc changes.
 
 #pragma once

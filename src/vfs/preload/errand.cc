@@ -92,7 +92,8 @@ void take_sample_if_asked() {
   const uint32_t epoch = g_process.arena.header().epoch.load();
   if (g_process.arena.sample().claimed.load() == epoch) return;
   const ProcessKind kind = process_kind();
-  if (kind == ProcessKind::kOther || kind == ProcessKind::kStartup || kind == ProcessKind::kArchiver) return;
+  if (kind != ProcessKind::kWalWriter && kind != ProcessKind::kBackgroundWriter && kind != ProcessKind::kCheckpointer)
+    return;
   const Sampling& pg = sampling();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
   std::atomic_thread_fence(std::memory_order_seq_cst);  // the writer's has its other half here

@@ -127,14 +127,14 @@ void make_database_local(const MappedPath& path) {
 
 }  // namespace
 
-int open_blocks(const MappedPath& path, int flags, mode_t mode) {
+int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
   const bool is_writable = (flags & O_ACCMODE) != O_RDONLY;
   flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;  // past us, a read meets the end of the file and a write fails
   if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
   const bool may_create = flags & O_CREAT;
   if (may_create) note_creating_file(path);
   for (int round = 0;; ++round) {
-    Found found = find_file(path, may_create ? Cancel::kNever : Cancel::kAllowed);
+    Found found = find_file(path, may_create ? Cancel::kNever : cancel);
     if (found.error == ENOENT && may_create) {
       found.entry = g_process.arena.find_or_add(file_key(path));
       found.error = found.entry ? 0 : ENOSPC;

@@ -10,7 +10,7 @@
 
 namespace helium::vfs {
 
-int open_blocks(const MappedPath& path, int flags, mode_t mode);
+int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel = Cancel::kAllowed);
 // A name that means nothing here may still lead to a file of blocks or WAL: by a link, "..", /proc/self/fd/N. Then it is
 // opened as that. A removed file of blocks: ESTALE.
 int open_plain(int directory, const char* name, int flags, mode_t mode);

@@ -17,7 +17,9 @@
 #include <unistd.h>
 
 #include "vfs/preload/auxiliary.h"
+#include "vfs/preload/base_backup.h"
 #include "vfs/preload/blocks.h"
+#include "vfs/preload/cancellation.h"
 #include "vfs/preload/errand.h"
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/files.h"
@@ -292,7 +294,10 @@ HOOK_ALIAS(ftruncate64, ftruncate)
 
 HOOK_AS(int, truncate, (const char* name, off_t length)) {
   if (!active()) return REAL(truncate)(name, length);
-  const int fd = open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);  // it sees where the name leads
+  // PostgreSQL truncates the files of a dropped relation after the commit, where a cancel must not stop it.
+  const Place place(name);
+  const int fd = place.is_file() ? open_blocks(place.path, O_WRONLY, 0, Cancel::kNever)
+                                 : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);  // it sees where the name leads
   if (fd < 0) return -1;
   const int result = helium_ftruncate(fd, length);
   const int saved = errno;
@@ -374,6 +379,7 @@ HOOK_AS(int, stat, (const char* name, struct stat* result)) {
 }
 HOOK_ALIAS(stat64, stat)
 HOOK_AS(int, lstat, (const char* name, struct stat* result)) {
+  before_backup_of_control_file(name);
   const Place place(name);
   return place.is_file() ? stat_blocks(place.path, result) : REAL(lstat)(place.name, result);
 }
@@ -506,8 +512,9 @@ HOOK_AS(void, rewinddir, (DIR* stream)) { rewind_merged(stream); }
 // --- processes ---
 
 HOOK_AS(int, epoll_wait, (int set, epoll_event* events, int most, int timeout)) {
-  if (g_process.active()) do_errands();
-  return REAL(epoll_wait)(set, events, most, timeout);
+  if (!g_process.active()) return REAL(epoll_wait)(set, events, most, timeout);
+  do_errands();
+  return epoll_wait_or_finish_exit(set, events, most, timeout);
 }
 
 HOOK_AS(pid_t, fork, ()) {

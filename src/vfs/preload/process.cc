@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "vfs/preload/cancellation.h"
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/real.h"
 
@@ -26,6 +27,7 @@ namespace {
 
 constexpr uint32_t kTickMicros = 50'000;
 constexpr uint64_t kCancelAfterMicros = 200'000;
+constexpr uint64_t kAgentCheckMicros = 500'000;
 
 // Copied in the constructor: PostgreSQL overwrites the memory behind environ.
 constexpr int kAliases = 8;
@@ -43,6 +45,8 @@ struct PostgresSymbols {
   const int* postmaster_pid = nullptr;
   const volatile sig_atomic_t* query_cancel_pending = nullptr;
   const volatile sig_atomic_t* proc_die_pending = nullptr;
+  const volatile sig_atomic_t* transaction_timeout_pending = nullptr;  // from 17 on
+  const volatile sig_atomic_t* shutdown_request_pending = nullptr;
   const volatile uint32_t* crit_section_count = nullptr;
   const volatile uint32_t* interrupt_holdoff_count = nullptr;
   const volatile uint32_t* query_cancel_holdoff_count = nullptr;
@@ -57,19 +61,40 @@ struct PostgresSymbols {
   _exit(1);
 }
 
-void take_slot() {
+bool take_free_slot() {
   ArenaHeader& header = g_process.arena.header();
   for (uint32_t index = 0; index < kProcessSlots; ++index) {
-    uint32_t owner = g_process.arena.slot(index).pid.load(std::memory_order_relaxed);
-    if (owner != 0 && !(kill(static_cast<pid_t>(owner), 0) != 0 && errno == ESRCH)) continue;
-    if (!g_process.arena.slot(index).pid.compare_exchange_strong(owner, g_process.pid)) continue;
+    ProcessSlot& slot = g_process.arena.slot(index);
+    uint32_t owner = slot.pid.load(std::memory_order_relaxed);
+    if (owner != 0 || !slot.pid.compare_exchange_strong(owner, g_process.pid)) continue;
+    slot.start_ticks.store(own_identity().start_ticks);
     g_process.slot = index;
     uint32_t used = header.slots_used.load();
     while (used < index + 1 && !header.slots_used.compare_exchange_weak(used, index + 1)) {
     }
-    return;
+    return true;
   }
-  refuse("no process slot is free", "lower max_connections");
+  return false;
+}
+
+void take_slot() {
+  if (take_free_slot()) return;
+  for (uint32_t index = 0; index < kProcessSlots; ++index) {
+    ProcessSlot& slot = g_process.arena.slot(index);
+    if (const ProcessIdentity owner = slot.owner(); owner.pid != 0 && has_ended(owner)) slot.release(owner.pid);
+  }
+  if (!take_free_slot()) refuse("no process slot is free", "lower max_connections");
+}
+
+// Judges the pid in a file's lock. A living owner is the agent or has a process slot.
+bool has_lock_owner_ended(uint32_t pid) {
+  const ArenaHeader& header = g_process.arena.header();
+  if (pid == header.agent_pid) return false;  // check_alive() watches it
+  for (uint32_t index = 0; index < header.slots_used.load(); ++index) {
+    if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_ended(owner))
+      return false;
+  }
+  return true;
 }
 
 void add_alias(const char* name, size_t size) {
@@ -101,6 +126,8 @@ void find_postgres() {
   symbol(g_postgres.postmaster_pid, "PostmasterPid");
   symbol(g_postgres.query_cancel_pending, "QueryCancelPending");
   symbol(g_postgres.proc_die_pending, "ProcDiePending");
+  symbol(g_postgres.transaction_timeout_pending, "TransactionTimeoutPending");
+  symbol(g_postgres.shutdown_request_pending, "ShutdownRequestPending");
   symbol(g_postgres.crit_section_count, "CritSectionCount");
   symbol(g_postgres.interrupt_holdoff_count, "InterruptHoldoffCount");
   symbol(g_postgres.query_cancel_holdoff_count, "QueryCancelHoldoffCount");
@@ -259,7 +286,13 @@ void die() {
 
 void check_alive() {
   check_fence();
-  if (kill(static_cast<pid_t>(g_process.arena.header().agent_pid), 0) != 0 && errno == ESRCH) die();
+  // Every commit comes here, and has_ended() is too slow for that.
+  static uint64_t next_check = 0;
+  const uint64_t now = now_micros();
+  if (now < next_check) return;
+  next_check = now + kAgentCheckMicros;
+  const ArenaHeader& header = g_process.arena.header();
+  if (has_ended({header.agent_pid, header.agent_start_ticks})) die();
 }
 
 MappedPath map(const char* path) {
@@ -321,9 +354,11 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     check_alive();
     if (cancel == Cancel::kAllowed && is_wanted_out()) {
       if (started == 0) started = now_micros();
-      if (now_micros() - started >= kCancelAfterMicros) {
+      // PostgreSQL 18 may try a whole batch of reads before it looks at the result of the first.
+      if (now_micros() - started >= kCancelAfterMicros || has_canceled_call()) {
         slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // nobody waits any more
         leave_by_interrupt(caller);
+        report_failure_as_interrupt();
         return ECANCELED;
       }
     }
@@ -338,8 +373,12 @@ void hint(uint32_t entry, BlockRange blocks) {
 }
 
 bool is_wanted_out() {
-  if (g_postgres.crit_section_count == nullptr || *g_postgres.crit_section_count != 0) return false;
-  return *g_postgres.query_cancel_pending != 0 || *g_postgres.proc_die_pending != 0;
+  if (g_postgres.crit_section_count == nullptr) return false;
+  const auto is_set = [](const volatile sig_atomic_t* flag) { return flag != nullptr && *flag != 0; };
+  const bool is_pending = is_set(g_postgres.query_cancel_pending) || is_set(g_postgres.proc_die_pending) ||
+                          is_set(g_postgres.transaction_timeout_pending) ||
+                          (is_set(g_postgres.shutdown_request_pending) && process_kind() == ProcessKind::kIoWorker);
+  return is_pending && *g_postgres.crit_section_count <= critical_sections_of_aio();
 }
 
 // By its description: the numbers differ between versions.
@@ -355,6 +394,7 @@ ProcessKind process_kind() {
           : is("checkpointer")      ? ProcessKind::kCheckpointer
           : is("startup")           ? ProcessKind::kStartup
           : is("archiver")          ? ProcessKind::kArchiver
+          : is("io worker")         ? ProcessKind::kIoWorker
                                     : ProcessKind::kOther;
   return known;
 }
@@ -421,7 +461,7 @@ ShapeLock::ShapeLock(Entry& entry) : entry_(entry) {
     if (entry_.lock.compare_exchange_strong(owner, g_process.pid, std::memory_order_acquire)) return;
     pthread_sigmask(SIG_SETMASK, &before_, nullptr);
     // An owner that died inside leaves a half-done change: this PostgreSQL is about to be restarted anyway.
-    if (round > 100 && kill(static_cast<pid_t>(owner), 0) != 0 && errno == ESRCH && entry_.lock.load() == owner) die();
+    if (round % 100 == 99 && has_lock_owner_ended(owner) && entry_.lock.load() == owner) die();
     pause_briefly(round);
   }
 }
@@ -441,8 +481,7 @@ void become_child(pid_t parent) {
 
 void leave() {
   if (!g_process.active() || g_process.pid != static_cast<uint32_t>(getpid())) return;
-  uint32_t mine = g_process.pid;
-  g_process.arena.slot(g_process.slot).pid.compare_exchange_strong(mine, 0);
+  g_process.arena.slot(g_process.slot).release(g_process.pid);
 }
 
 }  // namespace helium::vfs

@@ -31,6 +31,8 @@
 //   way NAME FD PATH                   reads the first block in one of the ways of other_ways.h
 //   write2 FD BLKNO BYTE FLAGS         pwritev2
 //   syncall FD                         fsync, fdatasync, sync_file_range, syncfs: what each says
+//   event NAME                         reports this wait event of class IO from now on
+//   traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps it
 //   forked COMMAND…                    does it in a child process
 //
 // It also plays PostgreSQL's part of the symbols that the library looks for.
@@ -79,6 +81,7 @@ struct VirtualXid {
   uint32_t number;
 };
 std::vector<VirtualXid> g_running;
+std::string g_wait_event_name;
 uint32_t g_prepared = 0, g_wait_event = 0;
 uint64_t g_replay_begun = 0, g_replayed = 0;
 char g_lwlocks[64 * 128];
@@ -92,6 +95,7 @@ __attribute__((visibility("default"))) bool RecoveryInProgress() { return g_repl
 #pragma GCC visibility push(default)
 int MyBackendType = 0;
 uint32_t* my_wait_event_info = &g_wait_event;
+const char* pgstat_get_wait_event(uint32_t) { return g_wait_event_name.c_str(); }
 const char* GetBackendTypeDesc(int) { return g_kind.c_str(); }
 uint64_t GetWalRcvFlushRecPtr(uint64_t*, uint32_t*) { return g_replay_begun; }
 uint32_t GetOldestActiveTransactionId() { return 700; }
@@ -263,6 +267,27 @@ int late(const std::string& folder, uint32_t first, uint32_t count, double secon
   return errors;
 }
 
+// The tracer suppresses both signals.
+long traced(const std::string& operation, int fd) {
+  constexpr off_t kOtherChunk = 100 * kBlock;
+  const std::pair<std::string, long (*)(int)> calls[] = {
+      {"create", [](int) -> long { return open("base/5/901", O_RDWR | O_CREAT | O_EXCL, 0600); }},
+      {"resolve", [](int) -> long { return open("base/5/300", O_RDWR); }},
+      {"read", [](int file) -> long { return pread(file, g_buffer, kBlock, 0); }},
+      {"overwrite", [](int file) -> long { return pwrite(file, g_buffer, kBlock, 0); }},
+      {"extend", [](int file) -> long { return pwrite(file, g_buffer, kBlock, kOtherChunk); }},
+      {"truncate", [](int file) -> long { return ftruncate(file, 0); }},
+      {"unlink", [](int) -> long { return unlink("base/5/900"); }}};
+  for (const auto& [name, call] : calls) {
+    if (name != operation) continue;
+    raise(SIGUSR1);
+    const long result = or_errno(call(fd));
+    raise(SIGUSR1);
+    return result;
+  }
+  return -EINVAL;
+}
+
 std::string run(std::istringstream& in) {
   std::string verb, path, word;
   long fd = 0, blkno = 0, byte = 0, count = 1;
@@ -301,6 +326,8 @@ std::string run(std::istringstream& in) {
     return std::to_string(or_errno(write(static_cast<int>(fd), g_buffer, static_cast<size_t>(count))));
   }
   if (verb == "be") return std::getline(in >> std::ws, g_kind), ++MyBackendType, "0";
+  if (verb == "event") return in >> g_wait_event_name, g_wait_event = 0x0A000000, "0";
+  if (verb == "traced") return in >> word >> fd, std::to_string(traced(word, static_cast<int>(fd)));
   if (verb == "truncating") return in >> g_truncating, "0";
   if (verb == "prepared") return in >> g_prepared, "0";
   if (verb == "replay") return in >> g_replay_begun >> g_replayed, "0";
