@@ -145,6 +145,7 @@ void Compute::set_error(std::string error) {
 
 // Sleeps until a signal, a wake() or the timeout; turns signals into requests.
 bool Compute::wait_for_event(milliseconds timeout) {
+  ++main_loop_turns_;
   pollfd fds[] = {{signals_.get(), POLLIN, 0}, {bell_.get(), POLLIN, 0}};
   if (::poll(fds, 2, static_cast<int>(timeout.count())) <= 0) return false;
   signalfd_siginfo signal{};
@@ -281,7 +282,7 @@ bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
   while (stop_.load() == StopMode::kNone) {
     const auto left = std::chrono::duration_cast<milliseconds>(until - Clock::now());
     if (left.count() <= 0) return true;
-    wait_for_event(left);
+    wait_for_event(std::min(left, kIdlePoll));
   }
   return false;
 }
@@ -323,6 +324,7 @@ Compute::Outcome Compute::run_life() {
     }
   }
   if (life->fenced()) outcome = Outcome::kFenced;
+  is_saving_ = outcome == Outcome::kStopped;
   const bool has_unused_cache = refused_ && life->why_cold().empty();  // with unlogged tables, which are nowhere else
   if (outcome == Outcome::kStopped || has_unused_cache) life->on_stopped();
   life->end();

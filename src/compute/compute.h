@@ -70,6 +70,10 @@ class Compute {
   State state() const;
   bool was_elected() const;  // in any of its lives: from the votes on, for then another compute may be told of its log
   std::shared_ptr<ComputeLife> life() const;
+  // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
+  uint64_t main_loop_turns() const { return main_loop_turns_.load(); }
+  // Returns true once PostgreSQL has stopped for good, and the main thread saves what the next start needs.
+  bool is_saving() const { return is_saving_.load(); }
   Peers& peers() { return peers_; }
   const EndpointSpec& spec() const { return options_.spec; }
 
@@ -101,6 +105,8 @@ class Compute {
   Fd bell_;
   std::atomic<StopMode> stop_{StopMode::kNone};
   std::atomic<bool> prepare_done_{false};
+  std::atomic<uint64_t> main_loop_turns_{0};
+  std::atomic<bool> is_saving_{false};
   std::atomic<bool> ended_elected_{false};  // was_elected(), when there is no life any more
 
   // Main thread.

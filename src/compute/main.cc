@@ -26,6 +26,7 @@
 #include "base/readiness.h"
 #include "compute/compute.h"
 #include "compute/data_directory.h"
+#include "compute/heartbeat.h"
 #include "compute/http_api.h"
 #include "compute/kept_settings.h"
 #include "compute/postgres_process.h"
@@ -208,6 +209,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
+  const Heartbeat heartbeat(compute);
   Doorman doorman(compute);
   HELIUM_TRY(doorman.start());
   http::Server server(make_metrics(compute));

@@ -22,6 +22,7 @@
 #include "cluster/suggest.h"
 #include "control/endpoint_keys.h"
 #include "control/foreign_file.h"
+#include "control/hung_agents.h"
 #include "control/old_primaries.h"
 #include "control/refusals.h"
 #include "control/routes.h"
@@ -576,7 +577,7 @@ namespace {
 // Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
 bool wait_for_agent_exit(const Cluster& cluster, const Endpoint& endpoint, Timeout left, Timeout stall_timeout) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
-  if (wait_until_stopped(pid_file, std::max(left, Timeout(0)), "endpoint " + endpoint.name)) return true;
+  if (wait_for_stop_or_kill(cluster, endpoint, std::max(left, Timeout(0)))) return true;
   while (stall_timeout > Timeout(0)) {
     json status = json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
     // An agent closes its API a few seconds before it exits.

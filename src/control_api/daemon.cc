@@ -11,6 +11,7 @@
 #include "cluster/output.h"
 #include "control/endpoint_keys.h"
 #include "control/housekeeper.h"
+#include "control/hung_agents.h"
 #include "control/routes.h"
 #include "control_api/api.h"
 #include "control_api/health_meter.h"
@@ -90,6 +91,13 @@ void keep_house(Engine& engine, ControlMetrics& metrics) {
   }
 }
 
+// This has a thread of its own, because housekeeping sends requests to agents and so may wait for a hung one.
+void replace_hung_agents(Engine& engine) {
+  for (HungAgents hung;; std::this_thread::sleep_for(1s)) {
+    if (const auto cluster = engine.borrow_cluster()) hung.replace(**cluster);
+  }
+}
+
 void keep_schedules(Engine& engine) {
   for (Scheduler scheduler(engine);; std::this_thread::sleep_for(5s)) (void)scheduler.tick();  // housekeeping tells what is wrong
 }
@@ -146,6 +154,7 @@ Status serve_cluster() {
   const net::HttpServer wakes(std::move(proxy_listener), handler("wake", serve_proxy));
   std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
   std::thread(keep_schedules, std::ref(engine)).detach();
+  std::thread(replace_hung_agents, std::ref(engine)).detach();
   std::thread(meter_storage, std::ref(engine), std::ref(*metrics.registry)).detach();
   std::thread(meter_health, std::ref(engine), std::ref(*metrics.registry)).detach();
   log::info("control started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
