@@ -188,7 +188,8 @@ void Arena::raise_size(EntryRef file, uint32_t bytes) const {
   }
 }
 
-uint32_t Arena::take_entry() const {
+// Not inlined, so that a debugger has a place at which to hold a process inside the lock.
+[[gnu::noinline]] uint32_t Arena::take_entry() const {
   ArenaHeader& all = header();
   if (const uint32_t index = all.free_entry.load(); index != 0) {
     all.free_entry.store(entry(index).next.load());

@@ -18,7 +18,7 @@ from harness import pid_alive, wait_until
 
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
-LOCK_OFFSET = 3200  # docs/formats/compute_shared_memory.md
+LOCK_OFFSET = 3264  # docs/formats/compute_shared_memory.md
 OWNER_MASK = 0x3FFFFFFF
 KILLED = "killing an agent that does not respond"
 
