@@ -94,16 +94,18 @@ bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Tim
   const Timeout limit = agent_timeout() * 2 / 5;
   const std::optional<pid_t> pid = running_pid(files.pid_file);
   const Clock::time_point began = Clock::now();
+  const std::optional<HeartbeatWatch::Beat> first = read_beat(files);
   HeartbeatWatch watch;
-  for (bool has_told = false; !wait_until_stopped(files.pid_file, std::min(timeout, kStopPollInterval));) {
+  for (bool has_told = false; !wait_until_stopped(files.pid_file, kStopPollInterval);) {
     if (running_pid(files.pid_file) != pid) return true;  // it has ended, and a client may have started the next one
     const Clock::time_point now = Clock::now();
-    if (watch.observe(now, read_beat(files)) >= limit && limit > Timeout(0)) {
+    const std::optional<HeartbeatWatch::Beat> beat = limit > Timeout(0) ? read_beat(files) : std::nullopt;
+    if (watch.observe(now, beat) >= limit && beat) {
       tell("warning: endpoint {} does not respond and is killed: no commit is lost, but unlogged tables are emptied",
            endpoint.name);
       return kill_hung_agent(files);
     }
-    if (now - began >= timeout) return false;
+    if (now - began >= timeout && (!beat || beat != first)) return false;
     if (now - began >= std::chrono::seconds(1) && !std::exchange(has_told, true))
       tell("Waiting for endpoint {} (pid: {}) to end ...", endpoint.name, pid.value_or(0));
   }

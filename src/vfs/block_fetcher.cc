@@ -198,7 +198,8 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   // A base backup holds no lock, so it may ask for a block that storage has dropped before PostgreSQL has.
   const bool is_missing = error == EIO && fill.outcome.error().code == ErrorCode::kNotFound;
   const auto expects_it = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
-  if (!std::all_of(first, end, expects_it) && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)
+  const bool is_unexpected = !std::all_of(first, end, expects_it);
+  if (is_unexpected && has_failed && !is_ahead && fill.outcome.error().code != ErrorCode::kCanceled)
     log::warn("cannot fetch block", {{"file", name_of(ticket.file.key)}, {"blkno", ticket.blkno}, {"error", fill.outcome.error()}});
   for (auto each = first; each != end; ++each) replies.emplace_back(each->second, expects_it(*each) ? ENOENT : error);
   waiters_.erase(first, end);

@@ -10,10 +10,13 @@ import pytest
 from harness import pid_alive, wait_until
 
 SETTINGS = {"autovacuum": "off", "max_parallel_workers_per_gather": "0"}
+PARALLEL = ("SET LOCAL max_parallel_workers_per_gather = 2; SET LOCAL parallel_setup_cost = 0;"
+            "SET LOCAL min_parallel_table_scan_size = 0;")
 READS = {
     "one block": "SELECT length(pad) FROM big WHERE i = {row}",
     "under a buffer lock": "INSERT INTO big VALUES ({row}, '')",  # the uniqueness check reads the heap
     "a scan": "SELECT count(pad) FROM big",
+    "a parallel scan": PARALLEL + "SELECT count(pad) FROM big",  # the leader waits until its workers have exited
     "the first open": "SELECT FROM untouched",
 }
 
@@ -26,12 +29,14 @@ def warm_session(endpoint):
     session.execute("SELECT length(pg_read_binary_file(pg_relation_filepath('big_i_idx')))")
     session.execute("EXPLAIN SELECT count(pad) FROM big; INSERT INTO big VALUES (0, '') ON CONFLICT DO NOTHING")
     session.execute("BEGIN; INSERT INTO big VALUES (-1, ''); ROLLBACK")
+    session.execute(PARALLEL + "SELECT count(pad) FROM small")
     session.execute("SELECT pg_cancel_backend(0), pg_terminate_backend(0)")
     return session
 
 
 def is_waiting(observer, pid):
-    return observer.execute("SELECT count(*) FROM pg_stat_get_activity(%s::int) WHERE wait_event_type = 'IO'", [pid]).fetchone()[0]
+    query = "SELECT count(*) FROM pg_stat_get_activity(%s::int) WHERE wait_event_type = 'IO'"
+    return observer.execute(query, [pid]).fetchone()[0]
 
 
 @pytest.mark.parametrize("version, io_method", [
@@ -41,7 +46,8 @@ def test_a_read_can_be_ended_while_the_pageserver_is_away(cluster_of_version, io
     cluster = cluster_of_version
     endpoint = cluster.endpoint(settings=SETTINGS | ({"io_method": io_method} if io_method else {}))
     endpoint.sql("CREATE TABLE big AS SELECT g i, repeat('b', 500) pad FROM generate_series(1, 20000) g;"
-                 "CREATE UNIQUE INDEX ON big (i); CREATE TABLE small AS SELECT '' pad; CREATE TABLE untouched AS SELECT 1")
+                 "CREATE UNIQUE INDEX ON big (i);"
+                 "CREATE TABLE small AS SELECT '' pad; CREATE TABLE untouched AS SELECT 1")
     endpoint.sql("VACUUM ANALYZE big")
     endpoint.restart("immediate")
     postmaster = endpoint.status()["postgres_pid"]
@@ -72,7 +78,8 @@ def test_a_read_can_be_ended_while_the_pageserver_is_away(cluster_of_version, io
             session.execute("SET statement_timeout = '300ms'")
             for read in READS:
                 error = interrupted(session, read, None)
-                assert isinstance(error, psycopg.errors.QueryCanceled) and "statement timeout" in str(error), (read, error)
+                assert isinstance(error, psycopg.errors.QueryCanceled), (read, error)
+                assert "statement timeout" in str(error), (read, error)
         finally:
             os.kill(cluster.pid("pageserver"), signal.SIGCONT)
 

@@ -42,7 +42,7 @@ def blocks_all_signals(pid):
 
 @contextlib.contextmanager
 def backend_inside_the_lock(endpoint):
-    """Holds a backend inside the arena's lock, and has the agent wait for that lock. The backend is killed at the end."""
+    """Holds a backend inside the arena's lock, for which the agent then waits. The backend is killed at the end."""
     holder, reader = endpoint.connect(), endpoint.connect()
     holder.execute("CREATE TABLE first ()")
     reader.execute("SELECT FROM big WHERE ctid = '(0,1)'")
@@ -58,10 +58,11 @@ def backend_inside_the_lock(endpoint):
         resume(PTRACE_INTERRUPT)
         holder.pgconn.send_query(b"CREATE TABLE second ()")
         while struct.unpack_from("I", header, LOCK_OFFSET)[0] & OWNER_MASK != pid:
-            resume(PTRACE_SINGLESTEP if blocks_all_signals(pid) else PTRACE_SYSCALL)  # the lock is taken with signals blocked
+            # The lock is taken with signals blocked.
+            resume(PTRACE_SINGLESTEP if blocks_all_signals(pid) else PTRACE_SYSCALL)
         doorbell = header[192:196]
         reader.pgconn.send_query(b"SELECT FROM big WHERE ctid = '(900,1)'")  # the agent must allocate a chunk for it
-        wait_until(lambda: header[192:196] != doorbell and not any(header[448:960]), what="the agent taking the request")
+        wait_until(lambda: header[192:196] != doorbell and not any(header[448:960]), what="the start of the fetch")
         yield
     finally:
         os.kill(pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""Removing the files of an unlogged relation that nobody has used since a warm start gives no error, and frees its cache.
+"""Removing an unlogged relation that nobody has used since a warm start gives no error, and frees its cache.
 
 Method: the commit is held until the pageserver has dropped the relation, and only then removes the files.
 """
@@ -19,12 +19,12 @@ MB = 1 << 20
 
 
 def create(endpoint, table, rows, database="postgres"):
-    endpoint.sql(f"CREATE UNLOGGED TABLE {table} AS SELECT md5(g::text) || repeat('x', 100) k FROM generate_series(1, {rows}) g;"
-                 f"CREATE INDEX ON {table} (k)", database=database)
+    endpoint.sql(f"CREATE UNLOGGED TABLE {table} AS SELECT md5(g::text) || repeat('x', 100) k "
+                 f"FROM generate_series(1, {rows}) g; CREATE INDEX ON {table} (k)", database=database)
 
 
 def restart_and_list(endpoint):
-    """After a few relations of a database have been opened, the agent fetches the list of all, and relies on it later."""
+    """After a few relations of a database have been opened, the agent fetches and keeps the list of all."""
     endpoint.restart()
     assert endpoint.status()["start"]["warm"]
     endpoint.sql("SELECT count(*) FROM information_schema.columns")

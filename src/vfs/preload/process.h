@@ -104,7 +104,9 @@ void ask_for_checkpoint();
 bool is_postmaster();
 
 // Processes that the file layer has to tell from others.
-enum class ProcessKind : uint8_t { kOther, kWalWriter, kBackgroundWriter, kCheckpointer, kStartup, kArchiver, kIoWorker };
+enum class ProcessKind : uint8_t {
+  kOther, kWalWriter, kBackgroundWriter, kCheckpointer, kStartup, kArchiver, kIoWorker
+};
 ProcessKind process_kind();
 // Somebody wants this query (or process) out, and an ERROR here is allowed.
 bool is_wanted_out();
