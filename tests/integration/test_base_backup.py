@@ -129,8 +129,13 @@ def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster
     endpoint.restart()
     with contextlib.ExitStack() as commit:
         def release_once_the_backup_has_missed_a_block():
-            wait_until(lambda: endpoint.metric("cache_fetch_errors_total") > 0, 60, "a failed fetch")
-            wait_until(lambda: not endpoint.status()["waits"], what="the answer to the backup")
+            seen = []
+
+            def is_stuck_or_over():
+                seen.append(endpoint.sql("SELECT wait_event = 'BaseBackupRead', backup_streamed "
+                                         "FROM pg_stat_progress_basebackup JOIN pg_stat_activity USING (pid)"))
+                return not seen[-1] or (seen[-1][0][0] and seen[-5:] == [seen[-1]] * 5)
+            wait_until(is_stuck_or_over, 60, "the backup's wait for a dropped block")
             commit.close()
 
         def drop():

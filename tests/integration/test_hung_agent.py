@@ -9,6 +9,7 @@ import ctypes
 import mmap
 import os
 import pathlib
+import platform
 import signal
 import struct
 
@@ -19,6 +20,7 @@ from harness import pid_alive, wait_until
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
 LOCK_OFFSET = 3264  # docs/formats/compute_shared_memory.md
+FUTEX_SYSCALL = {"x86_64": "202", "aarch64": "98"}.get(platform.machine())
 OWNER_MASK = 0x3FFFFFFF
 KILLED = "killing an agent that does not respond"
 
@@ -78,10 +80,14 @@ def with_cold_table(endpoint):
     return endpoint
 
 
+@pytest.mark.skipif(FUTEX_SYSCALL is None, reason="the number of the futex system call is not known")
 def test_the_agent_recovers_when_a_backend_dies_inside_the_arenas_lock(cluster):
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
     agent, postmaster = endpoint.agent_pid, endpoint.status()["postgres_pid"]
     with backend_inside_the_lock(endpoint):
+        # The main thread, which reaps processes, soon waits for the thread that waits for the lock.
+        syscall = pathlib.Path(f"/proc/{agent}/syscall")
+        wait_until(lambda: syscall.read_text().split()[0] == FUTEX_SYSCALL, what="the wait of the main thread")
         os.kill(postmaster, signal.SIGKILL)
         wait_until(lambda: not pid_alive(postmaster), what="the end of the postmaster")
     endpoint.wait_for_sql()
