@@ -71,7 +71,7 @@ def stock_server(endpoint, data, verify=True):
         server.stop("immediate")
 
 
-@pytest.mark.parametrize("source", ["primary", "standby"])
+@pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
 def test_files_are_removed_and_truncated_while_they_are_sent(cluster, folder, source):
     primary = cluster.endpoint(settings=SETTINGS | KEEP_WAL | {"full_page_writes": "on"})
     statements = {
@@ -95,7 +95,7 @@ def test_files_are_removed_and_truncated_while_they_are_sent(cluster, folder, so
             assert server.sql(f"SELECT g FROM {table} ORDER BY g") == [(g,) for g in range(1, 11)]
 
 
-@pytest.mark.parametrize("source", ["primary", "standby"])
+@pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
 def test_a_database_is_dropped_while_it_is_sent(cluster, folder, source):
     """The drop removes files once all processes have passed a barrier, which a blocked backup would never do.
 
