@@ -15,3 +15,11 @@ TAKE_OVER = [
     "promised a later term, which nobody won",
     "the last state of statistics, slots and sequences",
 ]
+
+# The disk of a safekeeper is full.
+SAFEKEEPER_DISK_FULL = [
+    "cannot prepare the next WAL segment",
+    "cannot write positions down",
+    "timeline closed without writing its positions down",
+    "No space left on device",
+]

@@ -15,6 +15,7 @@ import time
 import psycopg
 import pytest
 
+from expected_logs import SAFEKEEPER_DISK_FULL
 from harness import wait_until
 from test_vanilla_wal import wal_folder
 
@@ -145,6 +146,7 @@ def test_garbage_on_every_port_harms_nobody(cluster):
 
 def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
+    cluster.expect_log("cannot fetch block", "cannot ask storage", "compacting layers failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
     cluster.wait_for_ingest(endpoint.lsn())
@@ -235,6 +237,7 @@ def put_on(cluster, number, mount_point):
 
 def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
     cluster = make_cluster(start=False, init_options=["--object-store", "none"])
+    cluster.expect_log(*SAFEKEEPER_DISK_FULL)
     cluster.init()
     put_on(cluster, 1, small_disk)
     cluster.start()
@@ -252,6 +255,7 @@ def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
 
 def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(small_disk, make_cluster):
     cluster = make_cluster(start=False)
+    cluster.expect_log(*SAFEKEEPER_DISK_FULL)
     cluster.init()
     for number in (1, 2):
         put_on(cluster, number, small_disk)
@@ -335,6 +339,7 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
 
 def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
+    cluster.expect_log("cannot fetch block", "cannot ask storage", "compacting layers failed")
     cluster.expect_log("timeline cannot be loaded", "WAL stream ended")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
