@@ -1,45 +1,50 @@
-"""Goal: each branch of a growing tree has exactly the rows that were acknowledged on it, whatever died in between.
+"""Goal: each branch of a changing tree has exactly the rows that were acknowledged on it, and no sequence returns a value
+twice, whatever failed in between.
 
-Method: a storm (branch_storm.py) of random steps, one at a time: writes, DDL, vacuum, single timelines brought to the
-pageserver's disk, branches now and at remembered positions, jobs and cutoffs, deaths of every daemon, computes and the
-pageserver's disk lost. After each step the
-branch concerned is compared, now and then with a compute that begins from storage; at the end all of them, with amcheck.
-HELIUM_FAULT_SEED replays it, HELIUM_STORM_SECONDS says after how many it begins no more steps.
+Method: branch_storm.py takes random steps, one at a time. After each step the test compares the branch with the model,
+sometimes with a new compute that reads everything from storage. At the end it checks all branches, also with amcheck,
+and `helium status` must find the cluster healthy. HELIUM_FAULT_SEED replays a run, and HELIUM_STORM_SECONDS sets its
+length. A run goes on beyond that time until it has drawn every kind of step.
 """
 
+import json
 import os
 import random
 import time
 
 import pytest
 
-from branch_storm import Storm
+from branch_storm import Storm, StormCluster
+from expected_logs import STORAGE_UNAVAILABLE
+from harness import wait_until
 from system import fault_seed
 
 
-def storm_over(cluster, usual_seconds):
+def run_storm(make_cluster_of, usual_seconds):
     seconds = int(os.environ.get("HELIUM_STORM_SECONDS", usual_seconds))
-    cluster.expect_log(".")  # whoever loses somebody says so
+    cluster = make_cluster_of(StormCluster)
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "the tenant is no longer ours")
     rng = random.Random(fault_seed())
     storm = Storm(cluster, rng)
     began = time.monotonic()
     done = 0
-    while time.monotonic() - began < seconds:
+    while time.monotonic() - began < seconds or not storm.has_drawn_every_step():
         done += 1
-        told, branch = storm.step()
-        print(f"step {done}: {told}", flush=True)
+        description, branch = storm.step()
+        print(f"step {done}: {description}", flush=True)
         try:
             (storm.check_from_storage if rng.random() < 0.3 else storm.check)(branch)
         except AssertionError as error:
-            raise AssertionError(f"step {done}, {told}: {error}") from error
+            raise AssertionError(f"step {done}, {description}: {error}") from error
     storm.check_all()
-    print(f"{done} steps, {len(storm.branches)} branches, {time.monotonic() - began:.0f} s", flush=True)
+    wait_until(lambda: not json.loads(cluster.helium("status", "--json"))["findings"], 120, "a healthy cluster")
+    print(f"{done} steps, {len(storm.branches)} branches, {time.monotonic() - began:.0f} s: {dict(storm.drawn)}", flush=True)
 
 
-def test_a_storm_over_a_tree_of_branches_loses_nothing(cluster):
-    storm_over(cluster, 100)
+def test_a_storm_over_a_tree_of_branches_loses_nothing(make_cluster_of):
+    run_storm(make_cluster_of, 100)
 
 
 @pytest.mark.long
-def test_a_long_storm_over_a_tree_of_branches_loses_nothing(cluster):
-    storm_over(cluster, 2 * 3600)
+def test_a_long_storm_over_a_tree_of_branches_loses_nothing(make_cluster_of):
+    run_storm(make_cluster_of, 2 * 3600)
