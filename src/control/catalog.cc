@@ -103,6 +103,15 @@ Status store_catalog(Cluster& cluster, const Endpoint& primary, const Catalog& k
   });
 }
 
+// True for a protected branch and for its snapshots. A snapshot from before the protection has the branch's passwords.
+bool holds_protected_data(const TenantConfig& tenant, const TimelineId& id) {
+  const Branch& source = tenant.find_timeline(id)->branch;
+  const std::string& origin = source.is_snapshot() ? source.meant_to_replace : source.id;
+  return std::ranges::any_of(tenant.timelines, [&](const TimelineConfig& each) {
+    return each.branch.id == origin && each.branch.is_protected;
+  });
+}
+
 // The child of a protected branch gets new passwords for the API's roles and for owners of databases, and no others.
 Status replace_protected_password(const Cluster& cluster, const TenantConfig& tenant, const Catalog& catalog,
                                   const std::string& name, Role& role) {
@@ -189,7 +198,7 @@ Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig
 
 Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog,
                        std::optional<TimelineId> replaced) {
-  const bool is_of_protected = child.creation && tenant.find_timeline(child.ancestor_id.value())->branch.is_protected;
+  const bool is_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
   HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_catalog(cluster, {tenant.id, *replaced}) : Catalog());

@@ -1,6 +1,6 @@
 #include "control_api/protection.h"
 
-#include "control/sealing.h"
+#include "auth/scram.h"
 #include "control_api/views.h"
 
 namespace helium::control_api {
@@ -13,6 +13,12 @@ const TimelineConfig* protected_origin(TenantConfig& tenant, const TimelineConfi
   const TimelineConfig* origin =
       timeline.branch.is_snapshot() ? timeline_of(tenant, timeline.branch.meant_to_replace) : &timeline;
   return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
+}
+
+// SQL can set the same password again, which gives another verifier. It also chooses the number of iterations.
+bool matches_verifier(const std::string& password, const std::string& text) {
+  const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(text);
+  return verifier && verifier->iterations <= 25 * auth::kScramIterations && auth::check_password(*verifier, password);
 }
 
 }  // namespace
@@ -41,30 +47,34 @@ void check_protected_target(Call& call, const Route& route) {
 void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn) {
   if (!is_project_key(call)) return;
   TenantConfig& tenant = call.project();
-  if (stored_settings(tenant.project)["settings"][kCopySetting] == true) return;
+  if (stored_settings(tenant.project)["settings"][kCopySetting] != false) return;
   for (const TimelineConfig* at = &source; at != nullptr;) {
     if (const TimelineConfig* origin = protected_origin(tenant, *at)) {
       refuse(kForbidden,
-             fmt::format("branch '{}' is protected: a copy of its data needs an owner key, or the project's "
-                         "setting {}",
+             fmt::format("branch '{}' is protected, and the project's setting {} is false: a copy of its data "
+                         "needs an owner key",
                          origin->branch_name, kCopySetting));
     }
     at = at->ancestor_id && lsn < at->start_lsn ? tenant.find_timeline(*at->ancestor_id) : nullptr;
   }
 }
 
-Status check_password_not_protected(Call& call, const std::string& role, const std::string& password) {
+Status check_password_not_protected(Call& call, const std::string& name, const Role& role,
+                                    const std::string& password) {
   if (!is_project_key(call)) return {};
   const TenantConfig& tenant = call.project();
   for (const TimelineConfig& timeline : tenant.timelines) {
     if (!timeline.branch.is_protected) continue;
-    HELIUM_ASSIGN(Catalog catalog, load_catalog(call.cluster, timeline.id));
-    const std::string& sealed = catalog.roles[role].sealed_password;
-    if (sealed.empty() || unseal_password(call.cluster, tenant.id, role, sealed) != password) continue;
+    HELIUM_ASSIGN(const Catalog catalog, load_catalog(call.cluster, timeline.id));
+    const auto has_password = [&](const auto& other) {  // a role that SQL has renamed keeps its verifier
+      return other.second.verifier == role.verifier ||
+             (other.first == name && matches_verifier(password, other.second.verifier));
+    };
+    if (std::ranges::none_of(catalog.roles, has_password)) continue;
     return fail(kForbidden,
                 fmt::format("role '{}' has the same password on the protected branch '{}': use an owner key, "
                             "or reset the password on this branch",
-                            role, timeline.branch_name));
+                            name, timeline.branch_name));
   }
   return {};
 }

@@ -1,5 +1,6 @@
-// What a key that is limited to one project may do with a protected branch. Such a key may list the branch's objects
-// and start its endpoints. Everything else needs an owner key: one that is neither read-only nor limited to a project.
+// What a key that is limited to one project may do with a protected branch. Such a key may list the branch's objects,
+// start its endpoints and, unless the project forbids it, copy it. Everything else needs an owner key: one that is
+// neither read-only nor limited to a project.
 //
 // The functions refuse with kForbidden. docs/api.md has the rules, docs/decisions/0025-tenant-boundaries.md the
 // reasons.
@@ -9,7 +10,8 @@
 
 namespace helium::control_api {
 
-// A project setting that lets project keys make branches and snapshots of protected branches.
+// A project setting. If it is false, project keys cannot make branches and snapshots of protected branches, or restore
+// from them. The default is true.
 inline constexpr const char* kCopySetting = "project_keys_copy_protected_branches";
 
 void require_owner_if_protected(Call& call, const TimelineConfig& timeline);
@@ -22,6 +24,6 @@ void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn);
 
 // Refuses a password that also opens a protected branch. Branches share passwords if they were made before the
 // protection.
-Status check_password_not_protected(Call& call, const std::string& role, const std::string& password);
+Status check_password_not_protected(Call& call, const std::string& name, const Role& role, const std::string& password);
 
 }  // namespace helium::control_api

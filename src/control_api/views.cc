@@ -205,7 +205,7 @@ Result<std::string> password_of(Call& call, const std::string& name, const Role&
   std::string password = call.new_password;
   if (password.empty()) {
     HELIUM_ASSIGN(password, unseal_password(call.cluster, call.project().id, name, role.sealed_password));
-    HELIUM_TRY(check_password_not_protected(call, name, password));
+    HELIUM_TRY(check_password_not_protected(call, name, role, password));
   }
   log_password_reveal(call, name);
   return password;

@@ -13,7 +13,7 @@ import time
 import psycopg
 import pytest
 
-from control_plane import Api, Branch
+from control_plane import Api, Branch, as_admin
 from harness import wait_until
 
 
@@ -84,6 +84,11 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
 def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
     key, branches = project_key(api, main), f"{main.project}/branches"
     assert "lies ahead" in key.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
+    for wrong in ({"parent_lsn": "0/10"}, {"parent_lsn": "x"}, {"parent_timestamp": "2001-01-01T00:00:00Z"},
+                  {"parent_timestamp": "2101-01-01T00:00:00Z"}):
+        message = key.refused(400, "POST", branches, main.order(False, **wrong))
+        assert re.search("window of history|is not an LSN|has not come yet", message), message
+        assert_public(message)
     assert "already exists" in key.refused(409, "POST", branches, main.order(name="main"))
     for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"),
                         ("max_locks_per_transaction", "0x7fffffff")):
@@ -119,7 +124,7 @@ def test_no_response_names_an_endpoint_of_another_project(api, main, production)
     assert_public(response["message"])
 
 
-def test_a_project_key_can_only_list_and_start_a_protected_branch(api, production):
+def test_a_project_key_cannot_change_a_protected_branch_or_read_its_passwords(api, production):
     key, project, path, older = production.key, production.project, production.path, production.older
     role, snapshot = f"{path}/roles/neondb_owner", f"{project}/snapshots/{production.snapshot}"
     uri = f"{project}/connection_uri?role_name=neondb_owner&database_name=neondb"
@@ -134,9 +139,7 @@ def test_a_project_key_can_only_list_and_start_a_protected_branch(api, productio
                     ("POST", f"{production.endpoint}/suspend"), ("POST", f"{production.endpoint}/restart"),
                     ("POST", f"{project}/endpoints", {"endpoint": {"branch_id": production.id, "type": "read_only"}}),
                     ("PUT", f"{path}/backup_schedule", {"schedule": []}), ("DELETE", snapshot),
-                    ("PATCH", snapshot, {"snapshot": {"expires_at": in_seconds(60)}}), ("POST", f"{snapshot}/restore"),
-                    ("POST", f"{project}/branches", production.order()), ("POST", f"{path}/snapshot"),
-                    ("POST", f"{older.path}/restore", {"source_branch_id": production.id}),
+                    ("PATCH", snapshot, {"snapshot": {"expires_at": in_seconds(60)}}),
                     ("POST", f"{older.path}/set_as_default"),
                     ("POST", f"{project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "mine"}),
                     ("GET", f"{older.path}/roles/neondb_owner/reveal_password"),
@@ -152,15 +155,62 @@ def test_a_project_key_can_only_list_and_start_a_protected_branch(api, productio
     fresh = key("POST", f"{older.path}/roles/neondb_owner/reset_password")["role"]["password"]
     assert key("GET", f"{older.path}/roles/neondb_owner/reveal_password")["password"] == fresh
 
-    # The history of a child reaches back into its parent.
-    before = production.sql("SELECT pg_current_wal_flush_lsn()::text")
-    production.sql("UPDATE t SET x = 1")
-    key.refused(403, "POST", f"{project}/branches", production.child(False).order(False, parent_lsn=before))
 
-    api("PATCH", project, {"project": {"settings": {"project_keys_copy_protected_branches": True}}})
-    preview = Branch(key, key("POST", f"{project}/branches", production.order()))
-    assert preview.password != production.password and preview.sql("TABLE t") == 1
-    key.refused(403, "DELETE", snapshot)
+def protected_project(api):
+    """Returns a protected default branch, its project key, and a child and a snapshot from before the protection."""
+    main = api.project()
+    main.sql("CREATE TABLE t AS SELECT 1 AS x")
+    older = main.child()
+    snapshot = f"{main.project}/snapshots/" + api("POST", f"{main.path}/snapshot")["snapshot"]["id"]
+    api("PATCH", main.path, {"branch": {"protected": True}})
+    return main, project_key(api, main), older, snapshot
+
+
+def test_a_project_key_copies_a_protected_branch_unless_the_owner_forbids_it(api):
+    main, key, older, snapshot = protected_project(api)
+    branches, before = f"{main.project}/branches", main.sql("SELECT pg_current_wal_flush_lsn()::text")
+    main.sql("UPDATE t SET x = 2")
+
+    def check_copy(response, value):
+        assert main.password not in json.dumps(response)
+        copy = Branch(key, response)
+        assert copy.sql("TABLE t") == value
+        with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
+            main.connect(password=copy.password)
+        key("POST", f"{copy.endpoint}/suspend")
+        return copy
+
+    preview = check_copy(key("POST", branches, main.order()), 2)
+    check_copy(key("POST", branches, main.order(parent_lsn=before)), 1)
+    check_copy(key("POST", f"{snapshot}/restore"), 1)
+    later = key("POST", f"{main.path}/snapshot")["snapshot"]["id"]
+    check_copy(key("POST", f"{main.project}/snapshots/{later}/restore"), 2)
+    reset = ("POST", f"{older.path}/restore", {"source_branch_id": main.id})
+    key(*reset)
+    password = key("GET", f"{older.path}/roles/neondb_owner/reveal_password")["password"]
+    assert password != main.password and older.sql("TABLE t", password=password) == 2
+
+    forbid = ("PATCH", main.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    key.refused(403, *forbid)
+    api(*forbid)
+    from_the_past = ("POST", branches, preview.order(parent_lsn=before))  # this LSN belongs to its parent
+    for request in (("POST", branches, main.order()), ("POST", f"{main.path}/snapshot"), from_the_past, reset,
+                    ("POST", f"{snapshot}/restore")):
+        assert "project_keys_copy_protected_branches" in key.refused(403, *request)
+    key("POST", branches, preview.order(False))
+    main.child(False)
+
+
+def test_a_shared_password_stays_hidden_after_sql_has_set_it_again_or_renamed_its_role(api):
+    main = api.project()
+    api("POST", f"{main.path}/roles", {"role": {"name": "app"}})
+    key, older = project_key(api, main), main.child(False)
+    api("PATCH", main.path, {"branch": {"protected": True}})
+    main.sql(f"ALTER ROLE neondb_owner PASSWORD '{main.password}'")
+    as_admin(main, "ALTER ROLE app RENAME TO renamed")
+    api("GET", f"{main.path}/roles")  # the control plane sees both changes
+    for role in ("neondb_owner", "app"):
+        assert "same password" in key.refused(403, "GET", f"{older.path}/roles/{role}/reveal_password")
 
 
 def test_keys_expire(api):
