@@ -9,6 +9,7 @@ import psycopg
 import pytest
 
 from control_plane import ControlledCluster
+from harness import wait_until
 
 MEGABYTE = 1 << 20
 
@@ -46,6 +47,21 @@ def test_the_limit_counts_all_sessions_and_all_kinds_of_files(cluster):
         with endpoint.connect() as connection:
             connection.execute(statement)
             connection.execute("DISCARD ALL")
+
+
+def test_sql_cannot_fill_the_disk_through_the_log(cluster):
+    endpoint = cluster.endpoint()
+    log = cluster.repo / "endpoints" / "main" / "postgres.log"
+    log.with_suffix(".log.new").mkdir()  # the rotation fails, as it does on a full disk
+    with endpoint.connect() as connection:
+        connection.execute(f"DO $$ BEGIN RAISE LOG '%', repeat('x', {8 * MEGABYTE}); END $$")
+        assert log.stat().st_size < 2 * MEGABYTE and "the message is too long" in log.read_text()
+        connection.execute("DO $$ BEGIN FOR n IN 1..600 LOOP RAISE LOG '%', repeat('x', 100000); END LOOP; END $$")
+        assert log.stat().st_size < 31 * MEGABYTE and "messages are dropped" in log.read_text()
+        log.with_suffix(".log.new").rmdir()
+        wait_until(log.with_suffix(".log.1").exists, what="the rotation")
+        connection.execute("DO $$ BEGIN RAISE LOG 'the log goes on'; END $$")
+        assert "the log goes on" in log.read_text()
 
 
 @pytest.fixture

@@ -234,6 +234,7 @@ HOOK_AS(ssize_t, writev, (int fd, const iovec* iov, int count)) {
 
 HOOK_AS(ssize_t, write, (int fd, const void* buffer, size_t size)) {
   if (!may_write(fd, -1, size)) return -1;
+  if (fd == STDERR_FILENO && cut_log_message(buffer, size)) return static_cast<ssize_t>(size);
   if (!g_process.tracked(fd)) return write_plain_on(fd, buffer, size);
   const iovec iov{const_cast<void*>(buffer), size};
   return helium_writev(fd, &iov, 1);

@@ -1,7 +1,13 @@
 #include "vfs/preload/room.h"
 
 #include <dlfcn.h>
+#include <limits.h>
+#include <sys/uio.h>
 
+#include <algorithm>
+#include <string_view>
+
+#include "base/log_file.h"
 #include "vfs/preload/errand.h"
 #include "vfs/preload/fd_place.h"
 #include "vfs/preload/process.h"
@@ -90,6 +96,26 @@ bool grant_temporary_write(int fd, off_t offset, uint64_t bytes) {
   const bool is_refused = grows && ask_patiently(MailKind::kTemporary, blocks_for(bytes)) == ENOSPC;
   errno = is_refused ? ENOSPC : saved;
   return !is_refused;
+}
+
+bool cut_log_message(const void* message, size_t size) {
+  constexpr uint64_t kMessageBytesMax = 1 << 20, kLogBytesMax = 3 * kLogFileBytes;
+  constexpr std::string_view kTooLong = " [cut: the message is too long]\n";
+  constexpr std::string_view kTooFast = " [cut: the log is full, and messages are dropped until it is rotated]\n";
+  struct stat log;
+  if (!g_process.active() || REAL(fstat)(STDERR_FILENO, &log) != 0 || !S_ISREG(log.st_mode)) return false;
+  const uint64_t room = kLogBytesMax - std::min<uint64_t>(log.st_size, kLogBytesMax);
+  if (size < room && size <= kMessageBytesMax) return false;
+  // A program that PostgreSQL runs may have another file as its stderr.
+  char path[PATH_MAX];
+  const ssize_t length = REAL(readlink)("/proc/self/fd/2", path, sizeof path);
+  if (length < 0 || !std::string_view(path, length).ends_with("/postgres.log")) return false;
+  if (room == 0) return true;
+  const size_t kept = std::min(room, kMessageBytesMax);
+  const std::string_view note = kept + kTooLong.size() < room ? kTooLong : kTooFast;
+  const iovec parts[] = {{const_cast<void*>(message), kept}, {const_cast<char*>(note.data()), note.size()}};
+  REAL(writev)(STDERR_FILENO, parts, 2);
+  return true;
 }
 
 ssize_t write_plain_on(int fd, const void* buffer, size_t size) {

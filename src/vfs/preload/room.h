@@ -53,6 +53,9 @@ bool grant_temporary_write(int fd, off_t offset, uint64_t bytes);
 inline bool may_write(int fd, off_t offset, uint64_t bytes) {
   return !g_process.has_temporary(fd) || grant_temporary_write(fd, offset, bytes);
 }
+// Bounds postgres.log, which ordinary SQL can write faster than the agent rotates it. Returns false if the message may
+// be written to stderr as it is. Otherwise it has written the part that fits, if any.
+bool cut_log_message(const void* message, size_t size);
 // And at the file's position, where a part that found room stays written: the rest follows it.
 ssize_t write_plain_on(int fd, const void* buffer, size_t size);
 
