@@ -8,6 +8,8 @@
 #include "cli/arguments.h"
 #include "cli/colour.h"
 #include "cli/doors.h"
+#include "cli/running_computes.h"
+#include "cluster/disk_reserve.h"
 #include "cluster/front.h"
 #include "cluster/keys.h"
 #include "cluster/output.h"
@@ -62,7 +64,11 @@ void examine_machine(const Cluster& cluster, Findings& found) {
     found.warning(fmt::format("a process may open {} files only: raise 'ulimit -Hn'", files.rlim_max));
   std::error_code error;
   const uint64_t free_bytes = fs::space(cluster.exists() ? cluster.folder() : ".", error).available;
-  if (free_bytes < kFewBytes)
+  if (const uint64_t reserve = cluster.exists() ? disk_reserve_at(cluster, cluster.folder()) : 0; free_bytes < reserve)
+    found.warning(fmt::format("only {} of the disk are free, less than the disk reserve of {}, so temporary files and "
+                              "caches cannot grow: free some space, or lower disk_reserve_bytes in config.json",
+                              format_size(free_bytes), format_size(reserve)));
+  else if (free_bytes < kFewBytes)
     found.warning(fmt::format("only {} of the disk are free: on a full one commits wait", format_size(free_bytes)));
   else if (!error) found.good(fmt::format("{} of the disk are free", format_size(free_bytes)));
 }
@@ -115,9 +121,10 @@ void examine_data(const Cluster& cluster, Findings& found) {
 }
 
 // A cluster that is stopped as a whole gets no findings here, because examine_daemon() reports each daemon.
-void examine_branches(const ClusterConfig& config, Findings& found) {
+void examine_branches(const Cluster& cluster, Findings& found) {
+  const ClusterConfig& config = cluster.config;
   const StorageHealth storage = check_storage_health(config);
-  if (storage.is_all_down()) return;
+  if (storage.is_all_down() && !any_compute_runs(cluster)) return;
   bool is_healthy = true;
   for (const BranchHealth& branch : storage.branches) {
     for (const HealthFinding& finding : branch.health.findings) {
@@ -186,7 +193,7 @@ Status run_doctor() {
     examine_secrets(cluster, found);
     for (const Daemon& daemon : all_daemons(cluster)) examine_daemon(daemon, found);
     examine_data(cluster, found);
-    examine_branches(cluster.config, found);
+    examine_branches(cluster, found);
     examine_histories(cluster, found);
     for (const Endpoint& endpoint : load_endpoints(cluster)) examine_endpoint(cluster, endpoint, found);
   }

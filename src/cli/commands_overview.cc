@@ -2,6 +2,7 @@
 #include "base/quantity.h"
 #include "cli/commands.h"
 #include "cli/text.h"
+#include "cli/running_computes.h"
 #include "cluster/front.h"
 #include "cluster/output.h"
 #include "control/operation_store.h"
@@ -43,10 +44,11 @@ json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
 }
 
 // Returns one entry for each finding on a branch. A cluster that is stopped as a whole has none.
-json branch_findings(const ClusterConfig& config) {
+json branch_findings(const Cluster& cluster) {
+  const ClusterConfig& config = cluster.config;
   json findings = json::array();
   const StorageHealth storage = check_storage_health(config);
-  if (storage.is_all_down()) return findings;
+  if (storage.is_all_down() && !any_compute_runs(cluster)) return findings;
   for (const BranchHealth& branch : storage.branches) {
     for (const HealthFinding& finding : branch.health.findings) {
       findings.push_back({{"severity", finding.is_problem ? "problem" : "warning"},
@@ -86,7 +88,7 @@ Result<json> overview(const Cluster& cluster) {
   }
   for (const Endpoint& endpoint : load_endpoints(cluster)) page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto troubled = troubled_tenants(config);
-  page["findings"] = branch_findings(config);
+  page["findings"] = branch_findings(cluster);
   for (const TenantConfig& tenant : config.tenants) {
     if (troubled[tenant.id].state.empty()) troubled[tenant.id].state = summarize_findings(page["findings"], tenant.id);
     page["projects"].push_back({{"id", to_string(tenant.id)},

@@ -85,12 +85,16 @@ class HealthSampler {
             lsn_field(entry, "commit_lsn").value_or(Lsn())};
   }
 
-  // A detached tenant and an archived timeline do not ingest. broken.h reports what the pageserver could not load.
+  // A detached tenant and an archived timeline are not meant to ingest. A timeline that the pageserver could not load
+  // or attach has no position, and an error.
   std::optional<IngestPosition> ingest_position(const TenantConfig& tenant, const TimelineConfig& timeline) {
     const auto response = call_pageserver(config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}),
                                           nullptr, kHealthRequestTimeout);
     if (!response && response.error().code == ErrorCode::kTimeout) pageservers_up[tenant.pageserver] = false;
+    else if (!response && response.error().code != ErrorCode::kNotFound && !tenant.moving_to)
+      return IngestPosition{Lsn(), response.error().message};
     if (!response || !response->is_object() || response->value("is_archived", false)) return std::nullopt;
+    if (response->value("state", "") == "Broken") return IngestPosition{Lsn(), response->value("reason", "")};
     const Result<Lsn> last_record_lsn = lsn_field(*response, "last_record_lsn");
     if (!last_record_lsn) return std::nullopt;
     return IngestPosition{*last_record_lsn, response->value("ingest_error", "")};

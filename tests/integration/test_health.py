@@ -97,3 +97,25 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
 
     cluster.stop()
     assert not findings(cluster)
+
+
+def test_an_endpoint_without_any_storage_and_a_branch_that_does_not_load_are_reported(cluster):
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "timeline cannot be loaded", "all history stays")
+    main = cluster.endpoint()
+    main.sql("CREATE TABLE t (x int)")
+    cluster.helium("pageserver", "stop", "-m", "immediate")
+    for number in "123":
+        cluster.helium("safekeeper", "stop", number)
+    assert set(findings(cluster)) == {("main", "no quorum"), ("main", "pageserver down")}
+    assert "no quorum" in doctor_lines(cluster, "problem", 1)
+
+    for number in "123":
+        cluster.helium("safekeeper", "start", number)
+    main.kill()
+    for index in [*cluster.repo.glob(f"object_store/tenants/*/index/{cluster.main_id}/*"),
+                  *cluster.repo.glob(f"pageserver_1/tenants/*/timelines/{cluster.main_id}/index")]:
+        index.write_bytes(index.read_bytes()[:-1])
+    cluster.helium("pageserver", "start")
+    cluster.helium("control", "start")
+    wait_for_gauge(cluster, "branch_ingest_stalled", cluster.main_id, 1)
+    assert ("main", "ingest stalled") in findings(cluster)

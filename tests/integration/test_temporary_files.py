@@ -112,6 +112,7 @@ def test_the_pageserver_leaves_half_of_the_reserve(small_disk, make_cluster):
     cluster.wait_for_ingest(endpoint.lsn())
     with (small_disk / "ballast").open("wb") as ballast:
         os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(small_disk).free - 80 * MEGABYTE)
+    assert "less than the disk reserve" in cluster.run("doctor", check=False).stdout
     with pytest.raises(urllib.error.HTTPError) as refused:
         cluster.checkpoint()
     assert "reserved for the safekeepers" in refused.value.read().decode()

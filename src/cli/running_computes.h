@@ -1,0 +1,16 @@
+// Tells a cluster that is stopped as a whole from one whose endpoints have lost all of their storage.
+#pragma once
+
+#include <algorithm>
+
+#include "control/endpoints.h"
+
+namespace helium::cli {
+
+inline bool any_compute_runs(const cluster::Cluster& cluster) {
+  return std::ranges::any_of(control::load_endpoints(cluster), [&](const control::Endpoint& each) {
+    return control::find_compute(cluster, each).has_value();
+  });
+}
+
+}  // namespace helium::cli
