@@ -80,6 +80,42 @@ TEST_F(CopyChain, StaysShortAndRightThroughChangesBranchesAndGarbageCollection) 
   EXPECT_LE(timeline_->store()->index()->retention.points.size(), kCopiesBetweenShortening);
 }
 
+TEST_F(CopyChain, RelationsThatAreDroppedEmptiedOrSparseSurviveRestartsAndGarbageCollection) {
+  std::mt19937 random(5);
+  std::map<uint32_t, int> model[4];  // the fill of the blocks that are not zero
+  for (uint32_t copy = 1; copy <= 100; ++copy) {
+    for (uint32_t number = 0; number < 4; ++number) {
+      std::map<uint32_t, int>& blocks = model[number];
+      const auto choice = random() % 40;
+      if (choice == 0) {
+        ingest(commit_that_drops(1000, rel(number)));
+        ingest(smgr_create(rel(number)));
+        blocks.clear();
+      } else if (choice <= 2) {
+        const uint32_t nblocks = choice == 1 ? 0 : 4;
+        ingest(smgr_truncate(rel(number), nblocks));
+        blocks.erase(blocks.lower_bound(nblocks), blocks.end());
+      } else if (choice < 20) {
+        const auto blkno = static_cast<uint32_t>(choice == 3 ? 1100 : random() % 12);
+        ingest(full_page(rel(number), blkno, static_cast<uint8_t>(copy)));
+        blocks[blkno] = static_cast<int>(copy);
+      }
+    }
+    move_to({place_.spcnode ^ 64, place_.dbnode});
+    if (copy % 7 == 0) forget_all(*timeline_);
+    if (copy % 11 == 0) restart();
+    const Lsn end = timeline_->last_record_lsn();
+    for (uint32_t number = 0; number < 4; ++number) {
+      const std::map<uint32_t, int>& blocks = model[number];
+      for (const uint32_t blkno : {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 600, 1100}) {
+        if (blocks.lower_bound(blkno) == blocks.end()) break;
+        ASSERT_EQ(fill_of(rel(number), blkno, end), blocks.contains(blkno) ? blocks.at(blkno) : 0)
+            << "copy " << copy << ", relation " << number << ", block " << blkno;
+      }
+    }
+  }
+}
+
 TEST_F(CopyChain, RelationsOfDifferentAgesDoNotRetainTheWholeChain) {
   for (uint32_t copy = 0; copy < 100; ++copy) {
     if (copy < 3) ingest(full_page(rel(copy), 0, static_cast<uint8_t>(copy + 1)));

@@ -59,3 +59,39 @@ def test_alter_system_refuses_what_the_next_start_could_not_read(cluster):
         main.sql(f"ALTER SYSTEM SET archive_cleanup_command = '{'x' * (17 << 20)}'")
     main.restart()
     assert main.value("SHOW archive_cleanup_command") == ""
+
+
+@pytest.mark.long
+def test_changing_relations_survive_shortened_chains_a_rebuild_and_a_promotion(cluster):
+    cluster.branch("kid")
+    kid = cluster.endpoint("kid", settings={"autovacuum": "off", "allow_in_place_tablespaces": "on"})
+    kid.sql("CREATE TABLESPACE other LOCATION ''")
+    kid.sql("CREATE DATABASE app")
+    kid.sql("CREATE EXTENSION amcheck; CREATE EXTENSION pg_visibility; CREATE TABLE t (g int); CREATE INDEX ON t (g); "
+            "CREATE TABLE u (g int PRIMARY KEY); CREATE UNLOGGED TABLE scratch (g int PRIMARY KEY)", database="app")
+    changes = ["INSERT INTO u SELECT generate_series(1, 20000) ON CONFLICT DO NOTHING", "VACUUM u",
+               "DELETE FROM u WHERE g > 3000", "VACUUM", "UPDATE u SET g = -g WHERE g % 500 = 1",
+               "INSERT INTO u SELECT generate_series(3000, 9000) ON CONFLICT DO NOTHING",
+               "TRUNCATE t; INSERT INTO t SELECT generate_series(1, 2000)", "VACUUM FULL pg_class",
+               "DROP TABLE IF EXISTS v; CREATE TABLE v AS SELECT * FROM u", "VACUUM FREEZE u", "DELETE FROM u WHERE g < 0"]
+    for change in changes:
+        kid.sql(change, database="app")
+        copy_again_and_again(kid, 4, 15, change_every=4)
+    state = ("SELECT (SELECT sum(g) FROM u), (SELECT count(*) FROM t), (SELECT sum(g) FROM v), "
+             "(SELECT count(*) FROM scratch), (SELECT count(*) FROM pg_check_visible('u')), "
+             "bt_index_check('u_pkey', true), bt_index_check('t_g_idx', true)")
+    expected = kid.sql(state, database="app")
+    cluster.helium("verify", "kid")
+
+    def collect_garbage():
+        cluster.helium("tenant", "config", "--pitr-interval", "0")
+        cluster.helium("tenant", "compact", "--images")
+        cluster.helium("tenant", "gc")
+
+    for step in (lambda: cluster.restart("pageserver"), lambda: cluster.helium("timeline", "rebuild", "kid"),
+                 lambda: cluster.helium("timeline", "promote", "kid"), collect_garbage, cluster.lose_pageserver_disk):
+        kid.stop("immediate")
+        step()
+        cluster.wait_for_attach()
+        kid.start()
+        assert kid.sql(state, database="app") == expected
