@@ -5,9 +5,15 @@
 namespace helium::pageserver {
 namespace {
 
+// Returns true if the commit arrived just after its time, so that two clocks agree on it. A time that equals the
+// arrival proves nothing: the caller may have replaced it.
+bool is_confirmed(const TimedCommit& commit) {
+  return commit.time < commit.arrival && commit.arrival - commit.time <= kCommitReorderMax;
+}
+
 // Returns true if the next two commits go on from the previous one, and this one stands out above both.
 bool is_ahead_of_successors(std::span<const TimedCommit> commits, size_t i) {
-  if (i + 2 >= commits.size()) return false;
+  if (i + 2 >= commits.size() || is_confirmed(commits[i])) return false;
   const Timestamp next = commits[i + 1].time;
   return commits[i].time > std::max(next, commits[i + 2].time) + kCommitReorderMax &&
          (i == 0 || commits[i - 1].time <= next + kCommitReorderMax);
@@ -34,7 +40,24 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
       trusted.push_back(commit.time);
     }
   }
+  // After late ingest the next commit with a good time is a much closer upper bound than the arrival.
+  Timestamp next_trusted = Timestamp::max();
+  for (size_t i = commits.size(); i-- > 0;) {
+    if (times[i] == commits[i].time) next_trusted = times[i];
+    else times[i] = std::min(times[i], next_trusted);
+  }
   return times;
+}
+
+size_t count_later_commits(std::span<const TimedCommit> commits, Timestamp time) {
+  const std::vector<Timestamp> times = corrected_times(commits);
+  size_t count = 0;
+  bool has_passed_time = false;
+  for (size_t i = 0; i < commits.size(); ++i) {
+    has_passed_time |= commits[i].time > time;
+    if (has_passed_time && times[i] > time) ++count;
+  }
+  return count;
 }
 
 size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time) {
@@ -42,6 +65,11 @@ size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time)
   size_t count = 0;
   int balance = 0;  // of the commits after the first `count`: those in time minus those that are too late
   for (size_t i = 0; i < commits.size(); ++i) {
+    // A commit that read the clock in time may write its record after one that began later. Nobody saw it in time.
+    for (size_t j = count; j < i && times[i] <= time; ++j) {
+      const bool is_later = times[j] > time && times[j] == commits[j].time;
+      if (is_later && (is_confirmed(commits[j]) || times[j] - times[i] <= kCommitReorderMax)) return count;
+    }
     balance += times[i] <= time ? 1 : -1;
     if (balance < 0) continue;
     // In a tie either this commit is wrong or the first excluded one is. Without evidence nothing later is included.

@@ -29,8 +29,12 @@ struct TimedCommit {
 // wrong: far ahead of its arrival, later than those of the next two commits, or earlier than most times before it.
 std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits);
 
-// Returns how many commits, counted from the first, belong to the state at `time`. It chooses the boundary that
-// contradicts the fewest corrected times.
+// Returns how many of the commits are later than `time`. An arrival alone makes none of them later: after late ingest
+// that would count all commits that follow a backward step of the clock.
+size_t count_later_commits(std::span<const TimedCommit> commits, Timestamp time);
+
+// Returns how many commits, counted from the first, belong to the state at `time`. It stops before a later commit whose
+// time is credible. Otherwise it chooses the boundary that contradicts the fewest corrected times.
 size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time);
 
 }  // namespace helium::pageserver

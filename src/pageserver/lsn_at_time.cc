@@ -32,8 +32,7 @@ class TimeSearch {
     const Lsn end = timeline_.readable_lsn();
     const auto is_too_late = [&](Lsn lsn) -> Result<bool> {
       HELIUM_ASSIGN(const std::vector<TimedCommit> commits, commits_until(lsn, kCommitsPerStep));
-      const auto late = std::ranges::count_if(corrected_times(commits), [&](Timestamp each) { return each > time_; });
-      return static_cast<size_t>(late) > kCommitsPerStep / 2;
+      return count_later_commits(commits, time_) > kCommitsPerStep / 2;
     };
     HELIUM_ASSIGN(const Lsn too_late, first_lsn_beyond(first_, end + 1, is_too_late));
     HELIUM_ASSIGN(std::vector<TimedCommit> commits, commits_until(std::min(too_late, end), kCommitsAtBoundary));
@@ -131,14 +130,15 @@ class TimeSearch {
   };
 
   // Returns the highest time of all transaction ends up to `lsn`, which is what earlier versions stored. The first
-  // release stored it only at transaction ends, so other positions are skipped, down to `floor`.
+  // release stored it only at transaction ends, so other positions are skipped, down to `floor`. After an upgrade, new
+  // positions have no time either until the next commit.
   Result<std::optional<HighestTime>> highest_time_at(Lsn lsn, Lsn floor) const {
     while (true) {
       HELIUM_ASSIGN(const StoredPosition position, position_at(lsn));
       const Timestamp time = from_pg_time(position.value.time);
       if (time > now_ + kClockSkewMax) return HighestTime{flush_time_of(position.lsn), true};
       if (position.value.time != 0) return HighestTime{time};
-      if (position.lsn <= floor || position.value.arrival != 0) return std::nullopt;
+      if (position.lsn <= floor) return std::nullopt;
       lsn = Lsn(position.lsn.bytes() - 1);
     }
   }

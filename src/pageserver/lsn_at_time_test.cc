@@ -3,6 +3,7 @@
 
 #include "pageserver/lsn_at_time.h"
 
+#include "pageserver/commit_times.h"
 #include "pageserver/test_timeline.h"
 
 namespace helium::pageserver {
@@ -34,9 +35,10 @@ class LsnAtTime : public TestTimeline {
     return end_transaction(0x20, clock_);
   }
   // Does the same as a position of an earlier version, which has the highest time so far.
-  Lsn old_position(int highest_second) {
+  Lsn old_position(std::optional<int> highest_second) {
     const Lsn lsn = ingest(commit(1000));
-    const Bytes value = encode(WalPosition{last_start_, 1001, 1, 0, to_pg_time(at(highest_second))});
+    const int64_t time = highest_second ? to_pg_time(at(*highest_second)) : 0;
+    const Bytes value = encode(WalPosition{last_start_, 1001, 1, 0, time});
     const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
     EXPECT_TRUE(timeline_->store()->write(lsn, {&put, 1}).has_value());
     return lsn;
@@ -166,6 +168,55 @@ TEST_F(LsnAtTime, PositionsOfEarlierVersionsAreRoundedDownToATransactionEnd) {
   EXPECT_EQ(lsn_at(15), first);
   EXPECT_EQ(lsn_at(39), second);
   EXPECT_EQ(lsn_at(40), newer);
+}
+
+TEST_F(LsnAtTime, CommitsOfTheFirstReleaseAreFoundAfterNewPositionsWithoutATime) {
+  clock_ = 30;
+  const Lsn first = old_position(10), second = old_position(20);
+  old_position(std::nullopt);  // the checkpoint of the stop before the upgrade
+  restart();
+  other_wal();
+  EXPECT_EQ(lsn_at(15), first);
+  EXPECT_EQ(lsn_at(25), second);
+  const Lsn newer = commit_at(40);
+  EXPECT_EQ(lsn_at(15), first);
+  EXPECT_EQ(lsn_at(39), second);
+  EXPECT_EQ(lsn_at(40), newer);
+}
+
+TEST_F(LsnAtTime, LateIngestOfTwoWrongCommitsHidesNoGoodOne) {
+  clock_ = 1000;
+  for (const int second : {10, 20, 30}) commit_at(second);
+  commit_at(40, kYear);
+  commit_at(50, kYear);
+  const Lsn good = commit_at(60);
+  EXPECT_EQ(lsn_at(65), good);
+}
+
+TEST_F(LsnAtTime, LateIngestOfAClockThatWasSetBackChangesNoLaterTime) {
+  clock_ = 1000;
+  for (int second = 100; second < 108; ++second) commit_at(second);
+  for (int second = 50; second < 58; ++second) commit_at(second);
+  for (int second = 200; second < 400; second += 10) {
+    const Lsn last = commit_at(second);
+    EXPECT_EQ(lsn_at(second + 5), last) << second;
+  }
+}
+
+TEST(CommitTimes, ACommitThatWaitedForTheWalBringsNoLaterCommitAlong) {
+  const auto count_until = [](int until, std::vector<int> times, int arrival) {
+    const auto at = [](int milliseconds) { return Timestamp(std::chrono::milliseconds(milliseconds)); };
+    std::vector<TimedCommit> commits;
+    for (const int time : times) commits.push_back({Lsn(commits.size() + 1), at(time), at(arrival)});
+    return count_commits_until(commits, at(until));
+  };
+  for (const int arrival : {50, 900'000}) {
+    EXPECT_EQ(count_until(25, {10, 30, 20, 40}, arrival), 1u);
+    EXPECT_EQ(count_until(25, {10, 30, 20, 21, 22, 40}, arrival), 1u);
+    EXPECT_EQ(count_until(35, {10, 30, 20, 21, 22, 40}, arrival), 5u);
+  }
+  // Two commits waited for half a minute. The arrival shows that the one before them has the right time.
+  EXPECT_EQ(count_until(25'000, {10, 30'000, 20, 21, 30'001}, 30'005), 1u);
 }
 
 TEST_F(LsnAtTime, AFutureTimeThatAnEarlierVersionStoredIsOvercome) {
