@@ -73,7 +73,8 @@ def test_changing_relations_survive_shortened_chains_a_rebuild_and_a_promotion(c
                "DELETE FROM u WHERE g > 3000", "VACUUM", "UPDATE u SET g = -g WHERE g % 500 = 1",
                "INSERT INTO u SELECT generate_series(3000, 9000) ON CONFLICT DO NOTHING",
                "TRUNCATE t; INSERT INTO t SELECT generate_series(1, 2000)", "VACUUM FULL pg_class",
-               "DROP TABLE IF EXISTS v; CREATE TABLE v AS SELECT * FROM u", "VACUUM FREEZE u", "DELETE FROM u WHERE g < 0"]
+               "DROP TABLE IF EXISTS v; CREATE TABLE v AS SELECT * FROM u", "VACUUM FREEZE u",
+               "DELETE FROM u WHERE g < 0"]
     for change in changes:
         kid.sql(change, database="app")
         copy_again_and_again(kid, 4, 15, change_every=4)
