@@ -103,8 +103,10 @@ class Authentication {
 
   Task<Verdict<void>> find_verifier() {
     HELIUM_CO_TRY(may_guess());
-    client_.verifier = auth::mock_verifier(shared_.secret, target_.id + " " + client_.greeting.role);
     Result<wire::Route> route = shared_.directory.route(target_.id);
+    // A real role has the same salt at the endpoints and branches that share it, so an unknown role must have one too.
+    const std::string scope = route ? route->project : target_.id;
+    client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return Verdict<void>();
     if (!route) {
       [&] { log::info("a route cannot be read", {{"endpoint", target_.id}, {"error", route.error()}}); }();
@@ -209,9 +211,9 @@ class Authentication {
   // right password waits as well, or the absence of a quick response would tell a guesser enough.
   Task<Verdict<void>> wait_for_turn() {
     stream_.end_at(kNever);
-    for (const Clock::time_point deadline = Clock::now() + shared_.patience(); !is_evicted_;) {
+    for (const Clock::time_point since = Clock::now(), deadline = since + shared_.patience(); !is_evicted_;) {
       HELIUM_CO_TRY(may_guess());
-      const Clock::time_point now = Clock::now(), turn = shared_.guesses.take_turn(now, attempt());
+      const Clock::time_point now = Clock::now(), turn = shared_.guesses.take_turn(now, attempt(), since);
       if (turn == now) {
         give_time();
         co_return Verdict<void>();

@@ -81,12 +81,17 @@ bool Guesses::are_used_up(Time now, const Attempt& attempt) {
   return found != counts_.end() && found->second.wrong >= per_minute_;
 }
 
-Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt) {
+Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt, Time since) {
   const std::lock_guard lock(mutex_);
   expire(now);
   Count* const count = slowing_count(key_of(attempt));
   if (count == nullptr) return now;
+  count->oldest_waiter = std::min(count->oldest_waiter, since);
   if (now < count->next_check) return count->next_check;
+  // The oldest waiter may have left, so the turn is not held for ever.
+  const Time held_until = count->next_check + kPause / 2;
+  if (since > count->oldest_waiter && now < held_until) return held_until;
+  count->oldest_waiter = Time::max();
   count->next_check = now + kPause;
   return now;
 }

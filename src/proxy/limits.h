@@ -101,7 +101,8 @@ class Guesses {
 
   bool are_used_up(Time now, const Attempt& attempt);
   // Returns `now` if the password may be checked. Otherwise the caller asks again at the time returned.
-  Time take_turn(Time now, const Attempt& attempt);
+  // `since` is when the caller first asked. A turn is held for half of kPause for the caller that has waited longest.
+  Time take_turn(Time now, const Attempt& attempt, Time since);
   void count_wrong(Time now, const Attempt& attempt);
   void count_right(Time now, const Attempt& attempt);
   size_t entries();
@@ -110,6 +111,7 @@ class Guesses {
   struct Count {
     uint64_t wrong = 0;
     Time next_check;
+    Time oldest_waiter = Time::max();  // the earliest `since` of those that were put off after the last turn
   };
   void expire(Time now);
   // The count of the endpoint or the address that makes this attempt wait for its turn, or null.

@@ -47,7 +47,7 @@ uint64_t sprayed_in_a_minute(Guesses& guesses, bool varies_endpoint) {
   for (Guesses::Time now; now < Guesses::Time() + std::chrono::seconds(59); now += std::chrono::milliseconds(10)) {
     const std::string name = std::to_string(checked);
     const Guesses::Attempt attempt{ip("1::1"), varies_endpoint ? "ep-" + name : "ep-a", name};
-    if (guesses.take_turn(now, attempt) != now) continue;
+    if (guesses.take_turn(now, attempt, now) != now) continue;
     guesses.count_wrong(now, attempt);
     ++checked;
   }
@@ -66,13 +66,30 @@ TEST(Guesses, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   const Guesses::Attempt ann{ip("1::1"), "ep-a", "ann"}, bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
   guesses.count_right(now, ann);
   for (const char* role : {"a", "b", "c"}) guesses.count_wrong(now, {ip("1::1"), "ep-a", role});
-  EXPECT_EQ(guesses.take_turn(now, eve), now);
-  EXPECT_EQ(guesses.take_turn(now, bob), now + Guesses::kPause);
-  EXPECT_EQ(guesses.take_turn(now, ann), now);
+  EXPECT_EQ(guesses.take_turn(now, eve, now), now);
+  EXPECT_EQ(guesses.take_turn(now, bob, now), now + Guesses::kPause);
+  EXPECT_EQ(guesses.take_turn(now, ann, now), now);
   guesses.count_right(now, ann);  // this must not give the guesser another turn
-  EXPECT_EQ(guesses.take_turn(now, eve), now + Guesses::kPause);
-  EXPECT_EQ(guesses.take_turn(now, {ip("1::1"), "ep-b", "bob"}), now);
+  EXPECT_EQ(guesses.take_turn(now, eve, now), now + Guesses::kPause);
+  EXPECT_EQ(guesses.take_turn(now, {ip("1::1"), "ep-b", "bob"}, now), now);
   EXPECT_FALSE(guesses.are_used_up(now, bob));
+}
+
+TEST(Guesses, TheLongestWaiterGetsTheTurnUnlessItHasLeft) {
+  Guesses guesses(1);
+  const Guesses::Time start, later = start + std::chrono::milliseconds(1), turn = start + Guesses::kPause;
+  const Guesses::Attempt bob{ip("1::1"), "ep-a", "bob"}, eve{ip("1::1"), "ep-a", "eve"};
+  for (const char* role : {"a", "b", "c"}) guesses.count_wrong(start, {ip("1::1"), "ep-a", role});
+  EXPECT_EQ(guesses.take_turn(start, eve, start), start);
+  EXPECT_EQ(guesses.take_turn(start, bob, start), turn);
+  EXPECT_EQ(guesses.take_turn(later, eve, later), turn);
+  EXPECT_GT(guesses.take_turn(turn, eve, later), turn);  // the guesser asks first, but has waited less
+  EXPECT_EQ(guesses.take_turn(turn, bob, start), turn);
+
+  const Guesses::Time next = guesses.take_turn(turn, eve, later);  // this client leaves
+  const Guesses::Time released = guesses.take_turn(next, bob, next);
+  EXPECT_EQ(released, next + Guesses::kPause / 2);
+  EXPECT_EQ(guesses.take_turn(released, bob, next), released);
 }
 
 TEST(Guesses, MemoryIsBounded) {

@@ -11,12 +11,19 @@ constexpr size_t kAccessMessageBytes = 64 << 10;
 struct Access {
   std::string database_oid;
   bool is_owner = false;
-  bool is_superuser = false;
+  bool is_superuser = false;       // or a member of one
+  bool uses_server_files = false;  // a member of a predefined role that reaches the machine's files or programs
+  bool is_replication = false;
 };
 
 constexpr const char* kReadAccess = R"(
-  SELECT d.oid, pg_has_role(r.oid, d.datdba, 'USAGE'), r.rolsuper
-  FROM pg_database d, pg_roles r WHERE d.datname = current_database() AND r.rolname = session_user)";
+  SELECT oid, pg_has_role(session_user, datdba, 'USAGE'),
+         EXISTS (SELECT FROM pg_roles r WHERE r.rolsuper AND pg_has_role(session_user, r.oid, 'MEMBER')),
+         pg_has_role(session_user, 'pg_execute_server_program', 'MEMBER')
+           OR pg_has_role(session_user, 'pg_read_server_files', 'MEMBER')
+           OR pg_has_role(session_user, 'pg_write_server_files', 'MEMBER'),
+         EXISTS (SELECT FROM pg_stat_get_wal_senders() WHERE pid = pg_backend_pid())
+  FROM pg_database WHERE datname = current_database())";
 
 // These settings override those of the role and the database, which could otherwise change the result of the query.
 // The client's own settings are left out for the same reason.
@@ -54,7 +61,8 @@ Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const 
       if (!error.sqlstate.empty()) access = refuse(error.sqlstate, "cannot check the privileges: " + error.message);
     } else if (message->type == 'D') {
       const auto row = wire::parse_data_row(as_bytes(message->payload));
-      if (row && row->size() == 3) access = Access{(*row)[0], (*row)[1] == "t", (*row)[2] == "t"};
+      if (row && row->size() == 5)
+        access = Access{(*row)[0], (*row)[1] == "t", (*row)[2] == "t", (*row)[3] == "t", (*row)[4] == "t"};
     }
   }
 }
@@ -66,6 +74,11 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
   Target primary;
   primary.id = client.route.roles_from;
   HELIUM_CO_ASSIGN(const Access now, co_await read_access(worker, client, primary));
+  // Such a connection accepts BASE_BACKUP, which would return the past of the databases of other owners too.
+  if (now.is_replication) {
+    co_return refuse(kFeatureNotSupported, "a point in time accepts no replication connections",
+                     "Make a branch at that moment, and connect to its endpoint.");
+  }
   if (!now.is_owner && !client.route.past_for_all_roles) {
     co_return refuse(kInsufficientPrivilege,
                      fmt::format("only the owner of database \"{}\" may read it at a point in time", database),
@@ -80,6 +93,11 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
   }
   if (then.is_superuser && !now.is_superuser) {
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, and is none now", role),
+                     "Choose a later time, or another role.");
+  }
+  if (then.uses_server_files && !now.uses_server_files) {
+    co_return refuse(kNotAuthorized,
+                     fmt::format("role \"{}\" could use the server's files or programs then, and cannot now", role),
                      "Choose a later time, or another role.");
   }
   co_return co_await log_in(worker, client);

@@ -130,6 +130,14 @@ def test_wrong_passwords_of_one_role_or_many_keep_no_other_role_out(api, main):
     assert greeted(main, OWNER, "127.0.0.5").prove(main.password).ready().query("TABLE t").value() == "1"
 
 
+def test_salts_at_two_endpoints_of_a_project_do_not_tell_which_roles_exist(api, main):
+    child = main.child()
+    for role in (OWNER, "nobody"):
+        through_branch = Client(api.cluster.proxy_port).greet(f"{role}@{main.id}", options="neon_lsn:0/1")
+        assert greeted(main, role).salt == through_branch.salt == greeted(child, role).salt, role
+    api("DELETE", child.path)
+
+
 # --- points in time
 
 @pytest.fixture
@@ -206,3 +214,21 @@ def test_the_past_is_for_owners_and_for_logins_that_would_succeed_now(api, past)
     api("PATCH", branch.project, {"project": {"settings": {"quota": {"logical_size_bytes": 1}}}})
     wait_until(lambda: branch.state() == "idle", 120, "the suspension")
     assert_refused(branch, "quota", **then)
+
+
+def test_the_past_does_not_give_back_access_to_the_machine(api, past):
+    branch, then = past
+    as_admin(branch, f"GRANT pg_execute_server_program TO {OWNER}")
+    then["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    assert branch.sql("TABLE t", **then) == 1
+    as_admin(branch, f"REVOKE pg_execute_server_program FROM {OWNER}")
+    assert_refused(branch, "files or programs", **then)
+
+
+def test_the_past_accepts_no_replication_connection(api, past):
+    branch, then = past
+    as_admin(branch, f"ALTER USER {OWNER} REPLICATION")
+    then["options"] = "neon_lsn:" + branch.sql("SELECT pg_current_wal_flush_lsn()::text")
+    assert branch.sql("TABLE t", replication="off", **then) == 1
+    assert_refused(branch, "physical replication", replication="true", **then)
+    assert_refused(branch, "no replication connections", replication="database", **then)
