@@ -12,6 +12,7 @@
 #include "cluster/names.h"
 #include "cluster/output.h"
 #include "control/endpoint_keys.h"
+#include "control/refusals.h"
 #include "storage_client/timelines.h"
 
 namespace helium::cli {
@@ -42,7 +43,9 @@ Status enable_auth(bool pgpass) {
   if (!cluster.config.auth && is_advertised_elsewhere(cluster.config))
     return fail(ErrorCode::kInvalid,
                 "tokens go to this machine only, and config.json advertises a daemon at another host: take that out first");
-  HELIUM_TRY(stop_cluster(StopMode::kFast));
+  const Status stopped = stop_cluster(StopMode::kFast);
+  if (!stopped && stopped.error().code != kUncleanStop) return stopped;
+  if (!stopped) tell("warning: {}", stopped.error().message);  // the cluster has stopped all the same
   HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
     if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists, "somebody has started the cluster meanwhile: try again");
     HELIUM_TRY(reclaim_registrations(cluster));

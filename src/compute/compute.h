@@ -32,6 +32,10 @@ inline constexpr int kExitFailed = 1;
 inline constexpr int kExitFenced = 3;
 inline constexpr int kExitUnclean = 4;  // a fast stop was requested, and unlogged tables were lost
 
+// After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. This counts as
+// progress for this long.
+inline constexpr std::chrono::minutes kSaveTimeout{10};
+
 enum class StopMode : uint8_t { kNone, kFast, kImmediate };
 enum class ComputeStatus : uint8_t { kStarting, kRunning, kStopping, kFailed };
 std::string_view to_string(ComputeStatus status);

@@ -12,8 +12,6 @@ namespace helium::compute {
 namespace {
 
 constexpr std::chrono::milliseconds kHeartbeatInterval{500};
-// After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile.
-constexpr std::chrono::minutes kSaveTimeout{10};
 
 class ProgressCheck {
  public:

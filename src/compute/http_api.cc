@@ -258,8 +258,9 @@ std::string status_json(const Compute& compute) {
       {"notices", state.notices},
   };
   if (state.status == ComputeStatus::kStopping) {
-    const std::chrono::duration<double> stalled = std::chrono::steady_clock::now() - state.stop_progress_at;
-    body["stop_stalled_seconds"] = stalled.count();
+    std::chrono::duration<double> stalled = std::chrono::steady_clock::now() - state.stop_progress_at;
+    if (compute.is_saving()) stalled -= kSaveTimeout;
+    body["stop_stalled_seconds"] = std::max(stalled.count(), 0.0);
   }
   if (const std::shared_ptr<ComputeLife> life = compute.life()) {
     if (life->cache() != nullptr) add_warmth(body, *life);

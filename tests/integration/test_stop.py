@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import fcntl
 import json
 import os
 import signal
@@ -141,3 +142,46 @@ def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
 
     check_reported(with_a_crash(lambda: cluster.run("stop", check=False)))
     assert not list(cluster.repo.glob("*/*.pid")), "storage was left running"
+
+
+def test_unresponsive_hosts_and_a_hanging_archiver_do_not_make_a_stop_unclean(cluster):
+    """Up to version 15, dblink processes no interrupts while it connects."""
+    main = cluster.endpoint(settings={"archive_mode": "on", "archive_command": "sleep 1000"})
+    main.sql("CREATE UNLOGGED TABLE u AS SELECT 1; CREATE EXTENSION dblink")
+    with contextlib.ExitStack() as stack:
+        silent, full = (stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0)) for _ in range(2))
+        stack.enter_context(socket.create_connection(full.getsockname()))  # the kernel drops later attempts
+        for host in (silent, full):
+            statement = f"SELECT dblink_connect('host=127.0.0.1 port={host.getsockname()[1]}')"
+            send_and_never_read(stack, main, query_message(statement))
+        wait_until(lambda: count(main, "state = 'active' AND starts_with(query, 'SELECT dblink')") == 2)
+        time.sleep(1)  # nothing shows that both calls have reached connect()
+        main.stop()
+    main.start()
+    assert main.sql("TABLE u") == [(1,)]
+
+
+def test_saving_after_the_shutdown_counts_as_progress(cluster):
+    """Operations kill an agent whose stop has stalled. A lease blocks this one at a file that it saves last."""
+    main = cluster.endpoint(settings={"wal_level": "logical"})
+    main.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")  # so that the checkpoint keeps the file
+    snapshots = main.folder / "pgdata" / "pg_logical" / "snapshots"
+    with concurrent.futures.ThreadPoolExecutor() as pool, open(snapshots / "FFFFFFFF-0.snap", "wb") as file:
+        os.fchmod(file.fileno(), 0o644)
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored, unlike SIGIO
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        stopped = pool.submit(main.stop)
+        wait_until(lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK, 120, "the agent to open the file")
+        assert main.status()["stop_stalled_seconds"] == 0
+    stopped.result()
+
+
+@pytest.mark.auth_off
+def test_enabling_authentication_continues_after_an_unclean_stop(cluster, monkeypatch):
+    monkeypatch.setenv("HELIUM_STOP_STALL_SECONDS", "1")
+    cluster.expect_log("the stop was not clean: unlogged tables will be empty")
+    main = cluster.endpoint()
+    monkeypatch.delenv("HELIUM_STOP_STALL_SECONDS")
+    os.kill(main.status()["postgres_pid"], signal.SIGSTOP)
+    assert "warning: endpoint main did not stop cleanly" in cluster.run("auth", "enable", "--no-pgpass").stderr
+    assert "already" in cluster.helium("auth", "enable") and main.value("SELECT 1") == 1

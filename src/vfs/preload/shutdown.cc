@@ -3,6 +3,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -25,13 +27,20 @@ bool is_stream_connection(int fd) {
          getpeername(fd, reinterpret_cast<sockaddr*>(&peer), &peer_size) == 0;
 }
 
+// Up to version 15, dblink and postgres_fdw process no interrupts while they connect to a host that does not answer.
+bool is_connecting(int fd) {
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 && info.tcpi_state == TCP_SYN_SENT;
+}
+
 // The connections include those that the process has opened itself, for example for dblink or postgres_fdw.
 void disconnect(int, siginfo_t* signal, void*) {
   if (signal->si_code != SI_QUEUE || signal->si_value.sival_int != kDisconnectValue) return;
   const int saved = errno;
   bool was_connected = false;
   for (int fd = STDERR_FILENO + 1; fd < kDescriptorsSearched; ++fd) {
-    if (is_stream_connection(fd) && shutdown(fd, SHUT_RDWR) == 0) was_connected = true;
+    if ((is_stream_connection(fd) || is_connecting(fd)) && shutdown(fd, SHUT_RDWR) == 0) was_connected = true;
   }
   if (was_connected) kill(getpid(), SIGTERM);
   errno = saved;
