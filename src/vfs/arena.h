@@ -207,6 +207,7 @@ struct ArenaHeader {
   std::atomic<uint32_t> disk_full;          // not zero: the reserve for WAL is not whole, the cache does not grow
   std::atomic<uint32_t> epoch;              // what writes are stamped with; a rise asks for a sample
   std::atomic<uint32_t> errand_pids[2];     // WAL writer, background writer: SIGURG makes them look
+  std::atomic<uint32_t> flush_requested;    // not zero: a backend waits for the WAL writer to flush all WAL
 
   alignas(64) std::atomic<uint32_t> doorbell;  // raised with every post; futex of the agent's workers
   std::atomic<uint32_t> workers_asleep;

@@ -148,3 +148,42 @@ def test_a_rollback_removes_its_files_from_storage(cluster):
         connection.rollback()
         main.restart("immediate")
     main.sql("DROP TABLESPACE other")
+
+
+def test_a_rollback_returns_and_releases_its_locks_without_a_quorum(cluster):
+    main = cluster.endpoint(settings=SETTINGS)
+    main.sql("CREATE TABLE t AS SELECT generate_series(1, 10) AS n")
+    with main.connect(autocommit=False) as writer, main.connect() as reader:
+        count = "SELECT count(*) FROM t"
+        reader.execute(count)
+        writer.execute("TRUNCATE t")
+        with concurrent.futures.ThreadPoolExecutor(1) as pool, frozen(cluster.pid("sk1")), frozen(cluster.pid("sk2")):
+            pool.submit(writer.rollback).result(30)
+            assert pool.submit(reader.execute, count).result(30).fetchone() == (10,)
+
+
+def test_orphans_of_an_open_transaction_do_not_disturb_a_branch(cluster):
+    main = cluster.endpoint(settings=SETTINGS)
+    with main.connect(autocommit=False) as loader, main.connect() as creator:
+        loader.execute("CREATE TABLE loaded AS SELECT generate_series(1, 1000) AS n")
+
+        def flush():
+            loader.execute("SELECT pg_switch_wal()")
+            return loader.execute("SELECT pg_current_wal_flush_lsn()::text").fetchone()[0]
+
+        flush()  # caches the catalogs that it reads
+        creator.execute("CREATE DATABASE caches_the_catalogs")
+        creator.execute("SELECT pg_database_size('template0')")  # caches the list of its files, but no page
+        with concurrent.futures.ThreadPoolExecutor(2) as pool, frozen(cluster.pid("pageserver")):
+            pool.submit(creator.execute, "CREATE DATABASE app TEMPLATE template0")
+            directories = main.folder / "pgdata" / "base"
+            wait_until(lambda: len(list(directories.glob("*/PG_VERSION"))) == 5, 60, "the directory of the database")
+            branch_point = pool.submit(flush).result(30)
+            creator.cancel()
+    cluster.branch("kid", lsn=branch_point)
+    kid = cluster.endpoint("kid", settings=SETTINGS)
+    kid.sql("CREATE TABLE loaded AS SELECT generate_series(1, 10) AS n")
+    kid.sql("CREATE DATABASE app TEMPLATE template0")
+    kid.restart("immediate")
+    assert kid.value("SELECT count(*) FROM loaded") == 10
+    assert kid.value("SELECT current_database()", database="app") == "app"

@@ -67,8 +67,11 @@ def give_sequences_new_files(main, version):
         sequence = f"{table}_id_seq"
         run(main, f"CREATE {'UNLOGGED' * (table == 'set_logged')} TABLE {table} (id int GENERATED ALWAYS AS IDENTITY)",
             take(sequence, 3), *(statement.format(s=sequence, t=table) for statement in statements))
+    run(main, "CREATE SEQUENCE cached CACHE 5", take("cached", 3), restart.format(s="cached"))
+    run(main, take("cached", 10))
     commit_wal(main)
-    sequences = [(name, sequence) for name in copies for sequence in ("s", "down")]
+    sequences = [("postgres", "cached")]
+    sequences += [(name, sequence) for name in copies for sequence in ("s", "down")]
     sequences += [("postgres", f"{table}_id_seq") for table in changes]
     return {key: last_value(main, *key) for key in sequences}
 

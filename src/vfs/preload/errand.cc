@@ -1,8 +1,11 @@
 #include "vfs/preload/errand.h"
 
 #include <errno.h>
+#include <signal.h>
+#include <time.h>
 
 #include "pg/wal_position.h"
+#include "vfs/preload/auxiliary.h"
 #include "vfs/preload/outbox.h"
 #include "vfs/preload/process.h"
 
@@ -83,10 +86,34 @@ void sample_recovery(const Sampling& pg, uint32_t epoch) {
   answer(epoch, replayed, 0, begun > replayed ? 1 : 0, [&](uint32_t) { return replayed; });
 }
 
+void flush_if_requested() {
+  if (g_process.arena.header().flush_requested.exchange(0) != 0 && may_write_wal()) flush_wal(end_of_last_record());
+}
+
 }  // namespace
 
 // The insert position steps over the header of a page that no record has reached; nobody can flush that.
 uint64_t end_of_last_record() { return pg::as_record_end(Lsn(insert_position())).bytes(); }
+
+void flush_wal_with_timeout() {
+  constexpr uint64_t kTimeoutMicros = 2'000'000;
+  constexpr timespec kPollInterval{0, 200'000};
+  static const auto needs_flush = reinterpret_cast<bool (*)(uint64_t)>(dlsym(RTLD_DEFAULT, "XLogNeedsFlush"));
+  if (needs_flush == nullptr || !may_write_wal()) return;
+  ArenaHeader& header = g_process.arena.header();
+  const uint64_t lsn = end_of_last_record();
+  header.flush_requested.store(1);
+  int signal = SIGURG;
+  for (const uint64_t deadline = now_micros() + kTimeoutMicros; needs_flush(lsn) && now_micros() < deadline;) {
+    // The pid is 0 until the WAL writer first sleeps, and it sees the request then. It exits early in a shutdown,
+    // whose checkpoint flushes everything. After the first round, signal 0 only checks that it still exists.
+    const auto wal_writer = static_cast<pid_t>(header.errand_pids[0].load());
+    if (wal_writer > 1 && kill(wal_writer, signal) != 0) return;
+    signal = 0;
+    nanosleep(&kPollInterval, nullptr);
+    check_alive();
+  }
+}
 
 void take_sample_if_asked() {
   const uint32_t epoch = g_process.arena.header().epoch.load();
@@ -111,7 +138,10 @@ void do_errands() {
   if (const Sampling& pg = sampling(); pg.is_complete && *pg.holdoffs == 0) {
     const uint32_t wait_event = **pg.wait_event;
     take_sample_if_asked();
-    if (kind == ProcessKind::kWalWriter) empty_outbox();
+    if (kind == ProcessKind::kWalWriter) {
+      flush_if_requested();
+      empty_outbox();
+    }
     **pg.wait_event = wait_event;
   }
   errno = saved;

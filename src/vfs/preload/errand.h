@@ -19,4 +19,8 @@ void take_sample_if_asked();
 // On a primary: of all that has been inserted.
 uint64_t end_of_last_record();
 
+// Asks the WAL writer to flush all WAL and waits up to two seconds for that. Does nothing on a standby. It is for
+// callers that must return while the safekeepers have no quorum, because XLogFlush() cannot be interrupted.
+void flush_wal_with_timeout();
+
 }  // namespace helium::vfs

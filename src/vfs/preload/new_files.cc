@@ -92,7 +92,8 @@ void on_transaction_event(TransactionEvent event, void*) {
       g_transaction_files = {};
       // PostgreSQL need not flush the record of a removal, because it has removed the files from its own disk.
       const bool removes = files.removed_database || (event == TransactionEvent::kAbort && files.created != nullptr);
-      if (removes && may_write_wal()) flush_wal(end_of_last_record());
+      // The transaction still holds its locks, and PostgreSQL holds off interrupts, so the wait must be bounded.
+      if (removes) flush_wal_with_timeout();
       return;
     }
   }
