@@ -158,8 +158,14 @@ void examine_histories(const Cluster& cluster, Findings& found) {
       const std::string conflict = describe_history_conflict(cluster.config, tenant.id, timeline);
       if (conflict.empty()) continue;
       // A restore keeps the old timeline, without endpoints, as the ancestor of the new one.
-      if (endpoints_on(cluster, {tenant.id, timeline.id}).empty()) found.warning(conflict);
-      else found.problem(conflict);
+      if (!endpoints_on(cluster, {tenant.id, timeline.id}).empty()) {
+        found.problem(conflict);
+      } else if (std::ranges::count(tenant.timelines, timeline.id, &TimelineConfig::ancestor_id) > 0) {
+        found.warning(fmt::format("{}. If '{}' is only what a restore left over, promote the restored branch and delete "
+                                  "this one instead", conflict, timeline.branch_name));
+      } else {
+        found.warning(conflict);
+      }
     }
   }
 }

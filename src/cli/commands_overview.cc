@@ -9,6 +9,7 @@
 #include "http/client.h"
 #include "storage_client/broken.h"
 #include "storage_client/health_check.h"
+#include "storage_client/history_check.h"
 #include "storage_client/pageserver_call.h"
 #include "storage_client/timelines.h"
 
@@ -49,17 +50,26 @@ json branch_findings(const Cluster& cluster) {
   json findings = json::array();
   const StorageHealth storage = check_storage_health(config);
   if (storage.is_all_down() && !any_compute_runs(cluster)) return findings;
+  std::set<TimelineId> has_endpoints;
+  for (const Endpoint& endpoint : load_endpoints(cluster)) has_endpoints.insert(endpoint.timeline);
   for (const BranchHealth& branch : storage.branches) {
-    for (const HealthFinding& finding : branch.health.findings) {
-      findings.push_back({{"severity", finding.is_problem ? "problem" : "warning"},
-                          {"kind", to_string(finding.kind)},
+    const auto add = [&](bool is_problem, std::string_view kind, const std::string& message) {
+      findings.push_back({{"severity", is_problem ? "problem" : "warning"},
+                          {"kind", kind},
                           {"project", project_label(config, branch.id.tenant)},
                           {"tenant_id", to_string(branch.id.tenant)},
                           {"timeline_id", to_string(branch.id.timeline)},
                           {"branch_name", branch.branch_name},
                           {"wal_copies", branch.has_wal ? json(branch.health.wal_copies) : json()},
-                          {"message", finding.text}});
-    }
+                          {"message", message}});
+    };
+    for (const HealthFinding& each : branch.health.findings) add(each.is_problem, to_string(each.kind), each.text);
+    // The comparison needs more requests, which would each wait for a daemon that does not respond.
+    const bool can_compare = !branch.health.has(HealthFinding::Kind::kNoQuorum) &&
+                             !branch.health.has(HealthFinding::Kind::kPageserverDown);
+    if (!can_compare || !has_endpoints.contains(branch.id.timeline)) continue;
+    const std::string conflict = describe_history_conflict(config, branch.id.tenant, *config.find_timeline(branch.id));
+    if (!conflict.empty()) add(true, "history conflict", conflict);
   }
   return findings;
 }

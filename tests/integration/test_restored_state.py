@@ -160,6 +160,7 @@ def test_old_safekeepers_are_refused_and_the_way_out_keeps_every_commit(restored
         assert PUT_BACK in refusal and "LOSES" not in refusal, refusal
     assert cluster.safekeeper(1)["term"] == before, "a refusal changes nothing"
     assert "the safekeepers of branch 'main' " + PUT_BACK in doctor(cluster)
+    assert "the safekeepers of branch 'main' " + PUT_BACK in cluster.helium("status")
 
     follow_advice(cluster, refusal, "timeline restore")
     assert_serves(main, [1, 2])
