@@ -188,9 +188,13 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(small):
             os.kill(pid, signal.SIGCONT)
         vacuum.join()
         session.execute("CREATE EXTENSION pageinspect")
+        # VACUUM skips a heap page that the background writer has pinned. Its dead rows and their index entries both stay,
+        # so an entry dangles only if its line pointer is unused.
+        used = ("SELECT format('(%s,%s)', h, lp)::tid FROM generate_series(0, pg_relation_size('t') / 8192 - 1) h, "
+                "heap_page_items(get_raw_page('t', h)) WHERE lp_flags <> 0")
         dangling = session.execute("SELECT count(*) FROM generate_series(1, pg_relation_size('t_i_idx') / 8192 - 1) b, "
                                    "bt_page_stats('t_i_idx', b) s, bt_page_items('t_i_idx', b) e "
-                                   "WHERE s.type = 'l' AND e.dead IS NOT NULL AND e.htid NOT IN (SELECT ctid FROM t)").fetchone()
+                                   f"WHERE s.type = 'l' AND e.dead IS NOT NULL AND e.htid NOT IN ({used})").fetchone()
         assert dangling == (0,)
 
 
