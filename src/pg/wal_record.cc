@@ -161,6 +161,7 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
     } else if (id == kIdToplevelXid) {
       record.toplevel_xid = reader.u32();
     } else if (id <= kBlockIdMax) {
+      if (record.blocks.size() == pending.size()) return malformed("too many block references");
       PendingBlock& block = pending[record.blocks.size()] = {};
       HELIUM_TRY(decode_block_header(reader, id, pg_version, record, block));
       promised += block.image_length + block.data_length;

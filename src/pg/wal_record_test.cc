@@ -193,6 +193,18 @@ TEST(WalRecord, RefusesHeadersThatContradictThemselves) {
   EXPECT_TRUE(image_refused(0x20, 0, 0, 8192)) << "unknown flag";
 }
 
+TEST(WalRecord, OneBlockReferenceMoreThanThereAreIdsIsRefused) {
+  const RelTag rel{1663, 5, 16384, Fork::kMain};
+  HandMade made;
+  for (uint8_t id = 0; id <= 32; ++id) made.block(id, 0, "", rel, id);
+  ASSERT_TRUE(decode_record(made.record("x"), 15).has_value());
+  HandMade too_many;
+  for (uint8_t id = 0; id <= 33; ++id) too_many.block(std::min<uint8_t>(id, 32), 0, "", rel, id);
+  const auto decoded = decode_record(too_many.record("x"), 15);
+  ASSERT_FALSE(decoded.has_value());
+  EXPECT_NE(decoded.error().message.find("too many block references"), std::string::npos);
+}
+
 TEST(WalRecord, AnUnknownMajorVersionIsRefused) {
   const Bytes bytes = HandMade().record("x");
   for (const int version : {13, 19, 0}) EXPECT_EQ(decode_record(bytes, version).error().code, ErrorCode::kInvalid);
