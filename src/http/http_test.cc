@@ -94,6 +94,7 @@ TEST_F(Http, ErrorsKeepTheirCodeAndText) {
            {ErrorCode::kTimeout, 503}, {ErrorCode::kInternal, 500}}) {
     EXPECT_EQ(error_response(Error{code, "x"}).status, status);
   }
+  EXPECT_EQ(error_response(Error{ErrorCode::kInvalid, "'\xff' is not an id"}).status, 400);
 }
 
 // The server belongs to the cluster that its process was told when it began to serve.

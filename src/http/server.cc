@@ -78,7 +78,9 @@ Response error_response(const Error& error) {
     case ErrorCode::kTimeout: status = 503; break;
     default: break;
   }
-  return {status, nlohmann::json{{"msg", error.message}}.dump(), "application/json"};
+  // The message may quote bytes of the request that are not UTF-8.
+  const nlohmann::json body{{"msg", error.message}};
+  return {status, body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace), "application/json"};
 }
 
 namespace {

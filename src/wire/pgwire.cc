@@ -56,7 +56,7 @@ std::optional<std::string_view> take_text(std::string_view& rest) {
 }
 
 std::unexpected<Error> malformed_packet(std::string_view what) {
-  return fail(ErrorCode::kCorrupt, fmt::format("malformed_packet {}", what));
+  return fail(ErrorCode::kCorrupt, fmt::format("malformed {}", what));
 }
 
 }  // namespace

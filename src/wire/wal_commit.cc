@@ -248,7 +248,7 @@ MembershipTold decode_membership_told(ByteReader& in, bool& valid) {
 }
 
 std::unexpected<Error> malformed_message(uint8_t tag) {
-  return fail(ErrorCode::kCorrupt, fmt::format("malformed_message WAL commit message, tag 0x{:02x}", tag));
+  return fail(ErrorCode::kCorrupt, fmt::format("malformed WAL commit message, tag 0x{:02x}", tag));
 }
 
 }  // namespace
