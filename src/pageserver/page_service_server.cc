@@ -366,7 +366,7 @@ Result<Bytes> PageServiceServer::read(const Connection& connection, const Client
   if (const auto* slru = std::get_if<wire::ListSlruRequest>(&message)) return answer_list_slru(timeline, *slru, lsn_of(*slru));
   if (const auto* bootstrap = std::get_if<wire::BootstrapRequest>(&message)) {
     if (connection.hello.primary) {
-      if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_first_attach_ended());
+      if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_primary_may_start());
       HELIUM_TRY(timeline.check_primary_start(bootstrap->lsn));
     }
     return answer_bootstrap(timeline, *bootstrap, connection.hello.version < 2);

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "layer/unfinished_folder.h"
+#include "pageserver/attach_stamp.h"
 #include "pageserver/format.h"
 #include "pageserver/offloaded_wal.h"
 
@@ -130,20 +131,22 @@ Status Tenant::check_active() const {
 
 Status Tenant::catch_up() {
   Status active = check_active();
-  const bool has_nothing_left = config() && !stores_.has_removals() && stores_.check_no_promotion();
+  const bool has_nothing_left =
+      config() && !stores_.has_removals() && stores_.check_no_promotion() && is_compared_with_store();
   if (active ? has_nothing_left : active.error().code != ErrorCode::kUnavailable) return active;
   HELIUM_ASSIGN(const auto alone, lock_tree());
   if (is_closed_) return check_active();
-  if (!stores_.check_attached()) {
+  active = stores_.check_attached();
+  if (!active) {
     active = stores_.attach(take_);
     loaded_at_ = options_.store.clock();
     follow_stores();
-    if (active) note_offloaded_wal();
-    first_attach_ended_ = true;
     const std::lock_guard lock(mutex_);
     attach_error_ = active ? "" : active.error().message;
-    HELIUM_TRY(active);
   }
+  if (active && !is_compared_with_store()) note_offloaded_wal();
+  first_attach_ended_ = true;
+  HELIUM_TRY(active);
   HELIUM_TRY(finish_deletions());
   const Status configured = load_config();
   if (stores_.check_no_promotion()) return configured;
@@ -151,9 +154,21 @@ Status Tenant::catch_up() {
   return configured ? promoted : configured;
 }
 
-Status Tenant::check_first_attach_ended() const {
-  if (!stores_.remote() || first_attach_ended_ || Clock::now() - constructed_at_ > kFirstAttachTimeout) return {};
-  return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
+Status Tenant::check_primary_may_start() const {
+  const bool has_tried = first_attach_ended_;  // read first, because a successful attach sets it last
+  if (is_compared_with_store()) return {};
+  const bool is_late = Clock::now() - constructed_at_ > kFirstAttachTimeout;
+  const std::filesystem::path directory = folder(options_, id_);
+  if ((has_tried || is_late) && !has_foreign_attach_stamp(directory)) return {};
+  // A pageserver that has lost the tenant to another one lets the primary wait for that one.
+  if (!has_tried || !is_late || stores_.remote()->is_lost())
+    return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
+  return fail(ErrorCode::kExists,
+              fmt::format("the pageserver has not reached the object store since the machine was booted or its "
+                          "directory was copied, so it may have an old state, on which new commits would be lost. "
+                          "Bring the store back ('helium doctor' says what is wrong). If you are sure that no old "
+                          "image or copy was put back, delete '{}' and start again",
+                          attach_stamp_file(directory).string()));
 }
 
 std::string Tenant::attach_error() const {
@@ -167,6 +182,8 @@ void Tenant::note_offloaded_wal() {
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)
     if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
+  has_listed_wal_ = true;
+  write_attach_stamp(folder(options_, id_));
 }
 
 Status Tenant::load_config() {

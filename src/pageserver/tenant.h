@@ -83,7 +83,8 @@ class Tenant {
   Status catch_up();
   // Returns kUnavailable while the first attach is still running, because the object store may be newer than the local
   // disk. A primary does not start before then. An object store that fails or hangs delays it by a few seconds at most.
-  Status check_first_attach_ended() const;
+  // After a boot or a copy of the directory (attach_stamp.h), the attach must succeed. Otherwise this returns kExists.
+  Status check_primary_may_start() const;
   std::string attach_error() const;  // why the last attach failed; empty if it did not
   // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
   // else has is only closed.
@@ -134,6 +135,7 @@ class Tenant {
   TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
+  bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
   void note_offloaded_wal();  // with tree_mutex_ for itself
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
@@ -153,7 +155,7 @@ class Tenant {
   std::atomic<layer::UnixSeconds> lost_at_{0};
   std::string broken_;  // constant after construction
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
-  std::atomic<bool> first_attach_ended_{false};
+  std::atomic<bool> first_attach_ended_{false}, has_listed_wal_{false};
   const Clock::time_point constructed_at_ = Clock::now();
 
   std::mutex imports_mutex_;  // before tree_mutex_, and held while waiting to have that alone: no import slips in
