@@ -33,6 +33,8 @@ Result<Lsn> Lease::ask(Lsn lsn) {
     json answer = json::parse(text.value_or(""), nullptr, false);
     if (!answer.is_object() || !answer["lsn"].is_string() || !answer["valid_until"].is_string()) continue;
     granted = parse_lsn(answer["lsn"].get<std::string>());
+    if (const json& end = answer["last_record_lsn"]; end.is_string())
+      peers_.note_history(answer["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
     due_ = std::chrono::steady_clock::now() + (follows ? kStandbyRenewal : kStaticRenewal);
     const std::lock_guard lock(mutex_);
     valid_until_ = answer["valid_until"].get<std::string>();

@@ -17,7 +17,7 @@ namespace helium::compute {
 
 class Lease {
  public:
-  Lease(const EndpointSpec& spec, const Peers& peers) : spec_(spec), peers_(peers) {}
+  Lease(const EndpointSpec& spec, Peers& peers) : spec_(spec), peers_(peers) {}
 
   // Asks until it is granted or refused (or kCanceled). Returns the position at or before `lsn` that a compute can start at.
   Result<Lsn> take(Lsn lsn, const std::stop_token& stop);
@@ -31,7 +31,7 @@ class Lease {
   Result<Lsn> ask(Lsn lsn);
 
   const EndpointSpec& spec_;
-  const Peers& peers_;
+  Peers& peers_;
   std::chrono::steady_clock::time_point due_;
 
   mutable std::mutex mutex_;  // guards what follows

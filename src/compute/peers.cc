@@ -96,6 +96,8 @@ void Peers::ask_safekeepers() {
   for (const SafekeeperAddress& asked : std::vector(members_)) {
     lock.unlock();
     json status = ask_peer(asked.http, path, auth::own_pass());
+    if (status["filling"] != true)
+      note_history(status["term_history"], lsn_or_none(status["commit_lsn"]), fmt::format("safekeeper {}", asked.id));
     lock.lock();
     const Lsn start_lsn = lsn_or_none(status["start_lsn"]), commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
     if (!start_lsn.is_valid()) continue;
@@ -115,6 +117,34 @@ void Peers::ask_safekeepers() {
 void Peers::note_commit(Lsn commit_lsn) {
   const std::lock_guard lock(mutex_);
   wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
+}
+
+void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string& source) {
+  if (!entries.is_array() || entries.empty()) return;
+  TermHistory history;
+  for (json entry : entries) {
+    if (!entry.is_object() || !entry["term"].is_number_unsigned()) return;
+    history.push_back({entry["term"].get<uint64_t>(), lsn_or_none(entry["lsn"])});
+  }
+  if (!is_valid_history(history)) return;
+  history = cut_history(history, commit_lsn);
+  const std::lock_guard lock(mutex_);
+  if (!history_conflict_) return;
+  if (!history_.empty() && fit_history(history_, history_end_lsn_, history, commit_lsn) == HistoryFit::kDisagrees) {
+    history_conflict_ =
+        fail(ErrorCode::kExists,
+             fmt::format("parts of storage were put back to an earlier state: {} has the term history {}, but this "
+                         "replica has seen {}. Stop the endpoint, run 'helium doctor', and start it again",
+                         source, to_string(history), to_string(history_)));
+  } else if (commit_lsn > history_end_lsn_) {
+    history_ = std::move(history);
+    history_end_lsn_ = commit_lsn;
+  }
+}
+
+Status Peers::check_histories_agree() const {
+  const std::lock_guard lock(mutex_);
+  return history_conflict_;
 }
 
 Peers::WalService Peers::wal_service() const {

@@ -7,11 +7,13 @@
 #pragma once
 
 #include <mutex>
+#include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <vector>
 
 #include "base/lsn.h"
 #include "compute/endpoint_spec.h"
+#include "wire/term_history.h"
 
 namespace helium::compute {
 
@@ -54,6 +56,12 @@ class Peers {
   void note_commit(Lsn commit_lsn);
   WalService wal_service() const;
 
+  // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
+  // with the longest history seen so far. `source` names that server in the error.
+  void note_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
+  // Returns kExists, for good, once two responses had different committed WAL (docs/restored_state.md).
+  Status check_histories_agree() const;
+
  private:
   const TenantTimelineId timeline_;
 
@@ -62,6 +70,9 @@ class Peers {
   std::vector<SafekeeperAddress> members_;
   uint32_t generation_;
   WalService wal_service_;
+  TermHistory history_;  // committed up to history_end_lsn_
+  Lsn history_end_lsn_;
+  Status history_conflict_;
 };
 
 }  // namespace helium::compute

@@ -54,6 +54,7 @@ void ReplicaWal::set_step(std::optional<StorageWait> step) {
 }
 
 Status ReplicaWal::claim() {
+  HELIUM_TRY(peers_.check_histories_agree());
   set_step(StorageWait{"a safekeeper", "none answers", 0});
   for (peers_.ask_safekeepers(); peers_.wal_service().answering.empty(); peers_.ask_safekeepers()) {
     if (!rest_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -228,6 +229,8 @@ void ReplicaWal::start_anew(const Error& why) {
 }
 
 void ReplicaWal::renew_lease() {
+  // Pages of one history and WAL of another would give wrong rows without an error.
+  if (const Status agree = peers_.check_histories_agree(); !agree) return start_anew(agree.error());
   const auto now = LsnTrail::Clock::now();
   read_trail_.note(now, read_lsn());
   if (lease_.renew(read_trail_.lsn_at(now - kLeaseBehind))) return;

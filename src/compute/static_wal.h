@@ -14,7 +14,7 @@ namespace helium::compute {
 
 class StaticWal final : public WalRole {
  public:
-  StaticWal(const EndpointSpec& spec, const Peers& peers, Events events)
+  StaticWal(const EndpointSpec& spec, Peers& peers, Events events)
       : spec_(spec), events_(std::move(events)), lease_(spec, peers) {}
 
   Status claim() override;

@@ -108,7 +108,12 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   } else {
     HELIUM_TRY(lease_durably([&] { return holder->lease({lsn, until}); }));
   }
-  return json{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
+  json answer{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
+  if (!is_standby) return answer;
+  answer["last_record_lsn"] = to_string(timeline->last_record_lsn());
+  for (const TermSwitch& each : timeline->term_history())  // read after that position, so that it covers it
+    answer["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
+  return answer;
 }
 
 Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
