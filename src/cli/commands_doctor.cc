@@ -12,6 +12,7 @@
 #include "cluster/disk_reserve.h"
 #include "cluster/front.h"
 #include "cluster/keys.h"
+#include "cluster/branch_records.h"
 #include "cluster/output.h"
 #include "cluster/pgpass.h"
 #include "cluster/ports.h"
@@ -153,6 +154,11 @@ void examine_histories(const Cluster& cluster, Findings& found) {
     };
     check_deletion(TimelineId(), "project " + to_string(tenant.id));
     for (const TimelineConfig& timeline : tenant.timelines) check_deletion(timeline.id, "branch " + timeline.branch.id);
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      if (!has_outdated_expiry(cluster, timeline.branch)) continue;
+      found.problem(fmt::format("control.db has an expiry for branch {} that was changed later, so it is ignored: set "
+                                "'expires_at' again by the API. See docs/restored_state.md", timeline.branch.id));
+    }
     if (!check_pageserver(cluster.config, tenant.id)) continue;
     for (const TimelineConfig& timeline : tenant.timelines) {
       const std::string conflict = describe_history_conflict(cluster.config, tenant.id, timeline);

@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <thread>
 
+#include "cluster/branch_records.h"
 #include "cluster/failpoint.h"
 #include "cluster/keys.h"
 #include "cluster/output.h"
@@ -167,6 +168,7 @@ Status Cluster::store() {
   }
   give_ids_and_times(config);
   HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {})));
+  update_branch_records(*this, changes);
   if (on_change != nullptr) on_change(*this, changes);
   if (const std::string text = encode_config(config); text != file_text_) {
     HELIUM_TRY(write_durable(config_file(), as_bytes(text)));

@@ -6,6 +6,7 @@
 #include "cluster/names.h"
 #include "control/documents.h"
 #include "control/public_error.h"
+#include "io/durable_file.h"
 
 namespace helium::control {
 
@@ -30,6 +31,16 @@ constexpr const char* kKeyUseKind = "api_key_use";  // apart, so that noting a u
 constexpr size_t kKeysMax = 1000;
 
 std::string key_digest(std::string_view text) { return auth::to_base64(Sha256().add(as_bytes(text)).finish()); }
+
+// A revoked key leaves an empty file outside control.db, so that an old copy of control.db does not bring it back.
+std::filesystem::path revocation_file(const Cluster& cluster, const Document& key) {
+  return cluster.folder() / "revoked_api_keys" / hex({reinterpret_cast<const uint8_t*>(key.id.data()), key.id.size()});
+}
+
+bool was_revoked(const Cluster& cluster, const Document& key) {
+  std::error_code ignored;
+  return std::filesystem::exists(revocation_file(cluster, key), ignored);
+}
 
 Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) {
   HELIUM_ASSIGN(ApiKey key, decode_document<ApiKey>(kKeyKind, document.body));
@@ -57,6 +68,7 @@ Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
 
 Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const std::string& address) {
   HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
+  if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the key was revoked");
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
@@ -68,6 +80,7 @@ Result<std::vector<ApiKey>> list_api_keys(const Cluster& cluster) {
   HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
   std::vector<ApiKey> keys;
   for (const Document& each : all) {
+    if (was_revoked(cluster, each)) continue;
     HELIUM_ASSIGN(keys.emplace_back(), decode_api_key(cluster, each));
   }
   return keys;
@@ -79,6 +92,8 @@ Result<ApiKey> revoke_api_key(const Cluster& cluster, const std::string& id) {
     if (std::to_string(each.number) != id) continue;
     const Result<ApiKey> key = decode_api_key(cluster, each);
     HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}}));
+    const std::filesystem::path file = revocation_file(cluster, each);
+    if (make_folders(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
     return key;
   }
   return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows them"});

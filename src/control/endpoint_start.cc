@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "cluster/branch_records.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
 #include "control/branch_rules.h"
@@ -40,15 +41,17 @@ Status check_state_is_current(const Cluster& cluster, const Endpoint& endpoint) 
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
   const TimelineId last_timeline = decode_endpoint(read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
-  if (const std::string why = describe_unregistered_timeline(cluster.config, {endpoint.tenant, last_timeline}); !why.empty()) {
+  const TimelineConfig& timeline = *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
+  for (const TimelineId& newer : {recorded_timeline(cluster, timeline.branch).value_or(timeline.id), last_timeline}) {
+    const std::string why = describe_unregistered_timeline(cluster.config, {endpoint.tenant, newer});
+    if (why.empty()) continue;
     return fail(ErrorCode::kExists,
-                fmt::format("endpoint '{0}' last ran on a timeline that replaced branch '{1}', and would now serve the older "
+                fmt::format("a restore or reset gave branch '{1}' a new timeline, and endpoint '{0}' would serve the older "
                             "one: {2}. Afterwards, 'helium timeline restore {1} --from NAME' gives the branch its newest data",
                             endpoint.name, endpoint.branch_name, why));
   }
   // Any other error is left to the agent, which waits for storage or reports it.
-  const Status checked =
-      check_one_history(cluster.config, endpoint.tenant, *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}));
+  const Status checked = check_one_history(cluster.config, endpoint.tenant, timeline);
   return checked || checked.error().code == ErrorCode::kExists ? checked : Status();
 }
 

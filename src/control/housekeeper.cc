@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/log.h"
+#include "cluster/branch_records.h"
 #include "control/branch_rules.h"
 #include "control/catalog.h"
 #include "control/effects.h"
@@ -53,7 +54,10 @@ void Housekeeper::order_due(Cluster& cluster, Instant now) {
   std::map<TenantId, std::vector<Chore>> due;
   for (const TenantConfig& tenant : cluster.config.tenants) {
     due[tenant.id] = due_chores(tenant, now, recovery_ms);
-    std::erase_if(due[tenant.id], [&](const Chore& each) { return was_used_after_deletion(cluster, tenant, each.timeline); });
+    std::erase_if(due[tenant.id], [&](const Chore& each) {
+      if (!each.purges) return has_outdated_expiry(cluster, tenant.find_timeline(each.timeline)->branch);
+      return was_used_after_deletion(cluster, tenant, each.timeline);
+    });
   }
   for (const auto& [id, chores] : due) {
     if (chores.empty()) continue;

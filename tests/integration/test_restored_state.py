@@ -4,12 +4,15 @@ Method: one cluster is copied twice while it is stopped, before and after a day'
 copy and puts some parts back from the first. The expected outcomes are the table in docs/restored_state.md.
 """
 
+import contextlib
+import datetime
 import json
 import os
 import re
 import shlex
 import shutil
 import signal
+import sqlite3
 import subprocess
 import tempfile
 
@@ -210,7 +213,7 @@ def test_an_agent_that_restarts_by_itself_is_refused_too(restored):
     assert_serves(main, [1, 2, 4])
 
 
-def test_a_primary_that_started_while_the_store_was_away_ends_when_it_returns(restored):
+def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_when_it_returns(restored):
     """Nothing can know of the second day at that start. The start number is the same, and so is the position."""
     cluster = restored()
     cluster.stop("immediate")
@@ -218,19 +221,36 @@ def test_a_primary_that_started_while_the_store_was_away_ends_when_it_returns(re
     shutil.move(cluster.repo / STORE, cluster.folder / "away")
     (cluster.repo / STORE).mkdir()  # a mount point without its file system
     cluster.start()
-    main = cluster.endpoints["main"]
+    main, replica = cluster.endpoints["main"], cluster.endpoints["replica"]
+    refusal = cluster.refused("endpoint", "start", "main")
+    assert "has not reached the object store" in refusal
+    os.unlink(re.search(r"delete '([^']*)'", refusal).group(1))
     main.start()
     main.sql("INSERT INTO t VALUES (5)")
-    postmaster = main.status()["postgres_pid"]
+    replica.start()
+    wait_until(lambda: rows(replica) == [1, 5])
+    postmasters = {each: each.status()["postgres_pid"] for each in (main, replica)}
     cluster.kill("pageserver")
     shutil.rmtree(cluster.repo / STORE)
     shutil.move(cluster.folder / "away", cluster.repo / STORE)
     cluster.start_daemon("pageserver")
-    wait_until(lambda: not pid_alive(postmaster), 60, "the end of the primary")
-    wait_until(lambda: PUT_BACK in json.dumps(main.status()), 60, "the refusal")
-    main.stop("immediate")
+    for endpoint, postmaster in postmasters.items():
+        wait_until(lambda: not pid_alive(postmaster), 60, f"the end of {endpoint.name}")
+        wait_until(lambda: PUT_BACK in json.dumps(endpoint.status()), 60, "the refusal")
+        endpoint.stop("immediate")
     follow_advice(cluster, cluster.refused("endpoint", "start", "main"), "timeline restore")
     assert_serves(main, [1, 2])
+
+
+def test_a_machine_that_was_not_put_back_starts_without_its_store(restored):
+    cluster = restored()
+    cluster.endpoints["main"].start()  # so the pageserver has compared its directory with the store
+    cluster.stop("immediate")
+    shutil.rmtree(cluster.repo / STORE)
+    (cluster.repo / STORE).mkdir()
+    cluster.start()
+    cluster.endpoints["main"].start()
+    assert rows(cluster.endpoints["main"]) == [1, 2]
 
 
 def test_an_old_control_db_loses_no_branch(restored):
@@ -247,14 +267,16 @@ def test_an_old_control_db_loses_no_branch(restored):
     assert doctor(cluster) == ""
 
 
-def test_an_old_control_db_does_not_undo_a_restore_silently(restored):
+@pytest.mark.parametrize("parts", [[CONTROL_DB, ENDPOINTS], pytest.param([CONTROL_DB], marks=pytest.mark.long)],
+                         ids="+".join)
+def test_an_old_control_db_does_not_undo_a_restore_silently(restored, parts):
     cluster = restored()
     main = cluster.endpoints["main"]
     cluster.helium("timeline", "restore", "main", "--from", "main")
     main.start()
     main.sql("INSERT INTO t VALUES (4)")
     cluster.stop("immediate")
-    put_back(cluster, "new", CONTROL_DB)
+    put_back(cluster, "new", *parts)
     cluster.start()
     refusal = cluster.refused("endpoint", "start", "main")
     follow_advice(cluster, refusal, "timeline branch", NAME="found")
@@ -339,3 +361,31 @@ def test_an_old_control_db_does_not_purge_a_branch_that_was_recovered(make_clust
     cluster.configure(recovery_seconds=3600)
     api("POST", f"{dev.path}/recover")
     assert dev.sql("TABLE t") == 2
+
+
+def test_an_old_control_db_brings_back_no_expiry_and_no_revoked_key(make_cluster_of):
+    cluster = make_cluster_of(ControlledCluster)
+    api, revoked = cluster.api, cluster.key("revoked")
+    main = api.project(name="project")
+    tomorrow = (datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)).strftime("%FT%TZ")
+    kept, marker = (main.child(endpoint=False, expires_at=tomorrow) for _ in range(2))
+
+    def is_listed(branch):
+        return branch.id in [each["id"] for each in api("GET", f"{main.project}/branches")["branches"]]
+
+    cluster.helium("control", "backup", cluster.folder / "copy")
+    api("PATCH", kept.path, {"branch": {"expires_at": None}})
+    api("DELETE", "/api_keys/%d" % next(key["id"] for key in api("GET", "/api_keys") if key["name"] == "revoked"))
+    cluster.stop()
+    for path in cluster.repo.glob(CONTROL_DB):
+        path.unlink()
+    (cluster.folder / "copy").rename(cluster.repo / "control.db")
+    with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as db, db:  # as if a day had passed
+        db.execute("UPDATE timelines SET expires_at = 1 WHERE expires_at != 0")
+    cluster.start()
+    revoked.refused(401, "GET", "/projects")
+    assert "revoked" not in [key["name"] for key in api("GET", "/api_keys")]
+    wait_until(lambda: not is_listed(marker), 60, "the expiry that was not removed")
+    assert is_listed(kept) and f"has an expiry for branch {kept.id}" in doctor(cluster)
+    api("PATCH", kept.path, {"branch": {"expires_at": None}})
+    assert "has an expiry" not in doctor(cluster)
