@@ -108,3 +108,29 @@ def test_io_workers_that_wait_for_the_pageserver_do_not_delay_a_stop(cluster_of_
     finally:
         os.kill(cluster.pid("pageserver"), signal.SIGCONT)
     assert "database system is shut down" in (endpoint.folder / "postgres.log").read_text().splitlines()[-1]
+
+
+@pytest.mark.parametrize("version", [15, pytest.param(18, marks=pytest.mark.long)])
+def test_a_cancel_does_not_interrupt_the_removal_of_files_after_a_commit(cluster_of_version):
+    """PostgreSQL first opens the dropped index after the commit record, where any error is a PANIC."""
+    cluster = cluster_of_version
+    endpoint = cluster.endpoint(settings=SETTINGS)
+    # The first open of an unlogged index always needs the pageserver, for its init fork.
+    endpoint.sql("CREATE UNLOGGED TABLE t (i int); CREATE INDEX untouched ON t (i)")
+    endpoint.restart("immediate")
+    with endpoint.connect() as session, concurrent.futures.ThreadPoolExecutor() as pool:
+        session.execute("BEGIN; DROP INDEX untouched")
+        pid = session.info.backend_pid
+        os.kill(cluster.pid("pageserver"), signal.SIGSTOP)
+        try:
+            commit = pool.submit(session.execute, "COMMIT")
+            wait_until(lambda: any("size of relation" in wait["for"] for wait in endpoint.status()["waits"]),
+                       what="the open of the index")
+            os.kill(pid, signal.SIGINT)
+            concurrent.futures.wait([commit], timeout=2)  # a wait that can be canceled ends after 200 ms
+        finally:
+            os.kill(cluster.pid("pageserver"), signal.SIGCONT)
+        error = commit.exception(timeout=60)
+    assert "PANIC" not in (endpoint.folder / "postgres.log").read_text()
+    assert error is None
+    assert endpoint.value("SELECT to_regclass('untouched')") is None

@@ -97,6 +97,14 @@ bool has_lock_owner_ended(uint32_t pid) {
   return true;
 }
 
+// Returns true while PostgreSQL cleans up after a commit or an abort. It opens the files of dropped relations there,
+// and an ERROR after the commit record is a PANIC.
+bool is_ending_transaction() {
+  static const auto has_begun = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "IsTransactionOrTransactionBlock"));
+  static const auto is_in_progress = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "IsTransactionState"));
+  return has_begun != nullptr && is_in_progress != nullptr && has_begun() && !is_in_progress();
+}
+
 void add_alias(const char* name, size_t size) {
   if (size == 0) return;
   if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) refuse("a name of the data directory is too long, or one too many", name);
@@ -314,6 +322,7 @@ int resolve(const EntryKey& file, Cancel cancel) {
     if (arena.is_database_known(file)) return 0;
     const EntryRef relation = arena.find_or_add(key);
     if (!relation) return ENOSPC;
+    if (is_ending_transaction()) cancel = Cancel::kNever;
     if (const int error = ask(MailKind::kResolve, relation, 0, cancel)) return error;
   }
 }
