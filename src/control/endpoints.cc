@@ -29,6 +29,7 @@
 #include "http/client.h"
 #include "io/durable_file.h"
 #include "io/pg_distribution.h"
+#include "wire/agent_heartbeat.h"
 #include "wire/proxy_link.h"
 #include "wire/unclean_stop.h"
 
@@ -532,7 +533,8 @@ Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& e
   std::error_code error;
   launched.log_from = fs::file_size(files.log_file, error);
   if (error) launched.log_from = 0;
-  for (const char* of_an_earlier_run : {kTakerFile, kElectedFile}) fs::remove(files.folder / of_an_earlier_run, error);
+  for (const char* of_an_earlier_run : {kTakerFile, kElectedFile, wire::kHeartbeatFile})
+    fs::remove(files.folder / of_an_earlier_run, error);
   forget_roles_of_rivals(cluster, endpoint);
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());

@@ -1,8 +1,10 @@
 #include "control/hung_agents.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <charconv>
@@ -13,6 +15,7 @@
 #include "control/endpoint_start.h"
 #include "io/durable_file.h"
 #include "wire/agent_heartbeat.h"
+#include "wire/unclean_stop.h"
 
 namespace helium::control {
 namespace {
@@ -41,8 +44,18 @@ bool has_pending_stop(pid_t pid) {
   return (pending & kStopSignals) != 0;
 }
 
+// The directory belongs to PostgreSQL's user, so an existing name is never opened.
+void write_unclean_stop_file(const DaemonFiles& files) {
+  constexpr std::string_view kReason = "its agent did not respond and was killed";
+  const std::filesystem::path path = files.folder / wire::kUncleanStopFile;
+  ::unlink(path.c_str());
+  if (const Result<Fd> file = open_file(path, O_CREAT | O_EXCL | O_WRONLY, 0600))
+    (void)pwrite_all(*file, as_bytes(kReason), 0);
+}
+
 // PostgreSQL's processes die with their agent.
-bool kill_hung_agent(const DaemonFiles& files) {
+bool kill_hung_agent(const Endpoint& endpoint, const DaemonFiles& files) {
+  if (endpoint.writes()) write_unclean_stop_file(files);
   signal_daemon(files.pid_file, SIGKILL);
   return wait_until_stopped(files.pid_file, kKilledAgentTimeout);
 }
@@ -55,7 +68,7 @@ Status replace_hung_agent(Cluster& cluster, const std::string& name, const Heart
   if (read_beat(files) != beat) return {};  // it recovered or ended while we waited for the lock
   const bool was_stopping = has_pending_stop(beat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", beat.pid}});
-  if (!kill_hung_agent(files)) return fail(ErrorCode::kTimeout, "the agent did not end after SIGKILL");
+  if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not end after SIGKILL");
   if (was_stopping || !endpoint.wanted || !check_may_start(cluster, endpoint)) return {};
   // A new agent would win an election, and so take the branch back from an endpoint that has replaced this one.
   if (std::ranges::any_of(other_holders(cluster, endpoint), &Holder::serves)) return {};
@@ -79,6 +92,15 @@ Timeout agent_timeout() {
   return std::chrono::seconds(seconds);
 }
 
+bool waits_for_disk(pid_t pid) {
+  std::error_code error;
+  std::filesystem::directory_iterator thread(fmt::format("/proc/{}/task", pid), error);
+  for (; !error && thread != std::filesystem::directory_iterator(); thread.increment(error)) {
+    if (read_text_file(thread->path() / "status").value_or("").find("\nState:\tD") != std::string::npos) return true;
+  }
+  return false;
+}
+
 Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Beat>& beat) {
   if (beat && beat == last_) unchanged_ += std::min<Clock::duration>(now - observed_at_, kLongestObservedGap);
   else unchanged_ = {};
@@ -94,16 +116,20 @@ bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Tim
   const Timeout limit = agent_timeout() * 2 / 5;
   const std::optional<pid_t> pid = running_pid(files.pid_file);
   const Clock::time_point began = Clock::now();
-  const std::optional<HeartbeatWatch::Beat> first = read_beat(files);
+  std::optional<HeartbeatWatch::Beat> first = read_beat(files);
   HeartbeatWatch watch;
   for (bool has_told = false; !wait_until_stopped(files.pid_file, kStopPollInterval);) {
     if (running_pid(files.pid_file) != pid) return true;  // it has ended, and a client may have started the next one
     const Clock::time_point now = Clock::now();
     const std::optional<HeartbeatWatch::Beat> beat = limit > Timeout(0) ? read_beat(files) : std::nullopt;
-    if (watch.observe(now, beat) >= limit && beat) {
+    const bool is_overdue = watch.observe(now, beat) >= limit && beat;
+    if (is_overdue && waits_for_disk(beat->pid)) {
+      watch = {};
+      first.reset();  // the agent does not hang, so `timeout` applies
+    } else if (is_overdue) {
       tell("warning: endpoint {} does not respond and is killed: no commit is lost, but unlogged tables are emptied",
            endpoint.name);
-      return kill_hung_agent(files);
+      return kill_hung_agent(endpoint, files);
     }
     if (now - began >= timeout && (!beat || beat != first)) return false;
     if (now - began >= std::chrono::seconds(1) && !std::exchange(has_told, true))
@@ -121,6 +147,7 @@ void HungAgents::replace(Cluster& cluster) {
     const std::optional<HeartbeatWatch::Beat> beat = read_beat(cluster.endpoint_files(endpoint.name));
     if (watch.observe(HeartbeatWatch::Clock::now(), beat) < limit) continue;
     watch = {};
+    if (waits_for_disk(beat->pid)) continue;
     if (const Status replaced = replace_hung_agent(cluster, endpoint.name, *beat); !replaced)
       log::error("cannot replace a hung agent", {{"endpoint", endpoint.name}, {"error", replaced.error()}});
   }

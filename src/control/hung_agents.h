@@ -18,6 +18,10 @@ namespace helium::control {
 // Zero turns the detection off.
 Timeout agent_timeout();
 
+// Returns true if a thread of the process is in an uninterruptible wait (state D in proc(5)). A saturated or frozen
+// file system delays the heartbeat of a healthy agent in this way, and a new agent would have to wait just the same.
+bool waits_for_disk(pid_t pid);
+
 // Measures for how long the heartbeat of one agent has not changed. It does no I/O.
 class HeartbeatWatch {
  public:

@@ -134,6 +134,32 @@ def test_commands_do_not_hang_on_a_hung_agent(cluster):
     assert "stopped" in cluster.helium("endpoint", "list")
 
 
+def test_killing_a_hung_agent_is_reported_as_an_unclean_stop(cluster):
+    endpoint = cluster.endpoint()
+    short_timeout = {"HELIUM_AGENT_TIMEOUT_SECONDS": "3"}
+    for command in (["endpoint", "restart", "main"], ["endpoint", "stop", "main"]):
+        os.kill(endpoint.agent_pid, signal.SIGSTOP)
+        result = cluster.run(*command, env=short_timeout, check=False)
+        assert result.returncode == 1 and "did not stop cleanly (its agent did not respond" in result.stderr, result
+    endpoint.start()
+    endpoint.stop()  # the report does not outlast a clean stop
+
+
+def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):
+    """The agent fails before it has a heartbeat. If it were slow there instead, the old file would get it killed."""
+    endpoint = cluster.endpoint()
+    heartbeat = endpoint.folder / "heartbeat"
+    wait_until(heartbeat.exists, what="the heartbeat")
+    os.kill(agent := endpoint.agent_pid, signal.SIGKILL)
+    wait_until(lambda: not pid_alive(agent), what="the end of the agent")
+    log = endpoint.folder / "postgres.log"
+    log.unlink()
+    log.mkdir()
+    assert cluster.run("endpoint", "start", "main", check=False).returncode != 0
+    log.rmdir()
+    assert not heartbeat.exists()
+
+
 @pytest.mark.long
 def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
