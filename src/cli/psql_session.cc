@@ -4,6 +4,8 @@
 #include <getopt.h>
 
 #include <cstdio>
+#include <optional>
+#include <sstream>
 
 #include "cluster/process.h"
 #include "pg/admin_session.h"
@@ -11,19 +13,63 @@
 namespace helium::cli {
 namespace {
 
+constexpr size_t kOtherDatabasesChecked = 20;  // each needs a connection
+
 // pg_catalog is searched first, which decides between functions with the same argument types. Among overloads
-// PostgreSQL takes the best match from any schema on the path. The query returns the server's encoding and whether a
-// tenant has overloaded a name of pg_catalog, or of a superuser's object in public.
-constexpr const char* kOverloadsQuery = R"(
+// PostgreSQL takes the best match from any schema on the path, so the query looks for a tenant's overloads of a name of
+// pg_catalog, or of a superuser's object in public. Its columns are the fields of TenantFindings.
+constexpr const char* kFindingsQuery = R"(
   WITH callables (kind, name, schema, owner, arguments) AS (
     SELECT 'f', proname, pronamespace, proowner, proargtypes::text FROM pg_proc
     UNION ALL SELECT 'o', oprname, oprnamespace, oprowner, concat(oprleft, ' ', oprright) FROM pg_operator),
   visible AS (
     SELECT kind, name, arguments, rolsuper FROM callables JOIN pg_roles r ON r.oid = owner
-    WHERE schema IN ('pg_catalog'::regnamespace, to_regnamespace('public')))
-  SELECT current_setting('server_encoding'), EXISTS (
-    SELECT FROM visible GROUP BY kind, name
-    HAVING bool_or(rolsuper) AND count(DISTINCT arguments) > count(DISTINCT arguments) FILTER (WHERE rolsuper)))";
+    WHERE schema IN ('pg_catalog'::regnamespace, to_regnamespace('public'))),
+  tenants AS (SELECT oid FROM pg_roles WHERE NOT rolsuper AND NOT starts_with(rolname, 'pg_')),
+  theirs AS (
+    SELECT datname FROM pg_database
+    WHERE datdba IN (TABLE tenants) OR oid IN (SELECT dbid FROM pg_shdepend WHERE refobjid IN (TABLE tenants)))
+  SELECT current_setting('server_encoding'), EXISTS (TABLE tenants),
+    EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) setting
+            WHERE setrole = 0 AND setting ~ '^(default_transaction_read_only|exit_on_error|[a-z_]+_timeout)='),
+    EXISTS (SELECT FROM visible GROUP BY kind, name HAVING bool_or(rolsuper)
+            AND count(DISTINCT arguments) > count(DISTINCT arguments) FILTER (WHERE rolsuper)),
+    current_database() IN (TABLE theirs) AND EXISTS (TABLE pg_event_trigger),
+    array_to_string(ARRAY(SELECT 'postgresql:///' || regexp_replace(encode(namesend(datname), 'hex'), '..', '%\&', 'g')
+                          FROM theirs WHERE datname <> current_database() LIMIT 1000), ' '))";
+
+struct TenantFindings {
+  std::string encoding;
+  bool has_tenants = false;          // the server has a role that is no superuser
+  bool has_database_limits = false;  // ALTER DATABASE has set a timeout or the like for some database
+  bool has_overloads = false;
+  bool has_event_triggers = false;           // and a tenant owns this database, or has objects or privileges in it
+  std::vector<std::string> other_databases;  // URIs of the other databases of which that is true
+};
+
+// Empty if psql fails.
+std::optional<TenantFindings> examine_database(const std::vector<std::string>& words, const std::string& database,
+                                               int pg_version) {
+  // run_program passes no descriptors on, so the socket's directory is named through this process.
+  std::string host = words.at(2);
+  if (host.starts_with("/proc/self/")) host.replace(6, 4, std::to_string(::getpid()));
+  std::vector<std::string> probe{"/usr/bin/env", "PGOPTIONS=" + pg::admin_session_options(pg_version),
+                                 "PGCLIENTENCODING=SQL_ASCII", "psql", "-XAtqw", "-F", " ", "-h", host,
+                                 "-p", words.at(4), "-U", "cloud_admin", "-c", kFindingsQuery};
+  if (!database.empty()) probe.insert(probe.end(), {"-d", database});
+  const Result<cluster::ProgramResult> ran = cluster::run_program(probe, "");
+  if (!ran || ran->status != 0) return std::nullopt;
+  TenantFindings found;
+  std::istringstream columns(ran->output);
+  columns >> found.encoding;
+  for (bool* flag : {&found.has_tenants, &found.has_database_limits, &found.has_overloads, &found.has_event_triggers}) {
+    std::string value;
+    columns >> value;
+    *flag = value != "f";
+  }
+  for (std::string uri; columns >> uri;) found.other_databases.push_back(uri);
+  return found;
+}
 
 }  // namespace
 
@@ -52,24 +98,33 @@ PsqlTarget parse_psql_target(std::vector<std::string> words) {
 std::string psql_session_options(const std::vector<std::string>& words, int pg_version) {
   const PsqlTarget target = parse_psql_target(words);
   if (target.user != "cloud_admin") return "";
-  const std::string options = pg::admin_session_options(pg_version);
-  // run_program passes no descriptors on, so the socket's directory is named through this process.
-  std::string host = words.at(2);
-  if (host.starts_with("/proc/self/")) host.replace(6, 4, std::to_string(::getpid()));
-  std::vector<std::string> probe{"/usr/bin/env", "PGOPTIONS=" + options, "psql", "-XAtqw", "-h", host,
-                                 "-p", words.at(4), "-U", target.user, "-c", kOverloadsQuery};
-  if (!target.database.empty()) probe.insert(probe.end(), {"-d", target.database});
-  const Result<cluster::ProgramResult> found = cluster::run_program(probe, "");
-  if (!found || found->status != 0) return options;  // psql itself will say why it cannot connect
+  std::optional<TenantFindings> found = examine_database(words, target.database, pg_version);
+  if (!found) return pg::admin_session_options(pg_version);  // psql itself will say why it cannot connect
+  if (!found->has_tenants) return "";
 
-  // With an encoding such as SJIS, which the database's owner can set, the server would split statements differently.
-  const std::string encoding = found->output.substr(0, found->output.find('|'));
-  const std::string path = found->output.ends_with("|f\n") ? "public" : "pg_catalog";
-  if (path != "public") {
-    std::fputs("warning: a role that is no superuser has overloaded a built-in function or operator in schema public, "
-               "so search_path is pg_catalog: write public.NAME for the objects there\n", stderr);
+  // \connect keeps the options, so they must also be safe in the other databases.
+  for (size_t i = 0; i < found->other_databases.size(); ++i) {
+    const std::optional<TenantFindings> other =
+        i < kOtherDatabasesChecked ? examine_database(words, found->other_databases[i], pg_version) : std::nullopt;
+    found->has_overloads |= other && other->has_overloads;
+    found->has_event_triggers |= !other || other->has_event_triggers;
   }
-  return fmt::format("{} -c client_encoding={} -c search_path={}", options, encoding, path);
+  if (found->has_overloads) {
+    std::fputs("warning: a role that is no superuser has overloaded a built-in function or operator in schema public "
+               "of a database, so search_path is pg_catalog: write public.NAME for the objects there\n", stderr);
+  }
+  // With an encoding such as SJIS, which the database's owner can set, the server would split statements differently.
+  std::string options = "-c client_encoding=" + found->encoding;
+  for (auto [name, value] : pg::admin_session_settings(pg_version)) {
+    const bool is_limit =
+        name.ends_with("_timeout") || name == "default_transaction_read_only" || name == "exit_on_error";
+    if (is_limit && !found->has_database_limits) continue;  // the endpoint's own values apply
+    // Only a superuser may set this one, so \connect as another role fails with it.
+    if (name == "event_triggers" && !found->has_event_triggers) continue;
+    if (name == "search_path" && !found->has_overloads) value = "public";
+    options += fmt::format(" -c {}={}", name, value);
+  }
+  return options;
 }
 
 }  // namespace helium::cli

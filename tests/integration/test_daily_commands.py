@@ -48,6 +48,9 @@ def test_a_container_that_was_killed_at_its_first_start_gets_its_tenant_at_the_n
 
 def test_psql_and_the_connection_string_bring_an_endpoint_up(served):
     assert served.helium("psql", "-XAtc", "CREATE TABLE t AS SELECT 42", "-c", "TABLE t") == "SELECT 1\n42\n"
+    served.helium("psql", "-Xc", "ALTER DATABASE postgres SET search_path = app, public")  # there is no tenant's role
+    assert served.helium("psql", "-XAtc", "SHOW search_path") == "app, public\n"
+    served.helium("psql", "-Xc", "ALTER DATABASE postgres RESET search_path")
     served.branch("start")
     with psycopg.connect(served.helium("connection-string", "start").strip()) as session:
         session.execute("DELETE FROM t")
