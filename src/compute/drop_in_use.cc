@@ -38,10 +38,15 @@ constexpr const char* kRevokeOtherGrants = R"(
        LATERAL (SELECT NOT has_schema_privilege(grantor, o.schema::regnamespace::oid, 'USAGE') AS lacks_usage) u)";
 
 // A function with SECURITY DEFINER, a view or an index expression runs with its owner's rights. So what a tenant's
-// role made must never go to a superuser. {0} is the role, {1} is kIsSuperuser.
+// role made must never go to a superuser, or to a role that can use the server's files or programs. Up to PostgreSQL 15
+// a role with CREATEROLE can grant that. {0} is the role, {1} is kIsSuperuser.
 constexpr const char* kReassignOwned = R"(
-  WITH heir AS (SELECT CASE WHEN {1} THEN 'helium_orphans' ELSE rolname END AS name
-                FROM pg_database d JOIN pg_authid r ON r.oid = datdba WHERE datname = current_database())
+  WITH dangerous AS (SELECT oid FROM pg_authid
+                     WHERE rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')
+                           OR (rolcreaterole AND current_setting('server_version_num')::int < 160000)),
+  heir AS (SELECT CASE WHEN {1} OR EXISTS (SELECT FROM dangerous WHERE pg_has_role(r.oid, dangerous.oid, 'MEMBER'))
+                       THEN 'helium_orphans' ELSE rolname END AS name
+           FROM pg_database d JOIN pg_authid r ON r.oid = datdba WHERE datname = current_database())
   SELECT concat(CASE WHEN NOT EXISTS (SELECT FROM pg_authid WHERE rolname = name)
                      THEN format('CREATE ROLE %I; ', name) END,
                 format('REASSIGN OWNED BY %s TO %I', {0}::regrole, name))
@@ -111,6 +116,21 @@ Status end_processes(PgConnection& main, const std::string& pids) {
   return {};
 }
 
+Status release_and_drop_role(const HostPort& postgres, PgConnection& main, const std::string& role) {
+  const std::string sessions = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = " + role;
+  HELIUM_TRY(end_processes(main, sessions));
+  HELIUM_ASSIGN(const auto databases,
+                run_for_caller(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
+                                     "AND dbid <> 0 AND refobjid = " + role));
+  for (const auto& row : databases) {
+    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
+    HELIUM_TRY(release_role(connection, role));
+  }
+  HELIUM_TRY(release_role(main, role));  // for shared objects: databases, tablespaces and memberships
+  HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
+  return end_processes(main, sessions);  // a login that was in progress at first was not listed then
+}
+
 // Prepared transactions and subscriptions can be removed only from inside their database.
 Status release_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
   const std::string rollbacks =
@@ -136,16 +156,15 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
     return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role: give the database "
                                                 "another owner, or delete it, first", owned[0][0]));
   }
-  HELIUM_TRY(end_processes(main, "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = " + role));
-  HELIUM_ASSIGN(const auto databases,
-                run_for_caller(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
-                                     "AND dbid <> 0 AND refobjid = " + role));
-  for (const auto& row : databases) {
-    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
-    HELIUM_TRY(release_role(connection, role));
-  }
-  HELIUM_TRY(release_role(main, role));  // for shared objects: databases, tablespaces and memberships
-  return run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role));
+  // A connection pool would log in again at once, and lock or create objects.
+  const auto set_login = [&](std::string_view to) {
+    return run_for_caller(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
+                                            "AND rolcanlogin <> {0} RETURNING oid", to, role));
+  };
+  HELIUM_ASSIGN(const auto could_log_in, set_login("false"));
+  const Status done = release_and_drop_role(postgres, main, role);
+  if (!done && !could_log_in.empty()) (void)set_login("true");
+  return done;
 }
 
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid) {

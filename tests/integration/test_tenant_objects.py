@@ -120,6 +120,32 @@ def test_a_role_is_deleted_whatever_it_owns_or_was_granted(project):
     api("DELETE", dev.path)
 
 
+def test_a_role_cannot_log_in_during_its_deletion_and_no_dangerous_owner_gets_its_functions(project):
+    api, dev = project.api, project.child()
+    password = api("POST", f"{dev.path}/roles", {"role": {"name": "app"}})["role"]["password"]
+    dev.sql("GRANT CREATE ON SCHEMA public TO app")
+    dev.sql("CREATE TABLE note (); GRANT ALL ON note TO PUBLIC; "
+            "CREATE FUNCTION whoami() RETURNS name SECURITY DEFINER LANGUAGE sql AS 'SELECT user'",
+            user="app", password=password)
+    with concurrent.futures.ThreadPoolExecutor() as pool, admin(dev) as operator, dev.connect() as session:
+        operator.execute("GRANT pg_execute_server_program TO neondb_owner")
+        session.execute("BEGIN; LOCK TABLE note")
+        deletion = pool.submit(api.send, "DELETE", f"{dev.path}/roles/app")
+        wait_until(lambda: dev.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the deletion")
+        with pytest.raises(psycopg.OperationalError):
+            dev.sql("SELECT 1", user="app", password=password)
+        # A deletion that fails leaves the role usable.
+        operator.execute("SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted")
+        status, answer = deletion.result()
+        if status != 409:
+            api.finish(answer, "failed")
+        assert dev.sql("SELECT 1", user="app", password=password) == 1
+        session.execute("COMMIT")
+    api("DELETE", f"{dev.path}/roles/app")
+    assert dev.sql("SELECT whoami()") == "helium_orphans"
+    api("DELETE", dev.path)
+
+
 def test_a_database_is_deleted_although_it_is_in_use(project):
     api, dev = project.api, project.child()
     api("POST", f"{dev.path}/databases", {"database": {"name": ODD, "owner_name": "neondb_owner"}})
@@ -168,6 +194,27 @@ def test_psql_the_schema_and_verify_run_nothing_of_the_databases_owner(project):
     # An overload wins by its argument types, wherever pg_catalog is in the path.
     dev.sql(f"CREATE FUNCTION public.lower(name) RETURNS text LANGUAGE sql AS '{ESCALATE}; SELECT NULL'")
     said = psql("SELECT lower(user)")
+    assert not is_superuser(dev) and said.stdout == "cloud_admin\n" and "overloaded" in said.stderr
+    api("DELETE", dev.path)
+
+
+def test_psql_can_connect_to_another_database_and_as_another_role(project):
+    api, dev = project.api, project.child()
+
+    def psql(*statements):
+        return api.cluster.run("psql", dev.id, "--tenant-id", dev.project_id, "-XAtq",
+                               *(word for each in statements for word in ("-c", each)),
+                               env={"PGPASSWORD": dev.password})
+
+    api.cluster.helium("endpoint", "set", dev.endpoint_id, "-c", "lock_timeout=7min")
+    api("POST", f"{dev.endpoint}/start")
+    api("POST", f"{dev.endpoint}/restart")
+    assert psql("\\connect neondb neondb_owner", "SELECT user", "SHOW lock_timeout").stdout == "neondb_owner\n7min\n"
+
+    set_traps(dev, project.version)
+    dev.sql(f"CREATE FUNCTION public.lower(name) RETURNS text LANGUAGE sql AS '{ESCALATE}; SELECT NULL';"
+            "ALTER DATABASE neondb SET default_transaction_read_only = on")
+    said = psql("\\connect neondb", "SELECT lower(user)", "CREATE TABLE public.mine ()")
     assert not is_superuser(dev) and said.stdout == "cloud_admin\n" and "overloaded" in said.stderr
     api("DELETE", dev.path)
 
