@@ -1,5 +1,7 @@
 """An import says what will stop working or become dangerous, and the API knows its roles and databases at once."""
 
+import tarfile
+
 import psycopg
 import pytest
 
@@ -31,7 +33,11 @@ def test_every_kind_of_source_gets_a_report(make_cluster_of, folder, version):
         reports = [report("live", "--from-server", source.dsn())]
         source.stop()
     reports.append(report("stopped", "--from", source.data))
-    assert "standby_1" in reports[1]
+    with tarfile.open(folder / "data.tar", "w") as tar:
+        for each in source.data.iterdir():
+            tar.add(each, each.name)
+    reports.append(report("tar", "--from", folder / "data.tar"))
+    assert "standby_1" in reports[1] and "standby_1" in reports[2]
     for said in reports:
         for subject, names in (("MD5", "billing"), ("no password", "bare"), ("are superusers", "deputy, postgres"),
                                ("files or programs", "shell"), ("REPLICATION", "copier"),
