@@ -8,6 +8,7 @@
 #include "cluster/keys.h"
 #include "cluster/output.h"
 #include "cluster/ports.h"
+#include "control/catalog.h"
 #include "control/endpoints.h"
 #include "control/migration.h"
 #include "io/durable_file.h"
@@ -195,6 +196,10 @@ Status stop_cluster(StopMode mode) {
   std::vector<Daemon> front = front_daemons(cluster);  // first: they would wake endpoints, and may have the lock
   std::erase_if(front, [](const Daemon& each) { return !find_daemon(each); });
   HELIUM_TRY(stop_daemons(front, mode));
+  if (mode == StopMode::kFast) {
+    for (const Endpoint& endpoint : running_among(cluster, load_endpoints(cluster)))
+      (void)remember_catalog(cluster, endpoint);
+  }
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
   const std::vector<Endpoint> running = running_among(cluster, endpoints);

@@ -215,12 +215,8 @@ Status start_all_endpoints() {
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   // A restore of the stopped branch must know of passwords that SQL has changed.
-  if (const Result<Endpoint> endpoint = find_endpoint(cluster, name); endpoint && endpoint->writes()) {
-    const bool has_roles = !load_catalog(cluster, endpoint->timeline).value_or(Catalog()).roles.empty();
-    if (has_roles && mode == StopMode::kFast && !awaits_catalog(cluster, *endpoint) &&
-        compute_state(cluster, *endpoint) == ComputeState::kRunning)
-      (void)sync_catalog(cluster, *endpoint);
-  }
+  if (const Result<Endpoint> endpoint = find_endpoint(cluster, name); endpoint && (mode == StopMode::kFast || destroy))
+    (void)remember_catalog(cluster, *endpoint);
   const Status stopped = end_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());

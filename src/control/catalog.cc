@@ -64,11 +64,17 @@ Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary,
 
 // What the primary left when it fell asleep. The copy does not count if another primary has been seen since.
 Catalog with_copy_of_sleep(const Cluster& cluster, const Endpoint& primary, const Catalog& known) {
-  const std::string copy =
-      read_foreign_file(cluster.endpoint_files(primary.name).folder / wire::kCatalogCopy, wire::kCatalogCopyBytes);
+  const std::filesystem::path path = cluster.endpoint_files(primary.name).folder / wire::kCatalogCopy;
+  const std::string copy = read_foreign_file(path, wire::kCatalogCopyBytes);
   const std::string head = to_string(primary.timeline) + "\n";
-  if (!copy.starts_with(head)) return known;
-  const Result<Catalog> seen = merge_catalog(known, copy.substr(head.size()), unix_millis());
+  struct stat file {};
+  if (!copy.starts_with(head) || ::lstat(path.c_str(), &file) != 0) return known;
+  // Its changes get the time of the copy. With the present time they would win over later changes on other branches.
+  const UnixMillis now = unix_millis();
+  const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
+  const UnixMillis written =
+      is_plausible ? static_cast<UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000) : now;
+  const Result<Catalog> seen = merge_catalog(known, copy.substr(head.size()), written);
   return seen && seen->seen_lsn >= known.seen_lsn ? *seen : known;
 }
 
@@ -120,6 +126,17 @@ Status replace_protected_password(const Cluster& cluster, const TenantConfig& te
     HELIUM_TRY(give_new_password(cluster, tenant, name, role));
   else role.verifier.clear();
   return {};
+}
+
+// What the timeline that a restore replaces has now. That is also stored with the next store(), because the timeline
+// loses its endpoint and cannot be asked again.
+Result<Catalog> observe_replaced(Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, id.timeline));
+  HELIUM_ASSIGN(Catalog seen, observe_catalog(cluster, id));
+  TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline != nullptr && !stored.roles.empty() && seen != stored)
+    stage_catalog(cluster, id.tenant, *timeline, seen);
+  return seen;
 }
 
 }  // namespace
@@ -175,6 +192,21 @@ Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& 
   return with_copy_of_sleep(cluster, *primary, known);
 }
 
+Status remember_catalog(Cluster& cluster, const Endpoint& endpoint) {
+  if (!endpoint.writes()) return {};
+  HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, endpoint.timeline));
+  if (known.roles.empty()) return {};
+  HELIUM_ASSIGN(const Catalog seen, observe_catalog(cluster, {endpoint.tenant, endpoint.timeline}));
+  return store_catalog(cluster, endpoint, known, seen, /*is_change=*/false);
+}
+
+bool has_unseen_verifier(const Catalog& catalog) {
+  const auto is_unseen = [](const auto& each) {
+    return !each.second.verifier.empty() && each.second.verifier_lsn == 0;
+  };
+  return !is_awaited(catalog) && std::ranges::any_of(catalog.roles, is_unseen);
+}
+
 bool keeps_password(const Role& in_use, const Role& of_source) {
   if (in_use.verifier.empty() && !in_use.is_set_by_sql) return false;  // it never had one
   return !of_source.is_set_by_sql || of_source.updated_at <= in_use.updated_at;
@@ -201,7 +233,7 @@ Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineCon
   const bool is_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
-  HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_catalog(cluster, {tenant.id, *replaced}) : Catalog());
+  HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
   catalog.clears_passwords |= is_of_protected || point < catalog.cleared_lsn;
   for (auto& [name, role] : catalog.roles) {
     const Role inherited = role;

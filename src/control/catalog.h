@@ -57,6 +57,11 @@ Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline)
 // The stored catalog, brought up to date from the timeline's primary if that runs, or from the copy that it left when
 // it fell asleep. Wakes nothing, stores nothing and takes no lock.
 Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& id);
+// Stores what observe_catalog() returns for the timeline of a primary, so that a later restore knows of passwords that
+// SQL has changed. Does nothing for other endpoints, or if the API knows of no role there. Takes the cluster's lock.
+Status remember_catalog(Cluster& cluster, const Endpoint& endpoint);
+// Whether it is unknown since when PostgreSQL has one of the verifiers, as in a catalog of an earlier release. Pure.
+bool has_unseen_verifier(const Catalog& catalog);
 // `known` after a response of the agent's /v1/catalog. Pure. Errors: kCorrupt.
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now);
 // Whether a role of a branch that is reset or restored keeps the password `in_use`, or gets that of the source. Pure.

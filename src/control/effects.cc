@@ -49,6 +49,7 @@ Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoin
 
 // None of them can start any more.
 Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints) (void)remember_catalog(cluster, endpoint);
   HELIUM_TRY(end_computes(cluster, endpoints));
   for (const Endpoint& endpoint : endpoints) {
     HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());

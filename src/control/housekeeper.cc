@@ -98,8 +98,9 @@ Status Housekeeper::account(Cluster& cluster, const std::vector<Endpoint>& runni
 }
 
 Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running) {
-  for (const Endpoint& endpoint : running) {  // one that may fall asleep: what SQL has done is known then
+  for (const Endpoint& endpoint : running) {  // after a crash, what SQL did is known up to the last minute
     if (endpoint.writes() && endpoint.service.sleeps_after_seconds() > 0) (void)sync_catalog(cluster, endpoint);
+    else (void)remember_catalog(cluster, endpoint);
   }
   for (const Endpoint& taker : load_endpoints(cluster)) {  // it may have died behind a vote, and its command with it
     const auto has_outbid = [&](const Endpoint& holder) { return holder.is_rival_of(taker) && is_outbid(cluster, holder); };

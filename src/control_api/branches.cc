@@ -149,6 +149,16 @@ void restore_branch(Call& call) {
   });
 }
 
+// An earlier release did not record where a password was set. Only PostgreSQL can tell whether the stored one is still
+// the newest, and may therefore be given to a branch in the past. If the primary cannot start, that is not done.
+void wake_to_check_passwords(Call& call, const TimelineConfig& ancestor) {
+  const std::vector<Endpoint> endpoints = call.endpoints_of(ancestor);
+  const Endpoint* primary = primary_among(endpoints, ancestor.id);
+  if (primary == nullptr) return;
+  Cluster other = must(Cluster::open());  // a start reloads the configuration, to which the caller has references
+  (void)wake_endpoint(other, primary->name);
+}
+
 }  // namespace
 
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time) {
@@ -159,6 +169,10 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
   check_may_copy(call, ancestor, ancestor.start_lsn);  // before storage is asked anything about it
   Catalog stored = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
   Catalog catalog = must(observe_catalog(call.cluster, {call.project().id, ancestor.id}));
+  if ((lsn || time) && has_unseen_verifier(catalog)) {
+    wake_to_check_passwords(call, ancestor);
+    catalog = must(observe_catalog(call.cluster, {call.project().id, ancestor.id}));
+  }
   const ClusterConfig& config = call.cluster.config;
   const BranchPoint point =
       must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));

@@ -1,6 +1,8 @@
 """The control plane's copy of roles never undoes what SQL did, and a password that was replaced does not come back."""
 
+import contextlib
 import json
+import sqlite3
 
 import psycopg
 import pytest
@@ -37,6 +39,14 @@ def with_uri(branch, like):
     return branch
 
 
+def let_sleep(branch):
+    """By the agent's own timeout, so that the control plane does not ask for the roles first."""
+    agent = branch.agent_pid()
+    port = json.loads((branch.folder / "endpoint.json").read_text())["http_port"]
+    http("PUT", port, "/v1/suspend_timeout", {"seconds": 0.05})
+    wait_until(lambda: not pid_alive(agent), 120, "sleep")
+
+
 def test_a_password_set_by_sql_holds_on_branches_and_after_restores(api, main):
     dev = main.child()
     leaked = dev.password
@@ -66,10 +76,7 @@ def test_a_restore_keeps_a_change_that_the_api_has_not_seen(api, main):
     before = lsn_of(dev)
     dev.sql("ALTER ROLE app PASSWORD NULL", user="app", password=role)
     dev.sql(f"ALTER ROLE {OWNER} PASSWORD 'fresh'")
-    agent = dev.agent_pid()
-    port = json.loads((dev.folder / "endpoint.json").read_text())["http_port"]
-    http("PUT", port, "/v1/suspend_timeout", {"seconds": 0.05})
-    wait_until(lambda: not pid_alive(agent), 120, "sleep")
+    let_sleep(dev)
     api.refused(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
     api("POST", f"{dev.path}/restore", {"source_branch_id": dev.id, "source_lsn": before,
                                         "preserve_under_name": "broken"})
@@ -113,3 +120,46 @@ def test_a_retried_operation_does_not_undo_what_sql_did_in_between(api, main):
               meanwhile=by_sql("ALTER DATABASE a RENAME TO b"))
     assert [each["name"] for each in api("GET", f"{dev.path}/roles")["roles"]] == [OWNER]
     assert [each["name"] for each in api("GET", f"{dev.path}/databases")["databases"]] == ["b", "neondb"]
+
+
+def test_a_reset_does_not_take_an_older_password_from_a_sleeping_parent(api, main):
+    parent = main.child()
+    child = parent.child()
+    parent.sql(f"ALTER ROLE {OWNER} PASSWORD 'older'")
+    let_sleep(parent)
+    child.sql(f"ALTER ROLE {OWNER} PASSWORD 'newer'")
+    api("GET", f"{child.path}/roles")
+    api("POST", f"{child.path}/restore", {"source_branch_id": parent.id})
+    assert working(child, "older", "newer") == ["newer"]
+
+
+@pytest.mark.parametrize("how", ["deleted", "reset", "stopped"])
+def test_a_password_set_by_sql_is_known_after_the_endpoint_is_gone(api, main, how):
+    dev = main.child()
+    dev.sql("UPDATE t SET x = 2")
+    before, source = lsn_of(dev), dev.id
+    dev.sql(f"ALTER ROLE {OWNER} PASSWORD 'fresh'")
+    if how == "deleted":
+        api("DELETE", dev.endpoint)
+    elif how == "reset":
+        api("POST", f"{dev.path}/restore", {"source_branch_id": main.id, "preserve_under_name": "kept"})
+        source = api("GET", f"{dev.project}/branches?search=kept")["branches"][0]["id"]
+    else:
+        api.cluster.helium("stop")
+        api.cluster.helium("start")
+        api.cluster.helium("endpoint", "stop", dev.endpoint_id, "-m", "immediate")
+    assert working(child_of(dev, parent_id=source, parent_lsn=before), dev.password, "fresh") == ["fresh"]
+
+
+def test_a_password_that_an_earlier_release_reset_does_not_come_back(api, main):
+    dev = main.child()
+    dev.sql("UPDATE t SET x = 2")
+    before = lsn_of(dev)
+    fresh = api("POST", f"{dev.path}/roles/{OWNER}/reset_password")["role"]["password"]
+    api.cluster.helium("endpoint", "stop", dev.endpoint_id)
+    timeline = json.loads((dev.folder / "endpoint.json").read_text())["timeline_id"]
+    with contextlib.closing(sqlite3.connect(api.cluster.repo / "control.db", timeout=60)) as state, state:
+        assert state.execute("UPDATE documents SET body = json_remove(body, '$.seen_lsn', ?) "
+                             "WHERE kind = 'catalog' AND id = ?",
+                             (f"$.roles.{OWNER}.verifier_lsn", timeline)).rowcount == 1
+    assert working(dev.child(parent_lsn=before), dev.password, fresh) == [fresh]
