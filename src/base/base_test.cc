@@ -1,4 +1,4 @@
-// Ids, bytes, checksums, results and log lines.
+// Tests ids, byte readers and writers, checksums, results and log lines.
 
 #include <gtest/gtest.h>
 #include <sys/resource.h>
@@ -72,7 +72,7 @@ TEST(Bytes, WhatIsWrittenIsRead) {
 
 TEST(Bytes, ReadingPastTheEndFailsOnceAndForAll) {
   ByteWriter writer;
-  writer.u32(1000);  // a length that lies
+  writer.u32(1000);  // This length exceeds the data that follows.
   writer.u64(5);
   ByteReader reader(writer.view());
   EXPECT_TRUE(reader.blob().empty());

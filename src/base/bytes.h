@@ -1,7 +1,7 @@
-// Bytes in and out of formats: little-endian unless a name says otherwise.
+// Helpers for encoding and decoding binary formats. Integers are little-endian unless a name indicates otherwise.
 //
-// ByteWriter appends to a buffer that it owns. ByteReader reads untrusted bytes: a read past the end sets
-// failed() and returns zeros, so a decoder reads everything and checks once. Neither is thread safe.
+// ByteWriter appends to a buffer that it owns. ByteReader reads untrusted bytes. A read past the end sets failed() and
+// returns zeros, so a decoder can read all fields and check for failure once. Neither class is thread safe.
 
 #pragma once
 
@@ -28,7 +28,8 @@ inline std::string_view as_text(ByteView bytes) {
   return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
 }
 
-// Unaligned little-endian access to bytes that the caller has bounds-checked. x86-64 and arm64 only.
+// load() and store() perform unaligned little-endian access. The caller must check the bounds. They support only x86-64
+// and arm64.
 template <typename T>
   requires std::is_trivially_copyable_v<T>
 T load(const void* from) {
@@ -51,7 +52,7 @@ class ByteWriter {
   void lsn(Lsn v) { put(v.bytes()); }
   void raw(ByteView bytes) { buffer_.insert(buffer_.end(), bytes.begin(), bytes.end()); }
   void raw(const void* data, size_t size) { raw({static_cast<const std::byte*>(data), size}); }
-  // u32 length, then the bytes.
+  // Writes a u32 length followed by the bytes.
   void blob(ByteView bytes) {
     u32(static_cast<uint32_t>(bytes.size()));
     raw(bytes);
@@ -103,7 +104,7 @@ class ByteReader {
 
   size_t remaining() const { return rest_.size(); }
   bool failed() const { return failed_; }
-  // Everything was read, nothing was missing.
+  // Returns true if all input was consumed and no read failed.
   bool done() const { return !failed_ && rest_.empty(); }
 
  private:

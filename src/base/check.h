@@ -1,5 +1,5 @@
-// CHECK: what cannot happen. On in every build; prints file, line and condition, then aborts.
-// Bytes from disk, network or users are validated before any CHECK sees them.
+// CHECK asserts an invariant and is enabled in every build. On failure it prints the file, line and condition, then
+// aborts. Do not use it for input from disk, the network or users, which must be validated first.
 
 #pragma once
 

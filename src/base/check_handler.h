@@ -1,4 +1,5 @@
-// For the simulation: a CHECK that fails throws there, instead of ending the process with all other schedules.
+// Lets the simulation turn a failed CHECK into an exception, so that one failing schedule does not abort the process
+// that runs all the other schedules.
 
 #pragma once
 
@@ -9,7 +10,7 @@ namespace helium {
 struct CheckFailed {
   std::string what;
 };
-// From now on, in this process, failed CHECKs throw CheckFailed. Never in a daemon.
+// Makes every later CHECK failure in this process throw CheckFailed. Never call this in a daemon.
 void throw_on_failed_check();
 
 }  // namespace helium

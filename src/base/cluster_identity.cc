@@ -13,7 +13,7 @@ ClusterIdentity& identity_of_this_process() {
 
 bool is_elsewhere(const std::string& ours, const std::string& theirs) {
   if (ours == theirs || ours.empty() || theirs.empty()) return false;
-  // One that cannot be seen may be the same under another name.
+  // A directory that this process cannot see may be the same directory under another name.
   std::error_code error;
   for (const std::string& folder : {ours, theirs}) {
     if (!std::filesystem::exists(folder, error) || error) return false;

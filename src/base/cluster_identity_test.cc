@@ -1,4 +1,5 @@
-// Goal: processes of two clusters refuse each other, naming both; whoever was told no cluster talks with everybody.
+// Tests that processes of two clusters reject each other with an error that names both, and that a process without a
+// cluster identity is compatible with every cluster.
 
 #include "base/cluster_identity.h"
 

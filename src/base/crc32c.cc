@@ -10,10 +10,12 @@ namespace helium {
 #ifdef __SSE4_2__
 namespace {
 
-// The instruction takes three cycles, and one can begin in each: three stripes are summed side by side.
+// The CRC instruction has a latency of three cycles, but a new one can start every cycle. Three stripes of the input
+// are therefore processed in an interleaved loop.
 constexpr size_t kStripeBytes = 448;
 
-// What a state becomes by a stripe of zeros. That is linear, so there is a table for each of its bytes.
+// Returns the CRC state that results from appending one stripe of zeros to `state`. The operation is linear, so it uses
+// one lookup table for each byte of the state.
 uint32_t behind_stripe(uint64_t state) {
   static const auto tables = [] {
     std::array<std::array<uint32_t, 256>, 4> made;

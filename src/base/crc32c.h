@@ -1,5 +1,5 @@
-// CRC-32C (Castagnoli), as PostgreSQL's pg_crc32c: initial value and final xor of all ones.
-// Pure, safe from any thread. Uses SSE4.2 where the compiler targets it.
+// CRC-32C (Castagnoli), compatible with PostgreSQL's pg_crc32c. The initial value and the final xor are all ones. The
+// code is pure and thread safe, and uses SSE4.2 if the compiler targets it.
 
 #pragma once
 
@@ -9,7 +9,7 @@
 
 namespace helium {
 
-// A running sum: Crc32c().add(a).add(b).value() equals crc32c of a followed by b.
+// Computes a checksum incrementally. Crc32c().add(a).add(b).value() equals the crc32c of a followed by b.
 class Crc32c {
  public:
   Crc32c& add(ByteView bytes);

@@ -51,7 +51,8 @@ bool FolderWatch::is_gone() const {
   struct stat now {};
   if (descriptor_ < 0 || ::fstat(descriptor_, &then) != 0) return false;
   if (then.st_nlink == 0) return true;
-  if (::stat(folder_.c_str(), &now) != 0) return errno == ENOENT || errno == ENOTDIR;  // others: closed to us, or a disk's trouble
+  // Other errors indicate missing permissions or a disk error.
+  if (::stat(folder_.c_str(), &now) != 0) return errno == ENOENT || errno == ENOTDIR;
   return now.st_dev != then.st_dev || now.st_ino != then.st_ino;
 }
 

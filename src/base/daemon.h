@@ -1,7 +1,8 @@
-// What every daemon does: block signals, wait for SIGTERM or SIGINT, stop cleanly; and end when its folder was deleted.
+// Shutdown handling common to all daemons. A daemon blocks the stop signals, waits for SIGTERM or SIGINT, and then
+// stops cleanly. It also exits if its directory is deleted.
 //
-// Call block_stop_signals() first thing in main, before any thread is started, so that all of them inherit
-// the mask. wait_for_stop() then returns when somebody wants the daemon to end. SIGPIPE is ignored.
+// Call block_stop_signals() at the start of main(), before any thread is started, so that all threads inherit the
+// signal mask. It also ignores SIGPIPE. wait_for_stop() then returns when a stop signal arrives.
 
 #pragma once
 
@@ -10,10 +11,10 @@
 
 namespace helium {
 
-// Notices that a folder was deleted, or that another one took its place. Not thread safe.
+// Detects that a directory was deleted or replaced by another one. Not thread safe.
 class FolderWatch {
  public:
-  explicit FolderWatch(std::string folder);  // never "gone" if it cannot be looked at now
+  explicit FolderWatch(std::string folder);  // If the directory cannot be opened now, is_gone() always returns false.
   ~FolderWatch();
   FolderWatch(const FolderWatch&) = delete;
   FolderWatch& operator=(const FolderWatch&) = delete;
@@ -23,18 +24,19 @@ class FolderWatch {
 
  private:
   const std::string folder_;
-  int descriptor_;  // keeps the inode's number from being given out again
+  int descriptor_;  // Holding the directory open prevents its inode number from being reused.
 };
 
 void block_stop_signals();
 
-// As many files and connections as the administrator allows: the soft limit becomes the hard one.
+// Raises the soft limit on open file descriptors to the hard limit.
 void raise_descriptor_limit();
 
-// Waits for SIGTERM, SIGINT or SIGQUIT; returns the signal's number. When the folder is gone it logs that and ends the
-// process at once, as SIGKILL would: there is nothing left to save.
+// Waits for SIGTERM, SIGINT or SIGQUIT and returns the signal number. If the watched directory disappears, logs an
+// error and exits immediately without cleanup, because there is nothing left to save.
 int wait_for_stop(const FolderWatch& folder);
-// Return 0 when `timeout` passed; the first looks at the folder once.
+// These overloads return 0 if `timeout` expires before a signal arrives. The first one checks the directory once,
+// before it waits.
 int wait_for_stop(const FolderWatch& folder, std::chrono::milliseconds timeout);
 int wait_for_stop(std::chrono::milliseconds timeout);
 

@@ -1,4 +1,5 @@
-// Goal: a daemon whose folder was taken away finds out; one whose folder is there, under whatever name, does not.
+// Tests that a daemon detects the removal of its directory, and that a directory that still exists is not reported as
+// gone, whichever path refers to it.
 
 #include "base/daemon.h"
 
@@ -41,7 +42,8 @@ TEST_F(FolderWatchTest, ADeletedOrMovedOrReplacedFolderIsGone) {
   EXPECT_TRUE(watch.is_gone());
 }
 
-// By the kernel's link count, where the path is closed to us or never existed: "." of a process that stepped down.
+// A process that has dropped root may know its directory only as ".", because it cannot access the full path. Deletion
+// is then detected by the directory's link count.
 TEST_F(FolderWatchTest, AFolderThatIsKnownAsDotIsWatchedToo) {
   const fs::path before = fs::current_path();
   fs::current_path(root_ / "data");

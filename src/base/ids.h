@@ -1,5 +1,5 @@
-// Ids of tenants, timelines and other things: 16 random bytes, printed as 32 lower-case hex digits.
-// Plain values. Text from users goes through parse_id, which says what is wrong.
+// Ids of tenants, timelines and other objects. An id is a plain value of 16 random bytes, printed as 32 lower-case hex
+// digits. Parse user input with parse_tenant_id() or parse_timeline_id(), which return a descriptive error.
 
 #pragma once
 
@@ -49,8 +49,8 @@ struct ChangerTag {
 };
 using TenantId = Id<TenantTag>;
 using TimelineId = Id<TimelineTag>;
-using ProposerId = Id<ProposerTag>;  // one life of one compute's WAL proposer
-using ChangerId = Id<ChangerTag>;    // one run of a command that changes a timeline's members
+using ProposerId = Id<ProposerTag>;  // Identifies one run of one compute's WAL proposer.
+using ChangerId = Id<ChangerTag>;    // Identifies one run of a command that changes a timeline's members.
 
 struct TenantTimelineId {
   TenantId tenant;
@@ -62,7 +62,7 @@ inline std::string to_string(const TenantTimelineId& id) {
 }
 inline std::string format_as(const TenantTimelineId& id) { return to_string(id); }
 
-// 16 bytes from the kernel's random source.
+// Returns 16 bytes from the kernel's random source.
 std::array<uint8_t, 16> random_id_bytes();
 template <typename IdType>
 IdType random_id() {

@@ -32,11 +32,12 @@ spdlog::level::level_enum to_spdlog(Level level) {
     case Level::kWarn: return spdlog::level::warn;
     case Level::kError: return spdlog::level::err;
   }
-  return spdlog::level::off;  // above all of them: silence, for tests
+  return spdlog::level::off;  // Tests use a level above kError to turn logging off.
 }
 
-// Our line is spdlog's whole message. The sink writes it in one piece, so lines of several threads and processes do not
-// mix. Never destroyed: threads may log while the process ends.
+// Returns the logger, which adds no formatting of its own. The sink writes each line with a single call, so lines from
+// different threads and processes do not interleave. The logger is never destroyed, because threads may log while the
+// process exits.
 spdlog::logger& logger() {
   static spdlog::logger* const made = [] {
     auto sink = std::make_shared<spdlog::sinks::stderr_sink_mt>();
@@ -67,7 +68,7 @@ void append_quoted(std::string& line, std::string_view text) {
   line.push_back('"');
 }
 
-// Looks at the size of our own log file now and then.
+// Checks the size of this process's log file after every 256 kB written, and rotates the file if necessary.
 void keep_log_small(size_t written) {
   static const char* const path = std::getenv(kLogFileVariable);
   if (path == nullptr) return;

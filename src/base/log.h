@@ -1,7 +1,8 @@
-// Structured log lines on stderr, one JSON object each:
+// Structured logging to stderr, with one JSON object per line:
 //   {"ts":"2026-11-22T10:37:21.123456Z","level":"INFO","msg":"wal feed connected","timeline":"de20…","lsn":"0/16B5A50"}
 //
-// Who handles an error logs it, once. WARN means that somebody should look. Safe from any thread.
+// An error is logged once, by the code that handles it. WARN means that an operator should investigate. All functions
+// are thread safe.
 
 #pragma once
 
@@ -17,7 +18,7 @@ namespace helium::log {
 
 enum class Level { kDebug, kInfo, kWarn, kError };
 
-// A field: its name and its value as text; numbers stay bare in the line.
+// A named value in a log line, converted to text. Numbers and booleans are written without quotes.
 struct Field {
   Field(std::string_view name, std::string_view value) : name(name), text(value), quoted(true) {}
   Field(std::string_view name, const std::string& value) : name(name), text(value), quoted(true) {}
@@ -36,7 +37,8 @@ struct Field {
   bool quoted;
 };
 
-void set_level(Level least);  // default kInfo; HELIUM_LOG=debug|info|warn|error sets it at start
+// Sets the lowest level that is logged. The initial level is kInfo, unless HELIUM_LOG=debug|info|warn|error is set.
+void set_level(Level least);
 void write(Level level, std::string_view message, std::initializer_list<Field> fields = {});
 
 inline void debug(std::string_view message, std::initializer_list<Field> fields = {}) {

@@ -14,7 +14,7 @@ namespace {
 
 std::string older_log(const std::string& path, int age) { return age == 0 ? path : path + "." + std::to_string(age); }
 
-// FILE.1 becomes FILE.2, and so on; the oldest goes. Afterwards FILE.1 is free.
+// Deletes the oldest file and renames FILE.1 to FILE.2, and so on. Afterwards the name FILE.1 is unused.
 void shift_older_logs(const std::string& path) {
   ::unlink(older_log(path, kLogFiles - 1).c_str());
   for (int age = kLogFiles - 2; age >= 1; --age) ::rename(older_log(path, age).c_str(), older_log(path, age + 1).c_str());
@@ -22,7 +22,7 @@ void shift_older_logs(const std::string& path) {
 
 bool same_log_file(const struct stat& a, const struct stat& b) { return a.st_dev == b.st_dev && a.st_ino == b.st_ino; }
 
-// Appends [from, to) of one file to another.
+// Appends the byte range [from, to) of `in` to `out`.
 bool copy_log_range(int in, int out, off_t from, off_t to) {
   std::vector<char> buffer(256 << 10);
   while (from < to) {
@@ -43,9 +43,10 @@ bool copy_log_range(int in, int out, off_t from, off_t to) {
 bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
   struct stat mine {}, named {}, out {};
   if (::fstat(STDERR_FILENO, &mine) != 0 || !S_ISREG(mine.st_mode) || static_cast<uint64_t>(mine.st_size) < bytes_max) return false;
-  if (::stat(path.c_str(), &named) != 0 || !same_log_file(mine, named)) return false;  // somebody else rotates it
+  // The path no longer refers to our stderr, so another program is rotating the log.
+  if (::stat(path.c_str(), &named) != 0 || !same_log_file(mine, named)) return false;
   const std::string next = path + ".new";
-  ::unlink(next.c_str());  // in another user's directory it may be a link
+  ::unlink(next.c_str());  // In another user's directory, an existing file could be a link.
   const int fd = ::open(next.c_str(), O_CREAT | O_EXCL | O_WRONLY | O_APPEND | O_CLOEXEC, mine.st_mode & 0777);
   if (fd < 0) return false;
   shift_older_logs(path);
@@ -66,10 +67,10 @@ bool rotate_shared_log(const std::string& path, uint64_t bytes_max) {
     if (log >= 0) ::close(log);
     return false;
   }
-  // What is cut off the front is a whole number of the file system's blocks, and never all of the file.
+  // The range removed from the beginning must be a whole number of file system blocks, and must not be the entire file.
   const off_t block = status.st_blksize > 0 ? status.st_blksize : 4096;
   const off_t cut = (status.st_size - 1) / block * block;
-  ::unlink(older_log(path, kLogFiles - 1).c_str());  // on a full disk, the copy needs its room
+  ::unlink(older_log(path, kLogFiles - 1).c_str());  // On a full disk, this frees space for the copy.
   const std::string copy = path + ".new";
   const int to = ::open(copy.c_str(), O_CREAT | O_TRUNC | O_WRONLY | O_APPEND | O_CLOEXEC, status.st_mode & 0777);
   bool moved = to >= 0 && copy_log_range(log, to, 0, cut);

@@ -1,8 +1,8 @@
-// Log files that do not grow for ever: FILE, FILE.1 and FILE.2 (the oldest), each of some 10 MB. Read one after the other,
-// oldest first, they are the log as it was written.
+// Log rotation. A log consists of FILE, FILE.1 and FILE.2 (the oldest), each of about 10 MB. Concatenating them, oldest
+// first, gives the log as it was written.
 //
-// Ownership: functions on paths. Errors: none: a log that cannot be rotated goes on growing, and is tried again later.
-// Threads: one at a time for one file; others may write to it meanwhile.
+// The functions report no errors. A log that cannot be rotated keeps growing, and a later call tries again. Only one
+// thread at a time may rotate a given file, but other threads may write to it meanwhile.
 
 #pragma once
 
@@ -14,15 +14,17 @@ namespace helium {
 inline constexpr uint64_t kLogFileBytes = uint64_t{10} << 20;
 inline constexpr int kLogFiles = 3;
 
-// Names the file that the CLI gave a daemon as stdout and stderr, so that log::write keeps it small.
+// The environment variable that names the file to which the CLI redirected a daemon's stdout and stderr. If it is set,
+// log::write() rotates that file.
 inline constexpr const char* kLogFileVariable = "HELIUM_LOG_FILE";
 
-// The log that this process writes to its stderr (and stdout): from `bytes_max` on it is renamed, and a new one begun.
-// True when it was.
+// Rotates the log that this process writes through stderr (and stdout). If the file has reached `bytes_max`, renames it
+// and starts a new one. Returns true if the log was rotated.
 bool rotate_own_log(const std::string& path, uint64_t bytes_max = kLogFileBytes);
 
-// A log that processes which cannot open another one append to (O_APPEND): its content is moved to FILE.1. File systems that
-// cannot cut a file's front (all but ext4 and XFS) may lose what is written in the instant between the last copy and the cut.
+// Rotates a log whose writers append to it (O_APPEND) and cannot reopen it, by moving its content to FILE.1. On file
+// systems that cannot remove the beginning of a file (all except ext4 and XFS), data written between the last copy and
+// the truncation may be lost.
 bool rotate_shared_log(const std::string& path, uint64_t bytes_max = kLogFileBytes);
 
 }  // namespace helium

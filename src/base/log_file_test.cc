@@ -1,4 +1,4 @@
-// Goal: logs stay within their bounds, and read oldest first they are what was written.
+// Tests that logs stay within their size limits, and that the files, read oldest first, contain what was written.
 
 #include "base/log_file.h"
 

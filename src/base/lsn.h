@@ -1,7 +1,7 @@
-// Lsn: a byte position in one timeline's WAL.
+// An Lsn is a position in one timeline's WAL, in bytes from the start of the WAL.
 //
-// Unit: bytes from the start of the WAL. Printed as PostgreSQL prints pg_lsn: two hex halves, "0/16B3740".
-// Zero is "no position" (InvalidXLogRecPtr). Plain value, safe to read from any thread.
+// It is printed like PostgreSQL's pg_lsn, as two hex halves ("0/16B3740"). Zero means "no position"
+// (InvalidXLogRecPtr). It is a plain value that any thread may read.
 // Source: PostgreSQL 15 src/include/access/xlogdefs.h.
 
 #pragma once
@@ -27,7 +27,7 @@ class Lsn {
 
   friend constexpr auto operator<=>(Lsn, Lsn) = default;
   friend constexpr Lsn operator+(Lsn lsn, uint64_t bytes) { return Lsn(lsn.bytes_ + bytes); }
-  // The distance from b up to a, in bytes; a must not lie before b.
+  // Returns the distance from b to a in bytes. a must not be less than b.
   friend constexpr uint64_t operator-(Lsn a, Lsn b) {
     CHECK(b.bytes_ <= a.bytes_);
     return a.bytes_ - b.bytes_;
@@ -37,14 +37,14 @@ class Lsn {
   uint64_t bytes_ = 0;
 };
 
-// "0/16B3740", upper case, no leading zeros.
+// Formats an LSN as "0/16B3740", in upper case and without leading zeros.
 std::string to_string(Lsn lsn);
 inline std::string format_as(Lsn lsn) { return to_string(lsn); }
 
-// Errors: kInvalid unless the whole text is HEX/HEX, each half of 1 to 8 digits.
+// Parses an LSN. Returns kInvalid unless the whole text has the form HEX/HEX with 1 to 8 digits in each half.
 Result<Lsn> parse_lsn(std::string_view text);
 
-// A half-open range [start, end). Empty ranges are bugs, so they cannot be built.
+// A half-open range [start, end). An empty range is a bug, so the constructor CHECKs that start < end.
 class LsnRange {
  public:
   constexpr LsnRange(Lsn start, Lsn end) : start_(start), end_(end) { CHECK(start < end); }

@@ -1,5 +1,5 @@
-// count_while: how many of the indices [0, count) satisfy `holds`, which is true for a first part of them and false
-// for the rest (binary search; `holds` is asked about log2(count) times).
+// count_while() returns how many of the indices [0, count) satisfy `holds`. The predicate must be true for a prefix of
+// the indices and false for all others. The function uses binary search and calls `holds` about log2(count) times.
 
 #pragma once
 

@@ -1,4 +1,4 @@
-// Goal: count_while() agrees with counting, for every size and every place of the border.
+// Tests that count_while() agrees with a linear count for every size and every partition point.
 
 #include "base/partition.h"
 

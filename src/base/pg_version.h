@@ -1,4 +1,4 @@
-// The major versions of PostgreSQL that Helium runs. Plain numbers: 15 is PostgreSQL 15.
+// The PostgreSQL major versions that Helium supports, as plain numbers (15 means PostgreSQL 15).
 
 #pragma once
 

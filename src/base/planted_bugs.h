@@ -1,7 +1,7 @@
-// Planted bugs: ways to be wrong, to show that the simulation of the WAL service (src/sim) would find them.
+// Deliberate bugs that tests switch on to prove that the simulation of the WAL service (src/sim) detects them.
 //
-// Only the simulation is compiled with HELIUM_PLANTED_BUGS; everywhere else planted() is the constant false, and
-// nothing can switch a bug on. Names say what is done wrong; numbers are those of the rules in docs/invariants.md.
+// Only the simulation is compiled with HELIUM_PLANTED_BUGS. In all other code planted() is the constant false, so no
+// bug can be switched on. Each comment describes the incorrect behavior. Rule numbers refer to docs/invariants.md.
 
 #pragma once
 
@@ -9,39 +9,44 @@ namespace helium {
 
 enum class Bug {
   kNone,
-  kUncutHistory,            // rule 1: an acceptor votes with the last term it adopted, not with the one it holds WAL of
-  kStartCommittedByVote,    // rule 2: the start counts as committed once the votes are there
-  kTailCounts,              // rule 3: bytes of an incomplete record count as flushed
-  kNoTruncation,            // rule 4: what lies behind the fork point stays
-  kHistoryFirst,            // rule 4: the history is persisted before the truncation
-  kVoteBeforeFlush,         // rule 5: a vote does not wait for what was accepted, late answers carry the old term
-  kVoteNotPersisted,        // rule 5: a crash forgets the vote
-  kTermForTwo,              // rule 5: another proposer gets the same term
-  kPromiseEnds,             // rule 5: a promise of a later term, which perhaps nobody wins, ends a compute
-  kRefusalEnds,             // rule 5: a compute that comes back takes a term that nobody got for a rival's
-  kPeersOfAnyTerm,          // rule 6: positions of other log terms are counted
-  kCommitOfAnyTerm,         // rule 6: a peer's commit_lsn is believed whatever term it was computed in
-  kPromisedCounts,          // rule 7: members that have promised a later term count among themselves
-  kCatchUpKeepsTail,        // rule 7: who catches up from a peer goes on behind WAL that the peer's log does not have
-  kForgetsAlone,            // rule 7: a member forgets the beginning of its term history before all members know its end
-  kForgetsAheadOfReaders,   // rule 6: … before the pageserver knows its end
-  kAmnesia,                 // rule 8: an acceptor that lost its disk comes back as itself
-  kOldGenerationAccepted,   // rule 9: a proposer of an old membership goes on
-  kJointNeedsOneHalf,       // rule 9: a majority of the old members decides alone in a joint membership
-  kNewcomerVotesEmpty,      // rule 8, 9: a newcomer counts before it holds what the old members have
-  kChangerSkipsPrepare,     // rule 9: a changer does not ask for promises
-  kVoteOfAnyStart,          // a compute gets a vote for a term that its token does not own
-  kElectedOfAnyStart,       // … is believed that it has won one
-  kAppendOfAnyStart,        // … may write in one
-  kSkipsInAnyTerm,          // a member skips expired WAL in a term whose log does not have it
-  kServesSkippedFiles,      // a reader gets what a crash has left of the files before the horizon
-  kAckBeforeFsync,          // an acknowledgement does not wait for the disk
-  kServeUncommitted,        // a reader gets all that is flushed
-  kControlNotSynced,        // the control file is renamed into place without a sync
-  kFolderNotSynced,         // … or without a sync of its folder
-  kFlushedStays,            // a truncation does not take the position back that recovery counts on
-  kRecoveryNotSynced,       // recovery counts what a killed process had written, and does not sync it
-  kDamageIsATear,           // recovery takes WAL that was synced, and is damaged, for the end of the log
+  kUncutHistory,            // Rule 1: an acceptor votes with the last term it adopted, not the term of its WAL.
+  kStartCommittedByVote,    // Rule 2: the start position counts as committed as soon as the votes arrive.
+  kTailCounts,              // Rule 3: the bytes of an incomplete record count as flushed.
+  kNoTruncation,            // Rule 4: WAL after the point where the logs diverge is not truncated.
+  kHistoryFirst,            // Rule 4: the term history is persisted before the truncation.
+  // Rule 5: a vote does not wait for accepted WAL to be flushed, and late responses carry the old term.
+  kVoteBeforeFlush,
+  kVoteNotPersisted,        // Rule 5: a vote is lost in a crash.
+  kTermForTwo,              // Rule 5: a second proposer is granted the same term.
+  kPromiseEnds,             // Rule 5: a compute stops when an acceptor promises a later term, which may never be won.
+  // Rule 5: a reconnecting compute mistakes a term that no proposer won for that of a conflicting primary.
+  kRefusalEnds,
+  kPeersOfAnyTerm,          // Rule 6: positions from other log terms are counted.
+  kCommitOfAnyTerm,         // Rule 6: a peer's commit_lsn is trusted regardless of the term it was computed in.
+  kPromisedCounts,          // Rule 7: members that have promised a later term still count each other's positions.
+  // Rule 7: a member that catches up from a peer keeps WAL that the peer's log lacks, and appends after it.
+  kCatchUpKeepsTail,
+  // Rule 7: a member drops the beginning of its term history before all members know where that part ends.
+  kForgetsAlone,
+  // Rule 6: a member drops the beginning of its term history before the pageserver knows where that part ends.
+  kForgetsAheadOfReaders,
+  kAmnesia,                 // Rule 8: an acceptor that lost its disk rejoins under its old identity.
+  kOldGenerationAccepted,   // Rule 9: a proposer with an outdated membership is still accepted.
+  kJointNeedsOneHalf,       // Rule 9: in a joint membership, a majority of the old members decides alone.
+  kNewcomerVotesEmpty,      // Rules 8 and 9: a new member counts before it has the old members' WAL.
+  kChangerSkipsPrepare,     // Rule 9: a membership change does not request promises.
+  kVoteOfAnyStart,          // A compute gets a vote for a term that its token does not own.
+  kElectedOfAnyStart,       // A compute can claim to have won a term that its token does not own.
+  kAppendOfAnyStart,        // A compute can append WAL in a term that its token does not own.
+  kSkipsInAnyTerm,          // A member skips expired WAL in a term whose log does not contain that WAL.
+  kServesSkippedFiles,      // A reader is served files from before the horizon that a crash left on disk.
+  kAckBeforeFsync,          // An acknowledgement is sent before the WAL is synced to disk.
+  kServeUncommitted,        // A reader is served all flushed WAL, including uncommitted WAL.
+  kControlNotSynced,        // The control file is renamed into place without being synced.
+  kFolderNotSynced,         // The control file is renamed into place without syncing its directory.
+  kFlushedStays,            // A truncation does not lower the flush position that recovery relies on.
+  kRecoveryNotSynced,       // Recovery counts WAL that a killed process wrote, without syncing it.
+  kDamageIsATear,           // Recovery mistakes damage in synced WAL for the end of the log.
 };
 
 #ifdef HELIUM_PLANTED_BUGS

@@ -1,4 +1,5 @@
-// Whoever starts a daemon need not ask again and again whether it is ready: it hands it a pipe, which gets a byte then.
+// Readiness notification. The process that starts a daemon passes it a pipe, and the daemon writes one byte to the pipe
+// when it is ready. The parent therefore does not need to poll.
 #pragma once
 
 #include <fcntl.h>
@@ -12,14 +13,15 @@ namespace helium {
 inline constexpr const char* kReadyPipeVariable = "HELIUM_READY_FD";
 inline std::atomic<int> ready_pipe{-1};
 
-// In main, before any thread or child.
+// Takes the pipe's descriptor from the environment. Call it in main(), before starting any thread or child process.
 inline void take_ready_pipe() {
   const char* number = std::getenv(kReadyPipeVariable);
   if (number != nullptr && ::fcntl(std::atoi(number), F_SETFD, FD_CLOEXEC) == 0) ready_pipe = std::atoi(number);
   ::unsetenv(kReadyPipeVariable);
 }
 
-// From any thread; the first call counts. SIGPIPE must be ignored.
+// Notifies the parent that the daemon is ready. Any thread may call it, and only the first call has an effect. SIGPIPE
+// must be ignored.
 inline void announce_ready() {
   const int end = ready_pipe.exchange(-1);
   if (end < 0) return;

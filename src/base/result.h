@@ -1,7 +1,8 @@
-// Result<T>: what happens (bad bytes, lost peers, full disks) is returned; what cannot happen is CHECK.
+// Error handling. Expected failures (corrupt data, lost connections, full disks) are returned as a Result<T>. Violated
+// invariants use CHECK instead.
 //
-// A code exists when a caller acts on it; the rest is text, "verb object: cause", with context added on
-// the way up. Plain values; safe from any thread.
+// An error code exists only where a caller acts on it. Everything else goes into the message, which has the form "verb
+// object: cause" and gains context as it propagates. These are plain values that any thread may use.
 
 #pragma once
 
@@ -13,25 +14,25 @@
 
 namespace helium {
 
-// Numbers travel in the page service protocol: give new codes new numbers.
+// These numbers are sent in the page service protocol, so never reuse or change them.
 enum class ErrorCode : uint16_t {
-  kInternal = 1,      // a bug or an unknown cause
-  kInvalid = 2,       // the request or input is malformed
-  kNotFound = 3,      // tenant, timeline, relation or file does not exist
-  kExists = 4,        // it exists already
-  kCorrupt = 5,       // checksum, magic or structure is wrong
-  kTruncated = 6,     // fewer bytes than promised
-  kTooNew = 7,        // a format version above ours
-  kIo = 8,            // the operating system refused
-  kNoSpace = 9,       // the disk is full
-  kTimeout = 10,      // it did not happen in time; trying again may help
-  kUnavailable = 11,  // the peer cannot be reached; trying again may help
-  kFenced = 12,       // a later term exists: the asker must end
-  kLsnTooOld = 13,    // below what is kept
-  kLsnInFuture = 14,  // beyond what exists, and waiting did not help
-  kRedo = 15,         // a record does not fit its page; confined to that page
-  kClosed = 16,       // the peer closed the connection
-  kCanceled = 17,     // we are shutting down
+  kInternal = 1,      // A bug or an unknown cause.
+  kInvalid = 2,       // The request or input is malformed.
+  kNotFound = 3,      // The tenant, timeline, relation or file does not exist.
+  kExists = 4,        // The object already exists.
+  kCorrupt = 5,       // A checksum, magic number or structure is wrong.
+  kTruncated = 6,     // The data is shorter than expected.
+  kTooNew = 7,        // The format version is newer than this release supports.
+  kIo = 8,            // An operating system call failed.
+  kNoSpace = 9,       // The disk is full.
+  kTimeout = 10,      // The operation timed out. A retry may succeed.
+  kUnavailable = 11,  // The peer cannot be reached. A retry may succeed.
+  kFenced = 12,       // A later term exists, so the requester must stop.
+  kLsnTooOld = 13,    // The LSN is older than the retained history.
+  kLsnInFuture = 14,  // The LSN is beyond the end of the WAL, even after waiting.
+  kRedo = 15,         // A WAL record cannot be applied to its page. Only that page is affected.
+  kClosed = 16,       // The peer closed the connection.
+  kCanceled = 17,     // This process is shutting down.
 };
 
 std::string_view to_string(ErrorCode code);
@@ -61,12 +62,13 @@ inline std::unexpected<Error> fail(ErrorCode code, std::string message) {
 }
 inline std::unexpected<Error> fail(Error error) { return std::unexpected(std::move(error)); }
 
-// An error from errno: kNoSpace for ENOSPC, kNotFound for ENOENT, kExists for EEXIST, else kIo.
+// Converts an errno value to an error. ENOSPC and EDQUOT become kNoSpace, ENOENT becomes kNotFound, EEXIST becomes
+// kExists, and all others become kIo.
 std::unexpected<Error> fail_errno(std::string_view what, int errno_value);
 
 }  // namespace helium
 
-// Return the error of `expr` (a Result or Status), if it has one.
+// Evaluates `expr` (a Result or Status). If it failed, returns its error from the enclosing function.
 #define HELIUM_TRY(expr)                                                       \
   do {                                                                         \
     if (auto helium_try_ = (expr); !helium_try_)                               \
@@ -75,7 +77,7 @@ std::unexpected<Error> fail_errno(std::string_view what, int errno_value);
 
 #define HELIUM_CONCAT_(a, b) a##b
 #define HELIUM_CONCAT(a, b) HELIUM_CONCAT_(a, b)
-// HELIUM_ASSIGN(auto x, f()): x becomes the value, or the error is returned.
+// HELIUM_ASSIGN(auto x, f()) assigns the value of f() to x, or returns its error from the enclosing function.
 #define HELIUM_ASSIGN(decl, expr) HELIUM_ASSIGN_(HELIUM_CONCAT(helium_res_, __LINE__), decl, expr)
 #define HELIUM_ASSIGN_(tmp, decl, expr)                        \
   auto tmp = (expr);                                           \

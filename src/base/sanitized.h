@@ -1,4 +1,5 @@
-// Whether this build carries a sanitizer: schedules take several times as long there, so tests run fewer.
+// kSanitized is true in builds with AddressSanitizer or ThreadSanitizer. Simulated schedules take several times longer
+// in such builds, so tests run fewer of them.
 
 #pragma once
 

@@ -68,7 +68,7 @@ Sha256& Sha256::add(ByteView bytes) {
 Sha256::Digest Sha256::finish() {
   const uint64_t bits = __builtin_bswap64(size_ * 8);
   std::byte padding[kBlock + 8] = {std::byte{0x80}};
-  // Up to 8 bytes before a block's end, then the length.
+  // Pad until 8 bytes remain in the block, then append the length.
   const size_t zeros = (kBlock + 56 - size_ % kBlock - 1) % kBlock + 1;
   add({padding, zeros});
   add(std::as_bytes(std::span(&bits, 1)));

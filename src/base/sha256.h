@@ -1,6 +1,7 @@
-// SHA-256 and HMAC-SHA256, for bytes that come in pieces.
+// Incremental SHA-256 and HMAC-SHA256.
 //
-// Allocates nothing and throws nothing: the preload library uses it inside PostgreSQL. Plain values; not thread safe.
+// The code never allocates or throws, because the preload library uses it inside PostgreSQL. The classes are plain
+// values and are not thread safe.
 // Source: FIPS 180-4, RFC 2104.
 
 #pragma once
@@ -18,7 +19,7 @@ class Sha256 {
   using Digest = std::array<std::byte, kSize>;
 
   Sha256& add(ByteView bytes);
-  Digest finish();  // once
+  Digest finish();  // Call at most once.
 
  private:
   void add_block(const std::byte* block);
@@ -35,14 +36,14 @@ class HmacSha256 {
     inner_.add(bytes);
     return *this;
   }
-  Sha256::Digest finish();  // once
+  Sha256::Digest finish();  // Call at most once.
 
  private:
   Sha256 inner_;
   Sha256 outer_;
 };
 
-// In a time that does not depend on where they differ.
+// Compares two secrets. The running time does not depend on the position at which they differ.
 bool equal_secrets(ByteView x, ByteView y);
 
 }  // namespace helium

@@ -1,4 +1,5 @@
-// Goal: digests are those of the standards, however the bytes come in. Method: the standards' examples; pieces.
+// Tests the digests against the examples in the standards, and checks that they do not depend on how the input is
+// split.
 
 #include "base/sha256.h"
 

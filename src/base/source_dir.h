@@ -1,5 +1,6 @@
-// source_path("tests/compat/x"): where a file of the source tree lies. For tests, fuzzers and benchmarks only, which link
-// the library source_dir. One source file knows the folder, so that what ccache has compiled in one clone serves others.
+// source_path("tests/compat/x") returns the full path of a file in the source tree. It is only for tests, fuzzers and
+// benchmarks, which link the source_dir library. The directory is compiled into a single source file, so that ccache
+// can share all other object files between clones.
 
 #pragma once
 
@@ -9,6 +10,7 @@
 namespace helium {
 
 std::string source_path(std::string_view relative);
-std::string build_path(std::string_view relative);  // of what this build made: "bin/safekeeper"
+// Returns the full path of a build output, such as "bin/safekeeper".
+std::string build_path(std::string_view relative);
 
 }  // namespace helium

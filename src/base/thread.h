@@ -1,4 +1,5 @@
-// A thread, or why there is none: at a limit of the system it is what wanted the thread that fails, not the process.
+// Starts threads without exceptions. When the system's thread limit is reached, only the operation that needed the
+// thread fails, not the whole process.
 
 #pragma once
 
@@ -12,10 +13,10 @@
 
 namespace helium {
 
-// For tests: as if the system had no threads left.
+// Tests set this to make start_thread() fail as if the system had no threads left.
 inline std::atomic<bool> no_threads_left{false};
 
-// Errors: kUnavailable: later there may be one.
+// Starts a thread that runs `work`. Returns kUnavailable if the system cannot create one. A retry may succeed.
 template <typename Work>
 Result<std::thread> start_thread(Work work) {
   if (no_threads_left) return fail(ErrorCode::kUnavailable, "start a thread: none is left (a test)");
