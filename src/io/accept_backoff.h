@@ -1,6 +1,5 @@
-// AcceptBackoff: what an accept loop does when it gets no connection, at the limit of descriptors for instance: it waits, so
-// that it does not spin, and says so once.
-// Threads: one.
+// AcceptBackoff handles failures in an accept loop, for example at the file descriptor limit. It sleeps after each
+// failure so that the loop does not spin, and logs one warning per series of failures. Not thread safe.
 
 #pragma once
 

@@ -18,7 +18,8 @@ namespace helium {
 namespace fs = std::filesystem;
 namespace {
 
-// The kernel keeps what one write brings in one folio, and every later write and sync of a few bytes walks through all of that.
+// Zeros are written in small chunks. The kernel caches the data of one write in a single folio, and every later small
+// write and sync has to walk through that whole folio.
 constexpr size_t kZeroChunk = 32 * 1024;
 
 class RealFile : public WritableFile {
@@ -171,7 +172,7 @@ Result<std::shared_ptr<void>> Disk::lock_file(const fs::path& path) {
 
 uint64_t Disk::free_bytes(const fs::path& folder) {
   std::error_code error;
-  return fs::space(folder, error).available;  // the highest number after an error
+  return fs::space(folder, error).available;  // After an error this is the largest possible value.
 }
 
 bool Disk::exists(const fs::path& path) {
@@ -220,7 +221,7 @@ Status Disk::replace_file(const fs::path& path, ByteView content) {
     return file->sync();
   };
   if (Status written = write(); !written) {
-    (void)remove_file(temporary);  // it takes room
+    (void)remove_file(temporary);  // Free the space that it occupies.
     return fail(std::move(written).error().context(fmt::format("replace '{}'", path.string())));
   }
   HELIUM_TRY(rename(temporary, path));

@@ -77,7 +77,7 @@ Status write_durable(const std::filesystem::path& path, ByteView content) {
   std::filesystem::path temporary = path;
   temporary += ".tmp";
   {
-    ::unlink(temporary.c_str());  // in another user's folder it may be a link
+    ::unlink(temporary.c_str());  // In another user's directory, an existing file could be a link.
     HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_EXCL | O_WRONLY));
     if (Status written = pwrite_all(file, content, 0); !written) {
       ::unlink(temporary.c_str());
@@ -115,7 +115,7 @@ Result<std::string> read_text_file(const std::filesystem::path& path) {
 }
 
 Status make_folders(const std::filesystem::path& folder) {
-  std::error_code unknown;  // then creating it says what is wrong
+  std::error_code unknown;  // Ignored, because mkdir() below reports the problem.
   if (folder.empty() || folder == "/" || std::filesystem::is_directory(folder, unknown)) return {};
   const std::filesystem::path parent = folder.parent_path();
   HELIUM_TRY(make_folders(parent));

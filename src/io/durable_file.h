@@ -1,8 +1,10 @@
-// Crash-safe publishing of small files: write a new file, sync it, rename it into place, sync the folder.
+// File helpers, including crash-safe replacement of small files. write_durable() writes a new file, syncs it, renames
+// it into place, and syncs the directory.
 //
-// After write_durable returns, the file has the new content after any crash; before, the old one.
-// A failed fsync ends the process: what the kernel still holds is unknowable (CHECK). A full disk is an
-// ordinary error (kNoSpace), and the old file stays. Functions are safe from any thread on different paths.
+// Once write_durable() has returned, the new content survives any crash. An earlier crash leaves either the old or the
+// new content. A failed fsync aborts the process, because the state of the page cache is then unknown. A full disk is
+// an ordinary error (kNoSpace) and leaves the old file intact. The functions may be called concurrently for different
+// paths.
 
 #pragma once
 
@@ -17,20 +19,20 @@
 namespace helium {
 
 Status write_durable(const std::filesystem::path& path, ByteView content);
-// kNotFound when it does not exist.
+// Returns the whole content of a file, or kNotFound if it does not exist.
 Result<Bytes> read_file(const std::filesystem::path& path);
 Result<std::string> read_text_file(const std::filesystem::path& path);
 
 Result<Fd> open_file(const std::filesystem::path& path, int flags, int mode = 0644);
-// All bytes at that place, or an error (kTruncated past the end of the file).
+// Reads exactly bytes.size() bytes at `offset`. Returns kTruncated if the file ends earlier.
 Status pread_exact(const Fd& file, MutableByteView bytes, uint64_t offset);
 Status pwrite_all(const Fd& file, ByteView bytes, uint64_t offset);
-// Returns only on success: a failed sync ends the process.
+// These functions sync a file and abort the process if that fails.
 void fdatasync_or_die(const Fd& file, std::string_view what);
 void fsync_or_die(const Fd& file, std::string_view what);
-// Makes entries of a folder durable.
+// Makes the entries of a directory durable.
 Status sync_folder(const std::filesystem::path& folder);
-// Creates folders, durably; it is fine if they exist.
+// Durably creates a directory and its parents. Succeeds if they already exist.
 Status make_folders(const std::filesystem::path& folder);
 
 }  // namespace helium

@@ -50,7 +50,7 @@ TEST_F(DurableFile, AReadFromMemoryGivesAllBytesOrSaysNo) {
   EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 0, bytes));
   ASSERT_TRUE(write_durable(folder_ / "data", as_bytes("hello")));
   EXPECT_FALSE(real_disk()->read_from_memory(folder_ / "data", 3, bytes));
-  // Not every file system can tell.
+  // Not every file system supports reading from the page cache only.
   EXPECT_TRUE(!real_disk()->read_from_memory(folder_ / "data", 1, bytes) || as_text(bytes) == "ell");
 }
 

@@ -1,4 +1,4 @@
-// Fd: owns one file descriptor and closes it. Move only; not thread safe by itself.
+// Fd owns a file descriptor and closes it on destruction. It is move-only and not thread safe.
 
 #pragma once
 

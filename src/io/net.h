@@ -1,8 +1,9 @@
-// TCP with blocking sockets: one thread per connection is enough for the few connections that Helium's
-// services have. Every wait has a bound or ends by shutdown_socket() from another thread.
+// TCP helpers for blocking sockets. Helium's services have few connections, so one thread per connection is sufficient.
+// Every wait either has a timeout or can be interrupted by calling shutdown_socket() from another thread.
 //
-// Errors: kUnavailable when nobody listens or the connection is refused, kTimeout, kClosed when the peer
-// went away, kIo otherwise. Functions on one socket may be called by one reader and one writer at a time.
+// Functions fail with kUnavailable if the peer is unreachable or refuses the connection, kTimeout on a timeout, kClosed
+// if the peer closed the connection, and kIo otherwise. One thread may read from a socket while another one writes to
+// it.
 
 #pragma once
 
@@ -26,36 +27,40 @@ struct HostPort {
 };
 std::string to_string(const HostPort& address);
 inline std::string format_as(const HostPort& address) { return to_string(address); }
-// "127.0.0.1:5454"; errors: kInvalid.
+// Parses an address such as "127.0.0.1:5454". Returns kInvalid if it is malformed.
 Result<HostPort> parse_host_port(std::string_view text);
 
 using Timeout = std::chrono::milliseconds;
 
-// Listens with SO_REUSEADDR; port 0 takes a free one (ask local_port). Errors say "address in use" by name.
+// Listens on `address` with SO_REUSEADDR. Port 0 selects a free port, which local_port() returns. If the address is in
+// use, the error message states that.
 Result<Fd> tcp_listen(const HostPort& address);
 uint16_t local_port(const Fd& socket);
-// Waits for a connection (TCP_NODELAY set). kClosed after shutdown_socket on the listener.
+// Waits for a connection and sets TCP_NODELAY on it. Returns kClosed after shutdown_socket() on the listener.
 Result<Fd> tcp_accept(const Fd& listener);
-// Connects within `timeout`; TCP_NODELAY set.
+// Connects within `timeout` and sets TCP_NODELAY.
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout);
 
-// Sends all, or fails.
+// Sends all bytes or returns an error.
 Status send_all(const Fd& socket, ByteView bytes);
 Status send_all(const Fd& socket, std::initializer_list<ByteView> parts);
-// Sends what the socket has room for at this moment, perhaps nothing; returns how many bytes that were.
+// Sends as many bytes as possible without blocking, and returns their number, which may be zero.
 Result<size_t> send_now(const Fd& socket, std::initializer_list<ByteView> parts);
-// Receives exactly bytes.size(), or fails. kClosed with an empty message if the peer closed before the first byte.
+// Receives exactly bytes.size() bytes. If the peer closed the connection before the first byte, the error is kClosed
+// with an empty message.
 Status recv_exact(const Fd& socket, MutableByteView bytes);
-// Receives what is there, at least one byte; waits for at most `timeout` (nullopt: for ever).
+// Receives the available bytes, at least one, and returns their number. Waits for at most `timeout`, or indefinitely if
+// it is nullopt.
 Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<Timeout> timeout = {});
-// True when a receive would not block.
+// Returns true if a receive would not block.
 bool readable_now(const Fd& socket);
-// Bounds every later receive; kTimeout when it passes.
+// Sets a timeout for all later receives, which fail with kTimeout when it expires.
 void set_recv_timeout(const Fd& socket, Timeout timeout);
 void set_send_timeout(const Fd& socket, Timeout timeout);
-// A peer that vanished without a word ends the connection within about ten seconds.
+// Enables TCP keepalive, so that the connection fails within about ten seconds if the peer disappears without closing
+// it.
 void notice_dead_peers(const Fd& socket);
-// Makes blocked calls on it return, from any thread; the descriptor stays open.
+// Makes all calls that are blocked on the socket return. Any thread may call it. The descriptor stays open.
 void shutdown_socket(const Fd& socket);
 
 }  // namespace helium

@@ -5,7 +5,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
-// These need the C library's before them.
+// These headers must be included after those of the C library.
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
@@ -19,7 +19,7 @@ namespace {
 struct TcpSocketInfo {
   unsigned state = 0;
   uid_t owner = 0;
-  uint64_t inode = 0;  // 0: no process has it, and `owner` means nothing
+  uint64_t inode = 0;  // 0 means that no process holds the socket, and `owner` is then meaningless.
   bool is_accepted() const { return state == TCP_ESTABLISHED && inode != 0; }
 };
 

@@ -1,9 +1,11 @@
-// Where the stock programs of PostgreSQL's major versions are on this machine.
+// Locates the stock binaries of each PostgreSQL major version on this machine.
 //
-// A distribution directory holds a folder per major version, vNN or NN (vNN wins), with bin/postgres in it. Without one
-// it is Debian's, /usr/lib/postgresql. A link does as well as a folder: v17 may lead to any unpacked PostgreSQL.
-// Errors: kNotFound: says where it looked, which versions are there, and what to do. Looks at the disk at each call;
-// safe from any thread.
+// A distribution directory has one subdirectory per major version, named vNN or NN (vNN takes precedence), which
+// contains bin/postgres. An empty `distrib_dir` means Debian's /usr/lib/postgresql. A subdirectory may be a symbolic
+// link, so v17 can point to any unpacked PostgreSQL.
+//
+// A kNotFound error names the directory that was searched, the versions found there, and how to fix the problem. Every
+// call checks the disk again. The functions are thread safe.
 
 #pragma once
 
@@ -15,13 +17,15 @@
 
 namespace helium {
 
-// kOldestPgVersion to kNewestPgVersion; else kInvalid, which names them.
+// Succeeds for kOldestPgVersion to kNewestPgVersion. Otherwise returns kInvalid with the supported range in the
+// message.
 Status check_pg_version(int pg_version);
 
-// The supported versions whose `postgres` is there, ascending.
+// Returns the supported versions whose `postgres` binary is installed, in ascending order.
 std::vector<int> installed_pg_versions(const std::filesystem::path& distrib_dir);
 
-// The folder that holds the version's `postgres`. kInvalid: see check_pg_version.
+// Returns the directory that contains the version's `postgres` binary. An unsupported version gives kInvalid, as in
+// check_pg_version().
 Result<std::filesystem::path> find_pg_bin_dir(const std::filesystem::path& distrib_dir, int pg_version);
 
 }  // namespace helium

@@ -1,4 +1,5 @@
-// Goal: versions are found where the header says, and who asks for one that is not there learns which are.
+// Tests that versions are found in the documented places, and that the error for a missing version lists the installed
+// ones.
 
 #include "io/pg_distribution.h"
 

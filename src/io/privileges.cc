@@ -53,14 +53,15 @@ Result<std::optional<RunAs>> choose_user() {
               "PostgreSQL does not run as root, and there is neither a user 'postgres' nor 'nobody': set HELIUM_PG_USER");
 }
 
-// By descriptors: the user may exchange names for links meanwhile.
+// This works on file descriptors, because the user could replace entries with links while it runs.
 Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept) {
   std::error_code error;
   for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename();
     const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct stat status {};
-    // pgdata and the cache were made by this user: all below is his.
+    // An entry that the user already owns, such as pgdata or the cache, was created by that user, along with everything
+    // in it.
     if (name == kept || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
     if (!S_ISDIR(status.st_mode) && !is_only_name(it->path(), status)) continue;
     if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
@@ -77,7 +78,8 @@ Status step_down(const RunAs& user) {
   if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("set the groups of PostgreSQL's user", errno);
   if (::setgid(user.gid) != 0) return fail_errno("set the group of PostgreSQL's user", errno);
   if (::setuid(user.uid) != 0) return fail_errno(fmt::format("become user '{}'", user.name), errno);
-  // Changing the user made /proc/self unreadable for ourselves, where inherited descriptors are named.
+  // After setuid() the process cannot read its own /proc/self, which it needs to refer to inherited descriptors by
+  // path.
   ::prctl(PR_SET_DUMPABLE, 1);
   return {};
 }

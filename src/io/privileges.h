@@ -1,8 +1,11 @@
-// Privileges: PostgreSQL refuses to run as root, so compute_ctl steps down to an ordinary user before it starts anything.
+// Drops root privileges. PostgreSQL refuses to run as root, so compute_ctl switches to an ordinary user before it
+// starts anything.
 //
-// The user is $HELIUM_PG_USER, else "postgres", else "nobody". Parents of the endpoint's folder may be closed to that
-// user (mode 0700): compute_ctl is in the folder already, and everything is relative to it from then on.
-// Ownership: plain values. Errors: text for the user, kInvalid or kIo. Threads: before any thread is started.
+// The user is $HELIUM_PG_USER if that is set, otherwise "postgres", otherwise "nobody". The parents of the endpoint's
+// directory may be inaccessible to that user (mode 0700). This is harmless, because compute_ctl has already changed
+// into the directory and uses relative paths from then on.
+//
+// Errors are kInvalid or kIo, with a message meant for the user. Call these functions before starting any thread.
 
 #pragma once
 
@@ -21,12 +24,12 @@ struct RunAs {
   gid_t gid = 0;
 };
 
-// Nothing when the process is not root.
+// Returns the user to switch to, or nullopt if the process is not running as root.
 Result<std::optional<RunAs>> choose_user();
-// The folder and what lies in it belong to the user afterwards. Symbolic links are not followed.
-// `kept`: the name of a file in it that stays ours.
+// Makes `user` the owner of the directory and its contents, without following symbolic links. `kept` names one file in
+// the directory that keeps its current owner.
 Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept = "");
-// No way back: groups, group and user of all threads.
+// Irreversibly changes the supplementary groups, the group and the user of all threads.
 Status step_down(const RunAs& user);
 
 }  // namespace helium

@@ -13,7 +13,7 @@
 namespace helium {
 
 std::vector<pid_t> living_descendants(pid_t root) {
-  std::multimap<pid_t, pid_t> children;  // by parent
+  std::multimap<pid_t, pid_t> children;  // Keyed by the parent's pid.
   std::error_code error;
   for (std::filesystem::directory_iterator it("/proc", error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename();

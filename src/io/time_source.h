@@ -1,5 +1,5 @@
-// TimeSource: where monotonic time comes from, as a seam: the simulation has a clock of its own, which may jump.
-// Safe from any thread.
+// TimeSource provides monotonic time. It is an interface so that the simulation can substitute its own clock, which may
+// jump. The default implementation is thread safe.
 
 #pragma once
 
@@ -14,7 +14,7 @@ class TimeSource {
   virtual TimePoint now() const { return std::chrono::steady_clock::now(); }
 };
 
-// Of tests and simulations: it stands still until it is told. Not thread safe.
+// A clock for tests and simulations that advances only when pass() is called. Not thread safe.
 class JumpingTime : public TimeSource {
  public:
   TimePoint now() const override { return now_; }
@@ -24,7 +24,7 @@ class JumpingTime : public TimeSource {
   TimePoint now_ = TimePoint() + std::chrono::hours(1000);
 };
 
-// The operating system's.
+// Returns the operating system's clock.
 inline const TimeSource& real_time() {
   static const TimeSource time;
   return time;

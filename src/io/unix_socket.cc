@@ -10,7 +10,7 @@
 namespace helium {
 namespace {
 
-// `attach`: bind or connect.
+// Creates a socket and calls `attach`, which is bind or connect, with `path`.
 Result<Fd> socket_at(const std::string& path, std::string_view name, int (*attach)(int, const sockaddr*, socklen_t)) {
   const std::string what = fmt::format("socket '{}'", name);
   sockaddr_un address{.sun_family = AF_UNIX};

@@ -1,7 +1,8 @@
-// Unix sockets, named by an open folder and a name in it: the folder's path may be of any length, and closed to us further up.
+// Unix sockets that are addressed by an open directory and a file name. The directory's path may therefore be of any
+// length, and its parent directories need not be accessible.
 //
-// All sockets are non-blocking, and no call waits. Errors: kUnavailable: nobody listens, or too many wait; else as fail_errno.
-// Threads: any.
+// All sockets are non-blocking, and no call waits. The error is kUnavailable if no process is listening or its backlog
+// is full, and otherwise as in fail_errno(). The functions are thread safe.
 
 #pragma once
 
@@ -12,10 +13,10 @@
 
 namespace helium {
 
-// Takes the place of whatever has that name.
+// Creates a listening socket, replacing any existing file with that name.
 Result<Fd> listen_in(const Fd& folder, std::string_view name);
 Result<Fd> connect_in(const Fd& folder, std::string_view name);
-// Empty, with errno set, when there is none.
+// Accepts a pending connection. If there is none, returns an empty Fd and sets errno.
 Fd accept_now(const Fd& listener);
 
 }  // namespace helium

@@ -28,7 +28,7 @@ int check_untrusted(int directory, const char* path, int file) {
 }  // namespace
 
 int open_untrusted(int directory, const char* path, int flags, int mode) {
-  constexpr int kAttempts = 10;  // Helium itself replaces files by renaming
+  constexpr int kAttempts = 10;  // Retry, because Helium itself replaces files by renaming.
   int error = EAGAIN;
   for (int attempt = 0; attempt < kAttempts && error == EAGAIN; ++attempt) {
     const int file = ::openat(directory, path, (flags & ~O_TRUNC) | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY, mode);

@@ -2,8 +2,8 @@
 //
 // That user can replace any file with a symbolic link, a hard link, a FIFO or a sparse file of any size, at any moment.
 // These functions accept regular files only, never block in open(), and never follow a link in the last component of
-// the path. As root they also refuse a file with a second name. The caller must trust the directories in the path.
-// Threads: any.
+// the path. As root they also refuse a file with a second name. The caller must trust the directories in the path. The
+// functions are thread safe.
 
 #pragma once
 
@@ -19,14 +19,15 @@ namespace helium {
 // EMLINK for a hard link, ENXIO for anything else that is not a regular file. Safe between fork and exec.
 int open_untrusted(int directory, const char* path, int flags, int mode);
 
-// The same with O_CLOEXEC and an error text. Errors: kNotFound, kNoSpace, kIo.
+// Like open_untrusted(), but adds O_CLOEXEC and returns kNotFound, kNoSpace or kIo with a message.
 Result<Fd> open_untrusted_file(const std::filesystem::path& path, int flags, int mode = 0644);
 
-// Returns the whole content. Errors: as above, and kInvalid if the file has more than `bytes_max` bytes.
+// Returns the whole content. Fails like open_untrusted_file(), or with kInvalid if the file exceeds `bytes_max` bytes.
 Result<std::string> read_untrusted_file(const std::filesystem::path& path, size_t bytes_max);
 Result<std::string> read_untrusted_file(const Fd& file, size_t bytes_max);
 
-// Returns at most the last `bytes_max` bytes of an open file, and none before offset `from`. Empty after an error.
+// Returns at most the last `bytes_max` bytes of an open file, and none before offset `from`. Returns an empty string on
+// error.
 std::string read_file_tail(const Fd& file, size_t bytes_max, uint64_t from = 0);
 
 }  // namespace helium
