@@ -1,4 +1,5 @@
-// Base64 (RFC 4648). Pure. Decoding is strict: given bytes have exactly one text.
+// Base64 encoding and decoding (RFC 4648). The functions are pure. Decoding is strict and accepts only the one
+// canonical encoding of each byte string.
 
 #pragma once
 
@@ -10,7 +11,7 @@
 
 namespace helium::auth {
 
-enum class Base64 { kPadded, kUrl };  // "+/" with "="; "-_" without
+enum class Base64 { kPadded, kUrl };  // kPadded uses "+/" and pads with "=". kUrl uses "-_" and no padding.
 
 std::string to_base64(ByteView bytes, Base64 kind = Base64::kPadded);
 std::optional<Bytes> from_base64(std::string_view text, Base64 kind = Base64::kPadded);

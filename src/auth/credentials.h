@@ -1,8 +1,10 @@
-// Credentials: what one process knows of authentication: its own token, and whose it takes. And the keyring's state, from which
-// the control plane makes them.
+// The contents and file formats of credentials and of the keyring. Credentials are one process's authentication data:
+// its own token and the information that it needs to verify other tokens. The control plane generates them from the
+// keyring state.
 //
-// Both are stored as lines of "name value"; the last line is a checksum, and what follows it does not count. Pure.
-// Errors: kCorrupt; kTooNew. Their texts quote nothing. docs/formats/token.md.
+// Both are stored as lines of "name value". The last line is a checksum, and any text after it is ignored. The
+// functions are pure. Decoding fails with kCorrupt or kTooNew, and error messages never quote the input. See
+// docs/formats/token.md.
 
 #pragma once
 
@@ -16,8 +18,11 @@ namespace helium::auth {
 
 struct Trust {
   std::vector<PublicKey> keys;
-  std::map<std::string, std::string> replicas;  // name → token_digest(): these count, whichever key has signed them, and no others
-  std::set<std::string> safekeepers;            // "host:port" of their ports: where a compute may send a daemon
+  // Maps each replica's name to its token_digest(). A replica token is valid if and only if it is listed here,
+  // regardless of the key that signed it.
+  std::map<std::string, std::string> replicas;
+  // The safekeepers' addresses ("host:port"). A compute can make a daemon connect only to these.
+  std::set<std::string> safekeepers;
   friend bool operator==(const Trust&, const Trust&) = default;
 };
 
@@ -27,7 +32,8 @@ std::optional<Claims> judge_token(const Trust& trust, std::string_view token);
 struct Credentials {
   Trust trust;
   std::string token;
-  std::string admin_verifier;  // a primary's: of the password for a cloud_admin that has none
+  // Set only for a primary. The password verifier to give cloud_admin if that role has no password.
+  std::string admin_verifier;
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
 std::string encode_credentials(const Credentials& credentials);

@@ -15,7 +15,7 @@
 namespace helium::auth {
 namespace {
 
-// One content of the file, and the tokens that were found good under it.
+// One version of the credentials file, with a cache of the tokens that were verified against it.
 class Knowledge {
  public:
   Knowledge(std::string file_text, Credentials decoded, uid_t file_owner)
@@ -23,7 +23,8 @@ class Knowledge {
 
   std::optional<Claims> judge(std::string_view token) {
     constexpr size_t kRememberedMax = 20'000;
-    std::string digest = token_digest(token);  // how long a search for it takes tells nothing
+    // Looking up the digest instead of the token keeps the lookup time from leaking the token.
+    std::string digest = token_digest(token);
     std::unique_lock lock(mutex_);
     if (good_.contains(digest)) return unverified_claims(token);
     lock.unlock();
@@ -52,7 +53,7 @@ class OwnFile {
     file_ = std::move(file);
     return {};
   }
-  // Null: authentication is off.
+  // Rereads the file and returns its current content, or null if authentication is off.
   std::shared_ptr<Knowledge> now() {
     const std::lock_guard lock(mutex_);
     if (file_) std::ignore = read(file_);
@@ -76,7 +77,7 @@ class OwnFile {
   std::shared_ptr<Knowledge> known_;
 };
 
-// Never destroyed: threads that use it outlast main().
+// The object is never destroyed, because threads may still use it after main() returns.
 OwnFile& own_file() {
   static auto* const file = new OwnFile;
   return *file;
@@ -132,7 +133,7 @@ Status adopt_credentials(const std::filesystem::path& path) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_CLOEXEC));
   Status adopted = own_file().adopt(std::move(file));
   if (!adopted) return fail(std::move(adopted).error().context(fmt::format("read '{}'", path.string())));
-  if (rlimit cores{}; ::getrlimit(RLIMIT_CORE, &cores) == 0) {  // a core dump would have secrets
+  if (rlimit cores{}; ::getrlimit(RLIMIT_CORE, &cores) == 0) {  // A core dump would contain secrets.
     cores.rlim_cur = 0;
     ::setrlimit(RLIMIT_CORE, &cores);
   }
@@ -161,7 +162,8 @@ Status check_server(int socket, const Pass& pass, Timeout timeout) {
 }
 
 Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout timeout) {
-  constexpr Timeout kHandshakePatience{5000};  // the kernel's part; a busy daemon may take longer to accept
+  // This limits only the TCP handshake in the kernel. A busy daemon may take longer to accept the connection.
+  constexpr Timeout kHandshakePatience{5000};
   HELIUM_ASSIGN(Fd socket, tcp_connect(address, std::min(timeout, kHandshakePatience)));
   Status checked = check_server(socket.get(), pass, timeout);
   if (!checked) return fail(std::move(checked).error().context("connect to " + helium::to_string(address)));

@@ -1,10 +1,12 @@
-// The credentials of this process, and what it does with them: as a client it brings its token, as a server it judges others'.
+// The credentials of this process. A client uses them to present its token, and a server uses them to verify the tokens
+// of its callers.
 //
-// A process that has adopted none runs with authentication off. The file stays open and is read again at each use, so whatever
-// the keyring has written there is in force at once, also in a process that has dropped root and could not open it any more.
-// While it is damaged, the last good content holds.
+// Authentication is off until the process adopts a credentials file. The file stays open and is read again on every
+// use. Changes that the keyring writes to it therefore take effect immediately, even in a process that has dropped root
+// and could no longer open the file. If the file is damaged, its last valid content stays in effect.
 //
-// Errors: a refusal is kUnavailable: the token may be a moment older than a rotation. Safe from any thread.
+// A rejected token is reported as kUnavailable, because a key rotation may have replaced the token a moment ago and a
+// retry can succeed. All functions are thread safe.
 
 #pragma once
 
@@ -21,40 +23,43 @@ namespace helium::auth {
 
 inline constexpr const char* kCredentialsHelp = "its file in the cluster's keys/holders; without it anybody may do anything";
 
-// An empty path turns authentication off.
+// Makes `file` the credentials file of this process and disables core dumps. An empty path turns authentication off.
 Status adopt_credentials(const std::filesystem::path& file);
 bool is_on();
 std::optional<Claims> own_claims();
 std::string own_admin_verifier();
 
-// -- as a client
+// -- Client side
 
-// A token, and who may get it.
+// A token, together with the user that a server must run as to receive it.
 struct Pass {
   std::string token;
-  std::optional<uid_t> server;  // that user, or root; nullopt: anybody
+  std::optional<uid_t> server;  // The server must run as this user or as root. nullopt allows any server.
 };
-Pass own_pass();  // for the cluster's daemons, which are processes of the user who owns the keys
+// Returns this process's token for the cluster's daemons, which must run as the user that owns the keys.
+Pass own_pass();
 
-// Call before anything secret is sent, or anything received is believed. Errors: as peer_owner(); kUnavailable: somebody else.
+// Checks that the process at the other end of `socket` runs as a user that `pass` allows. Call it before sending any
+// secret or trusting any received data. Returns the errors of peer_owner(), or kUnavailable if the server runs as
+// another user.
 Status check_server(int socket, const Pass& pass, Timeout timeout);
-// tcp_connect() and check_server().
+// Connects with tcp_connect() and then calls check_server().
 Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout timeout);
 
-// -- as a server
+// -- Server side
 
 struct Caller {
-  std::optional<Claims> claims = Claims();  // nullopt: authentication is off, and all is allowed
+  std::optional<Claims> claims = Claims();  // nullopt means that authentication is off and everything is allowed.
   std::string token;
   Status may(Action action, const std::optional<TenantTimelineId>& timeline = std::nullopt) const;
 };
 Result<Caller> authenticate(std::string_view token);
 
-// Whether a daemon may connect to this "host:port" on a compute's word.
+// Returns whether a daemon may connect to this "host:port" when a compute supplies it as a safekeeper address.
 bool is_safekeeper_address(const std::string& address);
 
-// For as long as it lives: calls `end` within a second when the caller's token does not count any more; from another thread,
-// perhaps more than once. `end` is quick, and destroys no watch.
+// While it exists, a TokenWatch calls `end` within a second after the caller's token becomes invalid. `end` runs on
+// another thread and may be called more than once. It must return quickly and must not destroy any TokenWatch.
 class TokenWatch {
  public:
   TokenWatch(const Caller& caller, std::function<void()> end);

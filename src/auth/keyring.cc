@@ -20,7 +20,7 @@ namespace fs = std::filesystem;
 
 SecretKey new_key() { return {load<decltype(SecretKey::bytes)>(random_bytes(sizeof(SecretKey::bytes)).data())}; }
 
-// This works on a full disk too, once the file is there.
+// Overwrites the file in place. If the file already exists, this also works on a full disk.
 Result<Fd> write_in_place(const fs::path& path, const std::string& text) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_CREAT | O_WRONLY, 0600));
   Status written = pwrite_all(file, as_bytes(text), 0);
@@ -83,7 +83,8 @@ Result<fs::path> Keyring::issue(const std::string& holder, const Claims& claims)
   if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
   fs::path path = holder_file(folder_, holder);
   HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
-  if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");  // no launch writes these again
+  // The control plane's credentials must be durable, because no launch rewrites them.
+  if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");
   after_write();
   return path;
 }
@@ -94,7 +95,7 @@ Status Keyring::tell_holders() const {
     const std::string holder = it->path().filename();
     const Result<std::string> text = read_text_file(it->path());
     if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
-    // A damaged one is what a power cut has left: its process has ended.
+    // A damaged file is left over from a power failure, so its process is no longer running and it can be skipped.
     const Result<Credentials> present = decode_credentials(text.value_or(""));
     if (present && holder != kControlHolder) HELIUM_TRY(issue(holder, *unverified_claims(present->token)));
   }
@@ -114,7 +115,8 @@ Result<uint64_t> Keyring::next_start(uint64_t seen) const {
   return next;
 }
 
-// The keyring comes last in these three: what it says is in force, and what was cut short is done again when it is asked again.
+// The next three functions store the keyring last. Everything that the keyring records is therefore in effect, and an
+// interrupted change is redone when the caller repeats it.
 
 Status Keyring::set_safekeepers(std::set<std::string> addresses) {
   if (state_.trust.safekeepers == addresses) return {};
@@ -149,7 +151,7 @@ Status Keyring::begin_rotation() {
 }
 
 Status Keyring::end_rotation() {
-  HELIUM_TRY(tell_holders());  // another rotation may have been cut short meanwhile
+  HELIUM_TRY(tell_holders());  // Another rotation may have been interrupted in the meantime.
   state_.trust.keys = {state_.signer.public_key()};
   HELIUM_TRY(tell_holders());
   return store();

@@ -1,11 +1,13 @@
-// Keyring: a cluster's folder keys/ (0700), as the control plane uses it. Nobody else signs.
+// Keyring is the control plane's interface to the cluster's keys/ directory (mode 0700). Only the keyring signs tokens.
 //
-//   keyring        KeyringState; replaced in one step
-//   last_start     the last start number that was given out
-//   holders/NAME   Credentials of one process. It keeps the file open, so that is written in place; and anew before each launch
+//   keyring        The KeyringState. It is replaced atomically.
+//   last_start     The most recently issued start number.
+//   holders/NAME   The Credentials of one process. The file is written in place, because the process keeps it open.
+//                  It is also rewritten before each launch.
 //
-// An object holds the folder's lock: keep it for a moment only. Killed between any two writes, every holder's token is one that
-// all holders take; the next change brings all of them up to date. Errors: of files. Not thread safe.
+// A Keyring object holds the directory's lock, so destroy it promptly. If the process is killed between any two writes,
+// all holders still accept each other's tokens, and the next change brings all of them up to date. Functions return
+// file I/O errors. The class is not thread safe.
 
 #pragma once
 
@@ -21,7 +23,7 @@ inline constexpr const char* kControlHolder = "control";
 
 class Keyring {
  public:
-  // In place of whatever is there. `admin_password`: printable ASCII.
+  // Creates a new keyring, replacing any existing one. `admin_password` must be printable ASCII.
   static Result<Keyring> create(const std::filesystem::path& folder, const std::string& admin_password);
   static Result<Keyring> open(const std::filesystem::path& folder);
   static std::filesystem::path holder_file(const std::filesystem::path& folder, const std::string& holder) {
@@ -30,22 +32,26 @@ class Keyring {
 
   const KeyringState& state() const { return state_; }
 
-  // Writes its credentials; returns their file.
+  // Writes the credentials file of `holder` and returns its path.
   Result<std::filesystem::path> issue(const std::string& holder, const Claims& claims) const;
-  // Above all earlier ones of this cluster, and above `seen`: storage may know more than a folder that was put back.
+  // Issues a start number that is greater than all earlier ones of this cluster and greater than `seen`. `seen` is
+  // needed because storage may know of later starts than a keys directory that was restored from a backup.
   Result<uint64_t> next_start(uint64_t seen) const;
 
   Status set_safekeepers(std::set<std::string> addresses);
-  // Returns the token, which is not kept. `name`: one word. Errors: kExists.
+  // Registers a replica and returns its token. The token itself is not stored. `name` must be a single word. Returns
+  // kExists if the name is taken.
   Result<std::string> add_replica(const std::string& name, const TenantTimelineId& timeline);
-  // Errors: kNotFound.
+  // Revokes a replica's token. Returns kNotFound if there is no such replica.
   Status remove_replica(const std::string& name);
 
-  // A rotation: all holders come to take a new key too, then all get tokens of it; and, a while later, they take no other.
+  // These two functions rotate the signing key. begin_rotation() makes all holders accept a new key in addition to the
+  // old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them accept
+  // only the new key.
   Status begin_rotation();
   Status end_rotation();
 
-  std::function<void()> after_write = [] {};  // for tests
+  std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a holder's file.
 
  private:
   Keyring(std::filesystem::path folder, Fd lock) : folder_(std::move(folder)), lock_(std::move(lock)) {}

@@ -1,4 +1,4 @@
-// What nobody can guess, from the kernel. Safe from any thread.
+// Cryptographically secure random values from the kernel. The functions are thread safe.
 
 #pragma once
 
@@ -11,14 +11,14 @@
 
 namespace helium::auth {
 
-// At most 256.
+// Returns `count` random bytes. `count` must be at most 256.
 inline Bytes random_bytes(size_t count) {
   Bytes bytes(count);
   CHECK(::getrandom(bytes.data(), count, 0) == static_cast<ssize_t>(count));
   return bytes;
 }
 
-// 24 letters and digits: it needs no quoting in a URI, a shell or a password file.
+// Returns a password of 24 letters and digits, which needs no quoting in a URI, a shell or a password file.
 inline std::string random_password() {
   while (true) {
     std::string text = to_base64(random_bytes(18));

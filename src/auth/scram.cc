@@ -20,7 +20,7 @@ ScramKey exclusive_or(ScramKey x, const ScramKey& y) {
   return x;
 }
 
-// Hi() of the RFC.
+// Computes the function Hi() of RFC 5802.
 ScramKey salted_password(std::string_view password, ByteView salt, uint32_t iterations) {
   const HmacSha256 keyed(as_bytes(password));
   ScramKey round = HmacSha256(keyed).add(salt).add(as_bytes(std::string_view("\0\0\0\1", 4))).finish();
@@ -40,7 +40,8 @@ std::string server_final_of(const ScramVerifier& verifier, std::string_view tran
   return "v=" + to_base64(scram_hmac(verifier.server_key, transcript));
 }
 
-// Takes what stands before the first `separator`, or all, off `text`.
+// Removes and returns the part of `text` before the first `separator`, or all of it if there is none. The separator is
+// removed too.
 std::string_view take_until(std::string_view& text, char separator) {
   const std::string_view taken = text.substr(0, text.find(separator));
   text.remove_prefix(std::min(taken.size() + 1, text.size()));
@@ -92,7 +93,8 @@ ScramVerifier derive_verifier(std::string_view password, ByteView salt, uint32_t
 
 ScramVerifier mock_verifier(ByteView secret, std::string_view name) {
   const ScramKey salt = scram_hmac(secret, name);
-  return {.salt = Bytes(salt.begin(), salt.begin() + kSaltBytes)};  // nothing is known whose hash is zero
+  // The stored key stays zero, and no input is known to hash to zero.
+  return {.salt = Bytes(salt.begin(), salt.begin() + kSaltBytes)};
 }
 
 std::optional<ScramKey> check_password(const ScramVerifier& verifier, std::string_view password) {
@@ -108,7 +110,8 @@ Result<std::string> ScramServer::first(std::string_view mechanism, std::string_v
   if (binds ? flag != "p=tls-server-end-point" : flag != "n" && flag != "y") return malformed_scram("unexpected channel binding");
   if (!take_until(client_first, ',').empty()) return malformed_scram("an authorization identity is not supported");
   const std::string_view bare = client_first;
-  if (!take_until(client_first, ',').starts_with("n=")) return malformed_scram("no user name");  // the startup packet's counts
+  // The user name is ignored, because the one in the startup packet is used.
+  if (!take_until(client_first, ',').starts_with("n=")) return malformed_scram("no user name");
   const std::string_view nonce = take_until(client_first, ',');
   if (!is_nonce_attribute(nonce)) return malformed_scram("no nonce");
 

@@ -1,4 +1,5 @@
-// Two lines of a stranger, who is never let in; and the same as a server's answers and as a verifier.
+// Feeds two arbitrary lines to the server as client messages and checks that authentication never succeeds. Also uses
+// the input as server responses and as a verifier.
 
 #include "auth/scram.h"
 #include "base/check.h"

@@ -49,7 +49,8 @@ TEST(Scram, ChannelBindingCannotBeStrippedOrBeOfAnotherCertificate) {
     ASSERT_TRUE(server.first(kScramPlus, "p=tls-server-end-point,,n=,r=x"));
     const std::string channel = to_base64(as_bytes("p=tls-server-end-point,," + std::string(32, certificate)));
     const ErrorCode code = server.last("c=" + channel + ",r=xy,p=" + to_base64(ScramKey{})).error().code;
-    EXPECT_EQ(code, certificate == 'a' ? ErrorCode::kInvalid : ErrorCode::kCorrupt);  // only ours gets as far as the proof
+    // Only the binding to the server's own certificate reaches the proof check.
+    EXPECT_EQ(code, certificate == 'a' ? ErrorCode::kInvalid : ErrorCode::kCorrupt);
   }
 }
 

@@ -1,4 +1,4 @@
-// For tests: a keyring in a folder of its own. When it ends, authentication is off again in this process.
+// A keyring in a temporary directory, for tests. Its destructor turns authentication off again for this process.
 
 #pragma once
 

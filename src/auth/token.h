@@ -1,14 +1,16 @@
-// Tokens: claims, signed with Ed25519. "helium1_" and, in base64url, 113 bytes (integers little-endian):
+// A token is a set of claims signed with Ed25519. It consists of "helium1_" followed by these 113 bytes in base64url
+// (integers are little-endian):
 //
 //   offset  size  field
-//        0     8  key id: the public key's first bytes
+//        0     8  key id: the first bytes of the public key
 //        8     1  role
 //        9     8  number
 //       17    16  tenant
 //       33    16  timeline
 //       49    64  signature of "helium1_" and the 49 bytes before it
 //
-// There is one algorithm, and no clock. Pure, safe from any thread. docs/formats/token.md. Source: RFC 8032.
+// Only one algorithm is supported, and tokens have no expiry time. The functions are pure and thread safe. See
+// docs/formats/token.md. Source: RFC 8032.
 
 #pragma once
 
@@ -27,15 +29,15 @@ struct PublicKey {
 };
 
 struct SecretKey {
-  std::array<uint8_t, 32> bytes{};  // any random ones
+  std::array<uint8_t, 32> bytes{};  // Any 32 random bytes form a valid key.
   PublicKey public_key() const;
 };
 
 std::string sign_token(const SecretKey& key, const Claims& claims);
 
-// Of untrusted text; nullopt unless one of `keys` has signed it.
+// Returns the claims of an untrusted token, or nullopt unless one of `keys` signed it.
 std::optional<Claims> verify_token(std::string_view token, std::span<const PublicKey> keys);
-// What it says, whoever has written it.
+// Returns the claims of a token without checking its signature, or nullopt if the token is malformed.
 std::optional<Claims> unverified_claims(std::string_view token);
 
 }  // namespace helium::auth

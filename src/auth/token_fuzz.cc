@@ -1,5 +1,5 @@
-// Any text as a token, any change of a good token, any lines with a right checksum: none opens anything, and what decodes is
-// encoded to the same again.
+// Checks that neither arbitrary text nor a modified valid token is accepted as a token. Also decodes arbitrary lines
+// with a correct checksum as credentials and as a keyring, and checks that the result survives a round trip.
 
 #include <fmt/format.h>
 

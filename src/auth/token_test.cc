@@ -12,7 +12,7 @@ const Claims kSeventhStart{Role::kCompute, 7, kOwnTimeline};
 
 std::string released(const std::string& name) { return read_text_file(source_path("tests/compat/" + name)).value(); }
 
-// The files were made without this code, with the key of RFC 8032's first example.
+// The golden files were generated independently of this code, with the key from the first example in RFC 8032.
 TEST(Token, ReleasedFilesAreReadAndWrittenAsEver) {
   const KeyringState keyring = decode_keyring(released("keyring_v1")).value();
   const Credentials credentials = decode_credentials(released("credentials_v1")).value();
