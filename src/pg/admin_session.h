@@ -1,8 +1,9 @@
-// The settings with which Helium opens a superuser's session in a database that a tenant controls.
+// The settings with which Helium opens a superuser session in a database that a tenant controls.
 //
 // The owner of a database can give it settings with ALTER DATABASE ... SET, and they apply to a superuser's session
-// too. Settings in the startup packet take precedence over them, and are in force before any login trigger runs.
-// Pure; any thread. Source: PostgreSQL 14 to 18 postinit.c (process_startup_options), event_trigger.c.
+// too. Settings in the startup packet take precedence over them, and are in force before any login trigger runs. The
+// functions are pure and thread safe.
+// Source: PostgreSQL 14 to 18 postinit.c (process_startup_options), event_trigger.c.
 
 #pragma once
 
@@ -11,7 +12,7 @@
 
 namespace helium::pg {
 
-// Names and values; neither contains a space. `pg_version` is the server's major version.
+// Returns the settings by name. No name or value contains a space. `pg_version` is the server's major version.
 inline std::map<std::string, std::string> admin_session_settings(int pg_version) {
   std::map<std::string, std::string> settings{{"search_path", "pg_catalog"},
                                               {"role", "none"},
@@ -27,7 +28,7 @@ inline std::map<std::string, std::string> admin_session_settings(int pg_version)
   return settings;
 }
 
-// The same settings as a value of libpq's PGOPTIONS.
+// Returns admin_session_settings() formatted for libpq's PGOPTIONS.
 inline std::string admin_session_options(int pg_version) {
   std::string options;
   for (const auto& [name, value] : admin_session_settings(pg_version)) options += " -c " + name + "=" + value;

@@ -12,10 +12,10 @@ constexpr uint8_t kVersionPiece = 2;
 
 bool is_lower_hex(char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); }
 bool is_upper_hex(char c) { return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'F'); }
-// What PostgreSQL allows in the name of a slot.
+// Returns whether PostgreSQL allows this character in a slot name.
 bool is_name(char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_'; }
 
-// Takes 1 to `most` characters off the front.
+// Removes the leading run of accepted characters from `text`. Returns false unless it has 1 to `most` characters.
 template <typename Accepts>
 bool take(std::string_view& text, Accepts accepts, size_t most) {
   size_t count = 0;
@@ -30,14 +30,14 @@ bool take(std::string_view& text, std::string_view word) {
   return true;
 }
 
-// map-DB-REL-HI_LO-XID-XID
+// Matches map-DB-REL-HI_LO-XID-XID.
 bool is_mapping_name(std::string_view name) {
   return take(name, "map-") && take(name, is_lower_hex, 8) && take(name, "-") && take(name, is_lower_hex, 8) &&
          take(name, "-") && take(name, is_upper_hex, 8) && take(name, "_") && take(name, is_upper_hex, 8) &&
          take(name, "-") && take(name, is_lower_hex, 8) && take(name, "-") && take(name, is_lower_hex, 8) && name.empty();
 }
 
-// Pieces are as visit_auxiliary_messages cuts them.
+// Checks that the piece has an offset and a size that visit_auxiliary_messages() could have produced.
 bool is_good_piece(const AuxiliaryMessage& message) {
   return message.file_size > kAuxiliaryPieceMax && message.file_size <= INT64_MAX && message.offset < message.file_size &&
          message.offset % kAuxiliaryPieceMax == 0 &&
@@ -138,7 +138,7 @@ AuxiliaryVerdict decode_auxiliary_message(ByteView payload, const AuxiliaryKey& 
 }
 
 std::array<std::byte, kLogicalMessageHead> logical_message_head(size_t prefix_size, size_t payload_size) {
-  std::array<std::byte, kLogicalMessageHead> head{};  // database 0, not transactional
+  std::array<std::byte, kLogicalMessageHead> head{};  // Zeros mean database 0 and not transactional.
   store<uint64_t>(head.data() + 8, prefix_size);
   store<uint64_t>(head.data() + 16, payload_size);
   return head;

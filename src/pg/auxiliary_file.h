@@ -1,25 +1,30 @@
-// Auxiliary files: the small files of a data directory that no WAL of PostgreSQL's own brings back, and the logical
-// messages that carry them through WAL instead. Format: docs/formats/auxiliary_message.md.
+// Auxiliary files are the small files of a data directory that PostgreSQL's own WAL does not restore. Helium writes
+// them to the WAL as logical messages instead. See docs/formats/auxiliary_message.md.
 //
-// A message is the payload of a LOGICALMSG record, not transactional, of database 0 and with the prefix "helium/aux":
+// A message is the payload of a non-transactional LOGICALMSG record with database 0 and the prefix "helium/aux":
 //
 //   offset  size  field
-//        0     1  version: 1, or 2: a piece of a file
-//        1     1  1: the file is removed, 0: it is as follows
+//        0     1  version: 1 for a whole file, 2 for a piece of a file
+//        1     1  1 if the file was removed, 0 if its content follows
 //        2     2  path length p
 //        4     4  content length c
-//       (8     8  of version 2: where the piece begins, a multiple of kAuxiliaryPieceMax
-//       16     8  and the file's size)
+//       (8     8  version 2 only: offset of the piece, a multiple of kAuxiliaryPieceMax
+//       16     8  version 2 only: size of the file)
 //        8     p  path, relative to the data directory
-//      8+p     c  content: of the file, or of the piece
-//    8+p+c    32  HMAC-SHA256 of all that is before, with the timeline's key
+//      8+p     c  content of the file or of the piece
+//    8+p+c    32  HMAC-SHA256 of all preceding bytes, with the timeline's key
 //
-// A file above kAuxiliaryPieceMax goes in pieces, in their order; it counts when all pieces of one size are there.
-// Any SQL user can call pg_logical_emit_message. So a message counts only with its code, of database 0 (which no session
-// that runs SQL has), with a name of the shapes below, within their limits.
-// Integers are little-endian. Pure, and but for encode_auxiliary_message without allocation: the preload library uses it
-// inside PostgreSQL. Threads: any.
-// Source: PostgreSQL 14 to 18 slot.c, snapbuild.c, rewriteheap.h, pgstat.h (file names), message.h (xl_logical_message).
+// A file larger than kAuxiliaryPieceMax is sent as a sequence of pieces. It takes effect once all pieces with the same
+// file size have arrived.
+//
+// Any SQL user can call pg_logical_emit_message(). A message is therefore accepted only if its HMAC is correct, its
+// database is 0 (which no SQL session has), its path matches one of the patterns below, and its size is within the
+// limit for that kind of file.
+//
+// Integers are little-endian. The functions are pure and thread safe. Except for encode_auxiliary_message(), they do
+// not allocate, because the preload library uses them inside PostgreSQL.
+// Source: PostgreSQL 14 to 18 slot.c, snapbuild.c, rewriteheap.h, pgstat.h (file names), message.h
+// (xl_logical_message).
 
 #pragma once
 
@@ -40,37 +45,42 @@ enum class AuxiliaryKind : uint8_t {
   kMapping,     // pg_logical/mappings/map-…
   kStatistics,  // pg_stat/NAME.stat
   kSummary,     // pg_wal/summaries/HEX.summary
-  kNote,        // of the agent to its successor; PostgreSQL never sees them:
+  kNote,        // State that an agent leaves for the next agent, such as the files below. PostgreSQL never sees it.
 };
-inline constexpr const char* kArchivePositionFile = "helium/archive_position";    // u64: WAL from here on is not archived
-inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";  // empty: inherited ones are detached
-inline constexpr const char* kAdminPasswordFile = "helium/admin_has_password";    // empty: cloud_admin was seen to have one
+// Contains a u64, the LSN from which WAL has not been archived yet.
+inline constexpr const char* kArchivePositionFile = "helium/archive_position";
+// An empty marker file. It records that inherited subscriptions have been detached.
+inline constexpr const char* kOwnSubscriptionsFile = "helium/own_subscriptions";
+// An empty marker file. It records that cloud_admin was found to have a password.
+inline constexpr const char* kAdminPasswordFile = "helium/admin_has_password";
 AuxiliaryKind auxiliary_kind(std::string_view path);
-// The most bytes that such a file may have to be carried: PostgreSQL's own size of a slot, no limit for the others.
+// Returns the maximum size in bytes of a file of this kind. Slot files are limited to 4 kB, notes to 1 MB, and the
+// other kinds are unlimited.
 uint64_t auxiliary_size_max(AuxiliaryKind kind);
 
 inline constexpr std::string_view kAuxiliaryPrefix = "helium/aux";
 inline constexpr size_t kAuxiliaryPathMax = 128;
 inline constexpr size_t kAuxiliaryHead = 8;
-inline constexpr size_t kAuxiliaryPieceHead = 16;  // more, in version 2
+inline constexpr size_t kAuxiliaryPieceHead = 16;  // The additional header bytes of version 2.
 inline constexpr uint64_t kAuxiliaryPieceMax = uint64_t{16} << 20;
 using AuxiliaryKey = Sha256::Digest;
 
-// Of a timeline: from the authentication nonce in its pg_control (32 bytes, which PostgreSQL shows to nobody) and its id.
+// Derives a timeline's HMAC key from its id and the authentication nonce in its pg_control (32 bytes that PostgreSQL
+// never reveals).
 AuxiliaryKey auxiliary_key(ByteView nonce, ByteView timeline_id);
 
 struct AuxiliaryMessage {
   std::string_view path;
   bool removed = false;
   ByteView content;
-  uint64_t offset = 0;     // of the content in the file
-  uint64_t file_size = 0;  // 0: the content is the whole file
+  uint64_t offset = 0;     // The offset of `content` in the file.
+  uint64_t file_size = 0;  // 0 means that `content` is the whole file.
 
   bool is_piece() const { return file_size != 0; }
   uint64_t piece_index() const { return offset / kAuxiliaryPieceMax; }
 };
 
-// The messages that carry a file, in their order.
+// Calls `visit`, in order, for each message that is needed to carry `file`.
 template <typename Visit>
 void visit_auxiliary_messages(std::string_view path, ByteView file, Visit visit) {
   if (file.size() <= kAuxiliaryPieceMax) return visit(AuxiliaryMessage{path, false, file});
@@ -80,7 +90,7 @@ void visit_auxiliary_messages(std::string_view path, ByteView file, Visit visit)
   }
 }
 
-// Everything before the content. Precondition: auxiliary_kind(path) is not kNone.
+// The bytes of a message that precede its content. auxiliary_head() requires that auxiliary_kind(path) is not kNone.
 struct AuxiliaryHead {
   std::array<std::byte, kAuxiliaryHead + kAuxiliaryPieceHead + kAuxiliaryPathMax> bytes;
   size_t size = 0;
@@ -91,21 +101,23 @@ Sha256::Digest auxiliary_code(const AuxiliaryKey& key, ByteView head, ByteView c
 
 enum class AuxiliaryVerdict : uint8_t { kGood, kMalformed, kForged, kUnknownName, kTooLarge };
 std::string_view to_string(AuxiliaryVerdict verdict);
-// `message` points into `payload` and means something only when the verdict is kGood.
+// Decodes and authenticates a payload. `message` points into `payload` and is valid only if the result is kGood.
 AuxiliaryVerdict decode_auxiliary_message(ByteView payload, const AuxiliaryKey& key, AuxiliaryMessage& message);
 
-// A file whose content, at this size, is in WAL already has this time of modification: writing to it takes the mark off.
+// A file whose current content is already in the WAL is marked with a special modification time, which also encodes the
+// file's size. Any write to the file removes the mark.
 inline constexpr int64_t kAuxiliaryMarkSeconds = 86'400;
 inline timespec auxiliary_mark(int64_t size) { return {kAuxiliaryMarkSeconds, static_cast<long>(size % 1'000'000'000)}; }
 inline bool is_auxiliary_mark(const timespec& modified, int64_t size) {
   return modified.tv_sec == kAuxiliaryMarkSeconds && modified.tv_nsec == auxiliary_mark(size).tv_nsec;
 }
 
-// The head of a LOGICALMSG record's main data (xl_logical_message); the prefix with its zero byte and the payload follow.
+// The header of a LOGICALMSG record's main data (xl_logical_message). The NUL-terminated prefix and the payload follow
+// it.
 inline constexpr size_t kLogicalMessageHead = 24;
 std::array<std::byte, kLogicalMessageHead> logical_message_head(size_t prefix_size, size_t payload_size);
 
-// The main data of a whole record.
+// Returns the complete main data of the LOGICALMSG record for `message`.
 inline Bytes encode_auxiliary_message(const AuxiliaryMessage& message, const AuxiliaryKey& key) {
   const AuxiliaryHead head = auxiliary_head(message);
   ByteWriter out;

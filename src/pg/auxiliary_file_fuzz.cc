@@ -1,5 +1,5 @@
-// Goal: no payload of a logical message makes its decoder read outside, and a good one says what its encoder was told.
-// Method: decode; the code is also made right, and what is good then is encoded again to the same bytes.
+// Checks that no payload makes the decoder read out of bounds. The input is decoded as it is and again with a correct
+// HMAC appended. An accepted message must encode back to the same bytes.
 
 #include <algorithm>
 

@@ -1,5 +1,6 @@
-// Goal: only what a compute wrote for a file of the short list is taken for one. Method: messages of versions 1 and 2 that lie
-// in tests/compat; round trips; every flipped bit and shorter length; names next to the right ones.
+// Tests that a message is accepted only if a compute wrote it for one of the allowed files. The tests use the golden
+// messages of versions 1 and 2 in tests/compat, round trips, every bit flip and truncation, and paths that differ
+// slightly from valid ones.
 
 #include "pg/auxiliary_file.h"
 
@@ -142,7 +143,7 @@ TEST(AuxiliaryFile, APieceLiesWhereItIsCut) {
   EXPECT_EQ(verdict(kAuxiliaryPieceMax, kAuxiliaryPieceMax + 5, 5, "pg_replslot/s/state"), AuxiliaryVerdict::kTooLarge);
 }
 
-// HELIUM_WRITE_GOLDEN=DIR writes them.
+// Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden files.
 TEST(AuxiliaryFile, TheGoldenMessagesAreReadAndWritten) {
   const Bytes content(5, std::byte{'x'});
   for (const auto& [golden, message] :

@@ -1,4 +1,5 @@
-// A pg_control with no cluster behind it: every stock server of the version takes it for its own; all counters are zero.
+// Builds a pg_control that belongs to no real cluster. Every stock server of the given version accepts it, and all its
+// counters are zero.
 // Source: PostgreSQL xlog.c (ReadControlFile), which compares versions, sizes and formats with its own.
 
 #pragma once
@@ -8,7 +9,7 @@
 
 namespace helium::pg {
 
-// The file: 8192 bytes, CRC right. Errors: kInvalid (unknown pg_version).
+// Returns the 8192 bytes of the file with a valid CRC, or kInvalid for an unknown pg_version.
 Result<Bytes> blank_control_file(int pg_version);
 
 }  // namespace helium::pg

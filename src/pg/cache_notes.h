@@ -1,10 +1,11 @@
-// The notes (auxiliary_file.h) that an agent leaves of its cache: docs/formats/cache_manifest.md.
+// The auxiliary files (see auxiliary_file.h) in which an agent records the state of its cache for the next agent. See
+// docs/formats/cache_manifest.md.
 
 #pragma once
 
 namespace helium::pg {
 
-inline constexpr const char* kCacheTokenFile = "helium/cache_token";  // u64
-inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";    // branches inherit it
+inline constexpr const char* kCacheTokenFile = "helium/cache_token";  // Contains a u64.
+inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";    // Branches inherit this file.
 
 }  // namespace helium::pg

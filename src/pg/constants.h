@@ -1,4 +1,4 @@
-// Sizes and numbers that every supported PostgreSQL shares, as Debian builds it.
+// Sizes and constants that are the same in every supported PostgreSQL version, as built by Debian.
 // Source: PostgreSQL 15 pg_config.h, xlog_internal.h, rmgrlist.h.
 
 #pragma once
@@ -19,15 +19,16 @@ inline constexpr uint32_t kWalShortPageHeader = 24;               // SizeOfXLogS
 inline constexpr uint32_t kWalLongPageHeader = 40;                // SizeOfXLogLongPHD
 inline constexpr uint32_t kWalRecordHeader = 24;                  // SizeOfXLogRecord
 
-// RmgrIds; numbers stand in WAL and have been the same since version 10.
+// Resource manager ids (RmgrId). The numbers are stored in the WAL and have not changed since version 10.
 enum class Rmgr : uint8_t {
   kXlog = 0, kXact = 1, kSmgr = 2, kClog = 3, kDbase = 4, kTblspc = 5, kMultixact = 6, kRelmap = 7,
   kStandby = 8, kHeap2 = 9, kHeap = 10, kBtree = 11, kHash = 12, kGin = 13, kGist = 14, kSeq = 15,
   kSpgist = 16, kBrin = 17, kCommitTs = 18, kReplOrigin = 19, kGeneric = 20, kLogicalMsg = 21,
 };
 inline constexpr uint8_t kLastBuiltinRmgr = 21;
-inline constexpr uint8_t kFirstCustomRmgr = 128;  // RM_MIN_CUSTOM_ID, from 15
-const char* rmgr_name(uint8_t rmgr);  // "heap2"; "custom" from 128; lower case as in wal_consistency_checking
+inline constexpr uint8_t kFirstCustomRmgr = 128;  // RM_MIN_CUSTOM_ID, since version 15
+// Returns the lower-case name as used by wal_consistency_checking, such as "heap2". Ids from 128 on give "custom".
+const char* rmgr_name(uint8_t rmgr);
 
 constexpr uint32_t wal_segment_offset(Lsn lsn) { return static_cast<uint32_t>(lsn.bytes() % kWalSegmentSize); }
 constexpr uint64_t wal_segment_number(Lsn lsn) { return lsn.bytes() / kWalSegmentSize; }
@@ -36,11 +37,12 @@ constexpr uint32_t wal_page_offset(Lsn lsn) { return static_cast<uint32_t>(lsn.b
 constexpr uint32_t wal_page_header_size(Lsn lsn) {
   return wal_segment_offset(lsn) < kWalPageSize ? kWalLongPageHeader : kWalShortPageHeader;
 }
-// Where a record that follows a record ending at `end` starts: behind the page header if `end` is a page's start.
+// Returns the start of the record that follows a record ending at `end`. If `end` is at a page boundary, the next
+// record starts after the page header.
 constexpr Lsn wal_record_start_after(Lsn end) {
   return wal_page_offset(end) == 0 ? end + wal_page_header_size(end) : end;
 }
-// "000000010000000000000001"
+// Returns a segment's file name, such as "000000010000000000000001".
 std::string wal_segment_name(uint32_t pg_timeline, uint64_t segno);
 
 }  // namespace helium::pg

@@ -19,7 +19,8 @@ constexpr size_t kCheckpointSize = 88;
 constexpr uint32_t kStateShutDown = 1;  // DB_SHUTDOWNED
 constexpr uint32_t kStateShutDownInRecovery = 2;
 
-// struct CheckPoint; the same in all versions, but for wal_level, which 17 put into padding.
+// Field offsets in struct CheckPoint. They are the same in all versions, except that 17 added wal_level in former
+// padding.
 namespace checkpoint_at {
 constexpr size_t kRedo = 0, kThisTli = 8, kPrevTli = 12, kFullPageWrites = 16, kWalLevel = 20, kNextXid = 24,
                  kNextOid = 32, kNextMulti = 36, kNextMultiOffset = 40, kOldestXid = 44, kOldestXidDb = 48,
@@ -27,7 +28,7 @@ constexpr size_t kRedo = 0, kThisTli = 8, kPrevTli = 12, kFullPageWrites = 16, k
                  kOldestActiveXid = 80;
 }
 
-// struct ControlFileData. docs/formats/control_file.md has the table.
+// Field offsets in struct ControlFileData. See the table in docs/formats/control_file.md.
 namespace control_at {
 constexpr size_t kSystemIdentifier = 0, kControlVersion = 8, kCatalogVersion = 12, kState = 16, kTime = 24,
                  kCheckpointLsn = 32, kCheckpoint = 40, kUnloggedLsn = 128, kMinRecoveryPoint = 136, kMinRecoveryPointTli = 144,
@@ -42,12 +43,12 @@ static_assert(control_at::kCheckpoint + kCheckpointSize + 8 == control_at::kMinR
 
 struct Layout {
   uint32_t control_version;
-  uint32_t catalog_version;  // of the released versions: tells 14, 15 and 16 apart
-  size_t nonce_at;  // 18 put default_char_signedness before it
+  uint32_t catalog_version;  // As in the released versions. It distinguishes 14, 15 and 16.
+  size_t nonce_at;  // Version 18 inserted default_char_signedness before the nonce.
   size_t crc_at;
 };
 
-// Layouts that have been compared with files of the real thing; nothing is assumed for others.
+// Returns the layout of a version. Only layouts that were verified against real PostgreSQL files are supported.
 Result<Layout> layout_of(int pg_version) {
   switch (pg_version) {
     case 14: return Layout{1300, 202107181, 256, 288};
@@ -60,7 +61,7 @@ Result<Layout> layout_of(int pg_version) {
 }
 Layout known_layout(int pg_version) {
   const auto layout = layout_of(pg_version);
-  CHECK(layout.has_value());  // parse() refused other versions
+  CHECK(layout.has_value());  // parse() rejects unknown versions.
   return *layout;
 }
 

@@ -1,5 +1,7 @@
-// pg_control and the checkpoint record, as plain values, for each major version (control versions 1300, 1700, 1800).
-// Source: PostgreSQL 15 pg_control.h; 17 and 18 add Checkpoint.wal_level and more (per version in control_file.cc).
+// Reads and writes pg_control and the checkpoint record of each major version (control versions 1300, 1700 and 1800).
+// The types are plain values.
+// Source: PostgreSQL 15 pg_control.h. Versions 17 and 18 add Checkpoint.wal_level and other fields (see
+// control_file.cc).
 
 #pragma once
 
@@ -11,13 +13,13 @@
 
 namespace helium::pg {
 
-// struct CheckPoint.
+// PostgreSQL's struct CheckPoint.
 struct Checkpoint {
   Lsn redo;
   uint32_t this_tli = 1;
   uint32_t prev_tli = 1;
   bool full_page_writes = true;
-  int32_t wal_level = 1;                  // 17 and later
+  int32_t wal_level = 1;                  // Stored only in version 17 and later.
   uint64_t next_full_xid = 0;             // epoch << 32 | xid
   uint32_t next_oid = 0;
   uint32_t next_multi = 0;
@@ -34,28 +36,31 @@ struct Checkpoint {
 };
 
 size_t checkpoint_size(int pg_version);
-// The struct's bytes, as in the record's main data and in pg_control.
+// Returns the struct's bytes as they appear in a checkpoint record's main data and in pg_control.
 Bytes encode_checkpoint(const Checkpoint& checkpoint, int pg_version);
 Result<Checkpoint> decode_checkpoint(ByteView bytes, int pg_version);
 
-// Settings that a hot standby must have at least as high as its primary, in the order of pg_control and xl_parameter_change.
+// The settings that must be at least as high on a hot standby as on its primary, in the order in which pg_control and
+// xl_parameter_change store them.
 inline constexpr std::array kServerLimitNames = {"max_connections", "max_worker_processes", "max_wal_senders",
                                                  "max_prepared_transactions", "max_locks_per_transaction"};
 using ServerLimits = std::array<int32_t, kServerLimitNames.size()>;
-// Of an XLOG_PARAMETER_CHANGE record's main data. Errors: kCorrupt.
+// Decodes the limits from the main data of an XLOG_PARAMETER_CHANGE record. Returns kCorrupt if it is too short.
 Result<ServerLimits> decode_server_limits(ByteView main_data);
 
-// pg_control: its bytes (8192 in the file) with typed access to what Helium reads and writes; the rest stays as it is.
+// Holds the 8192 bytes of a pg_control file, with typed access to the fields that Helium uses. All other bytes are
+// preserved.
 class ControlFile {
  public:
-  // Errors: kTruncated, kCorrupt (CRC), kInvalid (not of pg_version, other block or segment sizes, unknown pg_version).
+  // Parses and validates a file. Returns kTruncated if it is too short, and kCorrupt for a wrong CRC. Returns kInvalid
+  // if pg_version is unknown, or if the file is from another version or uses non-default block or segment sizes.
   static Result<ControlFile> parse(ByteView file, int pg_version);
 
   uint64_t system_identifier() const;
   void set_system_identifier(uint64_t value);
   uint32_t catalog_version() const;
-  bool is_shut_down() const;              // DB_SHUTDOWNED
-  Lsn checkpoint_lsn() const;             // start of the checkpoint record
+  bool is_shut_down() const;              // The state is DB_SHUTDOWNED.
+  Lsn checkpoint_lsn() const;             // The start of the checkpoint record.
   Checkpoint checkpoint() const;
   bool data_checksums() const;
   bool wal_log_hints() const;
@@ -67,20 +72,22 @@ class ControlFile {
   int32_t max_prepared_xacts() const;
   int32_t max_locks_per_xact() const;
   ServerLimits limits() const;
-  // With these limits, and a wal_level of replica at least.
+  // Stores `limits` and raises wal_level to at least replica.
   void allow_hot_standby(const ServerLimits& limits);
-  // From an XLOG_PARAMETER_CHANGE record's main data (xl_parameter_change).
+  // Applies the main data of an XLOG_PARAMETER_CHANGE record (xl_parameter_change).
   Status apply_parameter_change(ByteView main_data);
-  // 32 random bytes of the cluster, which PostgreSQL shows to nobody.
+  // Returns the cluster's 32 random bytes, which PostgreSQL never reveals.
   ByteView mock_authentication_nonce() const;
   void set_mock_authentication_nonce(std::span<const std::byte, 32> nonce);
 
-  // State "shut down" at this checkpoint; clears the fields that matter only in recovery (minRecoveryPoint, backup…).
+  // Sets the state to "shut down" at this checkpoint, and clears the fields that matter only in recovery
+  // (minRecoveryPoint and the backup fields).
   void set_shutdown_checkpoint(Lsn record_start, const Checkpoint& checkpoint, int64_t now_seconds);
-  // State "shut down in recovery": replay begins with this checkpoint, and must come to `consistent_lsn`.
+  // Sets the state to "shut down in recovery". Replay then starts at this checkpoint and must reach `consistent_lsn` to
+  // become consistent.
   void set_restartpoint(Lsn record_start, const Checkpoint& checkpoint, Lsn consistent_lsn);
 
-  // The file: 8192 bytes, CRC right.
+  // Returns the 8192 bytes of the file with a valid CRC.
   Bytes encode() const;
 
  private:

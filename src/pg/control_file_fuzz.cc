@@ -1,4 +1,5 @@
-// Any bytes as pg_control (with the right checksum, or few would pass), a checkpoint, a parameter change, and as paths.
+// Uses arbitrary bytes as a pg_control file, a checkpoint, a parameter change record, a WAL segment and a path. The
+// pg_control checksum is corrected first, because otherwise almost no input would get past it.
 
 #include "base/check.h"
 #include "base/crc32c.h"

@@ -62,7 +62,7 @@ TEST(ControlFile, ABlankOneIsOfTheSameMakeAsAStockOne) {
     const auto parsed = ControlFile::parse(*blank, version);
     ASSERT_TRUE(parsed) << parsed.error().message;
     EXPECT_TRUE(parsed->is_shut_down());
-    // What a server compares with itself: versions, then alignment to float8ByVal.
+    // Compare the fields that a server checks at startup: the versions, and the fields from maxAlign to float8ByVal.
     const Bytes stock = fixture(version), &made = *blank;
     EXPECT_TRUE(std::equal(stock.begin() + 8, stock.begin() + 16, made.begin() + 8));
     EXPECT_TRUE(std::equal(stock.begin() + 204, stock.begin() + 249, made.begin() + 204));

@@ -1,5 +1,6 @@
-// Names in a data directory, beside those that rel.h reads; and what makes a copy of one another cluster.
-// Source: PostgreSQL 15 relpath.c, xlog.c (BootStrapXLOG). Pure but for give_new_identity; any thread.
+// Names in a data directory that rel.h does not cover, and a way to give a copied data directory its own identity. The
+// functions are thread safe, and all except give_new_identity() are pure.
+// Source: PostgreSQL 15 relpath.c, xlog.c (BootStrapXLOG).
 
 #pragma once
 
@@ -12,18 +13,20 @@
 
 namespace helium::pg {
 
-// A decimal number as PostgreSQL prints an Oid: no sign, no leading zeros, at most 32 bits.
+// Parses a decimal number as PostgreSQL prints an Oid, with no sign, no leading zeros and at most 32 bits.
 std::optional<uint32_t> parse_decimal(std::string_view text);
 
-// "global", "base/5", or "pg_tblspc/16400/PG_15_202209061/5"; for dbnode 0 the folder of the tablespace's databases.
+// Returns a database's directory, such as "global", "base/5" or "pg_tblspc/16400/PG_15_202209061/5". For dbnode 0,
+// returns the directory that contains the tablespace's databases.
 std::string database_folder(uint32_t spcnode, uint32_t dbnode, int pg_version, uint32_t catalog_version);
-// "16384_vm.1"
+// Returns a file name such as "16384_vm.1".
 std::string rel_file_name(const RelFile& file);
 
-// Of the text of PG_VERSION. Errors: kInvalid: no version of ours; says what to do.
+// Parses the content of PG_VERSION. Returns kInvalid, with advice in the message, if the version is not supported.
 Result<int> parse_version_file(std::string_view text);
 
-// A system identifier (seconds, as PostgreSQL's, and random bits) and an authentication nonce of its own.
+// Sets a new system identifier and a new authentication nonce. The identifier consists of the current time in seconds,
+// as in PostgreSQL, and random bits.
 void give_new_identity(ControlFile& control);
 
 }  // namespace helium::pg

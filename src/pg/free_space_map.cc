@@ -5,7 +5,7 @@
 namespace helium::pg {
 namespace {
 
-// The blocks of the main fork that a page's slots stand for.
+// The main fork blocks that an FSM page covers, as the first block and the number of blocks per slot.
 struct FsmReach {
   uint64_t first;
   uint64_t per_slot;

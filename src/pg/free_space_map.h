@@ -1,7 +1,9 @@
-// A free space map: a tree of pages, three levels, stored depth first. Each page is a binary tree of bytes, a node the larger
-// of its children; its leaves (slots) stand for pages of the level below, or for blocks of the main fork.
+// Helpers for the free space map (FSM). The map is a three-level tree of pages, stored depth first. Each page holds a
+// binary tree of bytes in which a node is the maximum of its children. The leaves (slots) represent the pages of the
+// next lower level or, on the lowest level, blocks of the main fork.
 //
-// Unit: blocks. Pages are kBlockSize bytes of any content. Pure. Source: PostgreSQL 14 to 18 freespace.c, fsm_internals.h.
+// Sizes are in blocks. Pages must be kBlockSize bytes long and may have any content. The functions are pure.
+// Source: PostgreSQL 14 to 18 freespace.c, fsm_internals.h.
 
 #pragma once
 
@@ -13,10 +15,10 @@ inline constexpr uint32_t kFsmNodesAt = kPageHeaderSize + 4;
 inline constexpr uint32_t kFsmSlotsAt = kFsmNodesAt + kBlockSize / 2 - 1;
 inline constexpr uint32_t kFsmSlots = kBlockSize - kFsmSlotsAt;
 
-// What PostgreSQL cuts the map to when it truncates the main fork.
+// Returns the size to which PostgreSQL truncates the map when it truncates the main fork to `main_nblocks`.
 uint32_t fsm_nblocks_for(uint32_t main_nblocks);
 
-// Takes out of block `blkno` of a map all room behind the main fork's end.
+// Clears all free space that FSM block `blkno` records for blocks past the end of the main fork.
 void clamp_fsm_page(MutableByteView page, uint32_t blkno, uint32_t main_nblocks);
 
 }  // namespace helium::pg

@@ -1,11 +1,12 @@
-// pg_logical/replorigin_checkpoint: how far each replication origin has been applied. PostgreSQL reads it at start only.
+// Reads and writes pg_logical/replorigin_checkpoint, which records the replay progress of each replication origin.
+// PostgreSQL reads it only at startup.
 //
 //   offset  size  field
 //        0     4  magic 0x1257DADE
-//        4  16 n  entries: u16 origin id, 6 bytes zero, u64 remote LSN
-//           4  CRC-32C of all that is before it
+//        4  16 n  entries: u16 origin id, 6 zero bytes, u64 remote LSN
+//           4  CRC-32C of all preceding bytes
 //
-// Integers are little-endian. Pure. Errors: kCorrupt: not such a file.
+// Integers are little-endian. The functions are pure. Decoding a malformed file returns kCorrupt.
 // Source: PostgreSQL 14 to 18 origin.c (CheckPointReplicationOrigin, ReplicationStateOnDisk).
 
 #pragma once

@@ -1,5 +1,5 @@
-// Goal: no bytes make the reader of replication origins read outside, or disagree with the writer.
-// Method: decode; what decodes is encoded and decoded again. The checksum is also made right.
+// Checks that no input makes the origin file decoder read out of bounds. The input is decoded as it is and again with a
+// corrected checksum. An accepted file must survive a round trip.
 
 #include "base/check.h"
 #include "base/crc32c.h"

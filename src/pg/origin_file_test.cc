@@ -1,6 +1,5 @@
-// Goal: PostgreSQL finds the origins in a file that we write, and we in one that it wrote.
-// Method: a file's bytes written down by hand from origin.c; round trips; every flipped bit. That PostgreSQL reads ours is
-// the integration tests' part (test_logical_replication.py).
+// Tests that the origin file format matches PostgreSQL's, using bytes derived by hand from origin.c, round trips and
+// every bit flip. The integration tests (test_logical_replication.py) check that PostgreSQL reads Helium's files.
 
 #include "pg/origin_file.h"
 

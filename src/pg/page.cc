@@ -7,7 +7,7 @@
 namespace helium::pg {
 namespace {
 
-constexpr uint32_t kLanes = 32;  // sums that run side by side; part of the algorithm
+constexpr uint32_t kLanes = 32;  // The number of parallel sums, which the algorithm fixes.
 constexpr uint32_t kFnvPrime = 16777619;
 constexpr uint32_t kLaneSeeds[kLanes] = {
     0x5B1F36E9, 0xB8525960, 0x02AB50AA, 0x1DE66D2A, 0x79FF467A, 0x9BB9F8A3, 0x217E7CD2, 0x83E13D2C,
@@ -52,11 +52,11 @@ uint16_t page_checksum(ByteView page, uint32_t blkno) {
   for (uint32_t row = 0; row < kBlockSize / 4 / kLanes; ++row) {
     uint32_t words[kLanes];
     std::memcpy(words, page.data() + row * sizeof(words), sizeof(words));
-    if (row == 0) words[kPdChecksumAt / 4] &= 0xFFFF0000u;  // the field counts as zero; pd_flags shares its word
+    if (row == 0) words[kPdChecksumAt / 4] &= 0xFFFF0000u;  // pd_checksum counts as zero. pd_flags shares its word.
     for (uint32_t lane = 0; lane < kLanes; ++lane) sums[lane] = mix(sums[lane], words[lane]);
   }
   uint32_t folded = 0;
-  for (uint32_t sum : sums) folded ^= mix(mix(sum, 0), 0);  // two more rounds of zeros spread the last words
+  for (uint32_t sum : sums) folded ^= mix(mix(sum, 0), 0);  // Two extra rounds of zeros mix in the last words.
   folded ^= blkno;
   return static_cast<uint16_t>(folded % 65535 + 1);
 }

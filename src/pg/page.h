@@ -1,4 +1,5 @@
-// A PostgreSQL page: 8192 bytes with a header, item ids, free space, tuples and a special area.
+// Access to a PostgreSQL page, which has 8192 bytes and consists of a header, item ids, free space, tuples and a
+// special area.
 //
 //   offset  size  field                 meaning
 //        0     8  pd_lsn                end of the last record that changed the page: high half, then low half
@@ -11,9 +12,10 @@
 //       20     4  pd_prune_xid          hint; also GIN's delete xid
 //       24     4n item ids              offset 15 bits, flags 2 bits, length 15 bits
 //
-// Every view must be exactly kBlockSize bytes; that is the caller's promise (CHECKed only in page_checksum). What
-// the header *says* is untrusted: use page_header_valid() and item_in_bounds() before following it.
-// Owns nothing, pure, safe from any thread. Source: PostgreSQL 15 bufpage.h, itemid.h, checksum_impl.h.
+// The caller must pass views of exactly kBlockSize bytes. Only page_init() and page_checksum() CHECK that. The header's
+// content is untrusted, so call page_header_valid() and item_in_bounds() before using its offsets. The functions are
+// pure and thread safe.
+// Source: PostgreSQL 15 bufpage.h, itemid.h, checksum_impl.h.
 
 #pragma once
 
@@ -65,22 +67,24 @@ inline void set_page_upper(MutableByteView page, uint16_t v) { store(page.data()
 inline void set_page_special(MutableByteView page, uint16_t v) { store(page.data() + kPdSpecialAt, v); }
 inline void set_page_prune_xid(MutableByteView page, uint32_t v) { store(page.data() + kPdPruneXidAt, v); }
 
-// PageIsNew: never initialised (pd_upper is 0). page_all_zero looks at every byte.
+// Like PageIsNew, returns true if the page was never initialized (pd_upper is 0). page_all_zero() checks every byte
+// instead.
 inline bool page_is_new(ByteView page) { return page_upper(page) == 0; }
 bool page_all_zero(ByteView page);
 
-// PageInit: zeros, then an empty page with `special_size` (aligned up) bytes of special area. The LSN is zero.
+// Like PageInit, zeroes the page and formats it as an empty page with a special area of `special_size` bytes, rounded
+// up for alignment. The page's LSN is zero.
 void page_init(MutableByteView page, uint32_t special_size);
 
-// The header of a page that is not new holds together: size and version, lower ≤ upper ≤ special ≤ 8192, special
-// aligned, no unknown flags.
+// Checks the header of an initialized page. The size and version must be correct, lower ≤ upper ≤ special ≤ 8192 must
+// hold, special must be aligned, and no unknown flag may be set.
 bool page_header_valid(ByteView page);
 
-// Item ids. Numbers ("offset numbers") start at 1.
+// Item ids (line pointers). Item numbers, which PostgreSQL calls offset numbers, start at 1.
 enum class ItemFlags : uint8_t { kUnused = 0, kNormal = 1, kRedirect = 2, kDead = 3 };
 
 struct ItemId {
-  uint16_t offset = 0;  // 15 bits; of a redirect: the item number that it leads to
+  uint16_t offset = 0;  // 15 bits. For a redirect, this is the target's item number.
   ItemFlags flags = ItemFlags::kUnused;
   uint16_t length = 0;  // 15 bits
 
@@ -95,30 +99,32 @@ constexpr uint32_t encode_item_id(ItemId id) {
   return (id.offset & 0x7FFFu) | static_cast<uint32_t>(id.flags) << 15 | static_cast<uint32_t>(id.length & 0x7FFF) << 17;
 }
 
-// PageGetMaxOffsetNumber: how many item ids there are; 0 for a new page.
+// Like PageGetMaxOffsetNumber, returns the number of item ids. Returns 0 for a new page.
 inline uint16_t page_item_count(ByteView page) {
   const uint16_t lower = page_lower(page);
   return lower <= kPageHeaderSize ? 0 : static_cast<uint16_t>((lower - kPageHeaderSize) / kItemIdSize);
 }
-// `number` from 1 to (kBlockSize - header) / 4: the caller has compared it with page_item_count() of a valid header.
+// Returns item id `number`. The caller must have validated the header and checked that `number` is between 1 and
+// page_item_count().
 inline ItemId page_item_id(ByteView page, uint16_t number) {
   return decode_item_id(load<uint32_t>(page.data() + kPageHeaderSize + (number - 1u) * kItemIdSize));
 }
 inline void set_page_item_id(MutableByteView page, uint16_t number, ItemId id) {
   store(page.data() + kPageHeaderSize + (number - 1u) * kItemIdSize, encode_item_id(id));
 }
-// The item's bytes lie between pd_upper and pd_special.
+// Returns whether the item's bytes lie between pd_upper and pd_special.
 inline bool item_in_bounds(ByteView page, ItemId id) {
   return id.offset >= page_upper(page) && static_cast<uint32_t>(id.offset) + id.length <= page_special(page);
 }
-// The item's bytes; of an id that item_in_bounds() accepts.
+// Returns the item's bytes. `id` must have passed item_in_bounds().
 inline ByteView page_item(ByteView page, ItemId id) { return page.subspan(id.offset, id.length); }
 inline MutableByteView page_item(MutableByteView page, ItemId id) { return page.subspan(id.offset, id.length); }
 
-// pg_checksum_page: what pd_checksum must hold for this page at this block of its fork (over all segment files).
-// Never zero. Meaningful for pages that are not new: new pages carry none. pd_checksum itself is not summed.
+// Like pg_checksum_page, computes the pd_checksum of this page at block `blkno` of its fork (counted across all segment
+// files). The result is never zero and does not depend on the stored pd_checksum. New pages have no checksum, so the
+// result is meaningless for them.
 uint16_t page_checksum(ByteView page, uint32_t blkno);
-// Stores it, unless the page is new.
+// Computes and stores the checksum, unless the page is new.
 void set_page_checksum(MutableByteView page, uint32_t blkno);
 
 }  // namespace helium::pg

@@ -1,6 +1,8 @@
-// Whose a page is, and whether WAL describes it, by the page alone: who sees files has no catalog to ask.
+// Determines, from a page's content alone, which kind of relation it belongs to and whether the WAL fully describes it.
+// Code at the file level needs this because it cannot consult the catalog.
 //
-// Pages are 8192 bytes; `blkno` counts over the fork. Pure, inline, no allocation: used inside PostgreSQL.
+// Pages have 8192 bytes, and `blkno` is the block number within the fork. The functions are pure, inline and do not
+// allocate, because they run inside PostgreSQL.
 // Source: PostgreSQL 14 to 18 nbtree.h, hash.h, gist.h, ginblock.h, spgist_private.h, brin_page.h, sequence.c.
 
 #pragma once
@@ -15,10 +17,10 @@ enum class PageKind : uint8_t { kHeap, kBtree, kHash, kGin, kGist, kSpgist, kBri
 
 inline constexpr uint16_t kBrinRevmapPageId = 0xF092;
 
-// Indexes end their pages with two bytes that tell them apart.
+// Returns the last two bytes of the page, which identify the index type.
 inline uint16_t page_id(ByteView page) { return load<uint16_t>(page.data() + kBlockSize - 2); }
 
-// Of a main fork. An extension's page may pass for one of PostgreSQL's.
+// Classifies a page of a main fork. An extension's page may be mistaken for a built-in kind.
 inline PageKind page_kind(ByteView page, uint32_t blkno) {
   constexpr uint64_t kSequenceMagic = 0x1717;
   constexpr uint16_t kHashId = 0xFF80, kGistId = 0xFF81, kSpgistId = 0xFF82, kGinFlagsMax = 0xFF;
@@ -35,14 +37,17 @@ inline PageKind page_kind(ByteView page, uint32_t blkno) {
   return id == kSpgistId ? PageKind::kSpgist : id <= kGinFlagsMax ? PageKind::kGin : PageKind::kOther;
 }
 
-// No record has changed it. Index builds log their pages at the end; GiST's have LSN 1 until then.
+// Returns true if no WAL record has changed the page. Index builds log their pages only at the end, and GiST pages have
+// LSN 1 until then.
 inline bool page_was_never_logged(ByteView page) { return page_lsn(page).bytes() <= 1; }
 
 enum class PageClass : uint8_t {
   kLogged,
   kZeros,
   kNeverLogged,
-  kBesideItsLog,  // a sequence logs values ahead; CREATE DATABASE logs a BRIN's revmap without its content
+  // The page can differ from what the WAL describes. A sequence logs values in advance, and CREATE DATABASE logs a BRIN
+  // revmap page without its content.
+  kBesideItsLog,
 };
 inline PageClass page_class(ByteView page, uint32_t blkno) {
   if (load<uint64_t>(page.data()) == 0 && std::memcmp(page.data(), page.data() + 8, kBlockSize - 8) == 0) return PageClass::kZeros;

@@ -1,7 +1,8 @@
-// Page messages: logical messages that carry a page which PostgreSQL does not log (of a free space map), or not yet (of an
-// index that is being built). Format, and when storage takes one: docs/formats/page_message.md.
+// Page messages are logical messages that carry a page which PostgreSQL does not WAL-log (a free space map page) or has
+// not logged yet (a page of an index that is being built). docs/formats/page_message.md describes the format and when
+// storage accepts a message.
 //
-// The payload of a LOGICALMSG record, not transactional, of database 0 and with the prefix "helium/page":
+// A message is the payload of a non-transactional LOGICALMSG record with database 0 and the prefix "helium/page":
 //
 //   offset  size  field
 //        0     1  version: 1
@@ -9,11 +10,11 @@
 //        2    12  tablespace, database, relation
 //       14     4  block number
 //       18     8  copied_lsn
-//       26    16  a bit for each 64 bytes of the page, lowest first: they follow; the others are zeros
-//       42   64n  those
-//   42+64n    32  HMAC-SHA256 of the prefix and of all that is before, with the timeline's key (auxiliary_file.h)
+//       26    16  one bit per 64-byte chunk of the page, lowest first: set if the chunk follows, clear if it is zeros
+//       42   64n  the chunks whose bits are set
+//   42+64n    32  HMAC-SHA256 of the prefix and all preceding bytes, with the timeline's key (auxiliary_file.h)
 //
-// Integers are little-endian. Pure, and but for to_bytes without allocation. Threads: any.
+// Integers are little-endian. The functions are pure and thread safe, and only to_bytes() allocates.
 
 #pragma once
 
@@ -28,17 +29,18 @@ namespace helium::pg {
 
 inline constexpr std::string_view kPageMessagePrefix = "helium/page";
 inline constexpr size_t kPageMessageHead = 42;
-inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHead + kPageMessagePrefix.size() + 1;  // in the main data
+// The payload's offset in the record's main data.
+inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHead + kPageMessagePrefix.size() + 1;
 
 struct PageMessage {
   RelTag rel;
   uint32_t blkno = 0;
-  Lsn copied_lsn;  // each truncation that was logged up to here had reached the files before the page was copied
+  Lsn copied_lsn;  // Every truncation logged up to this LSN had been applied to the files before the page was copied.
   std::array<std::byte, kBlockSize> page{};
   friend bool operator==(const PageMessage&, const PageMessage&) = default;
 };
 
-// The main data of a whole record.
+// The complete main data of a page message's record.
 struct EncodedPageMessage {
   std::array<std::byte, kPageMessagePayloadAt + kPageMessageHead + kBlockSize + Sha256::kSize> bytes;
   size_t size = 0;
@@ -47,7 +49,7 @@ struct EncodedPageMessage {
 };
 EncodedPageMessage encode_page_message(const PageMessage& message, const AuxiliaryKey& key);
 
-// `message` means something only when the verdict is kGood.
+// Decodes and authenticates a payload. `message` is valid only if the result is kGood.
 AuxiliaryVerdict decode_page_message(ByteView payload, const AuxiliaryKey& key, PageMessage& message);
 
 }  // namespace helium::pg

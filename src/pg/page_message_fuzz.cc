@@ -1,5 +1,5 @@
-// Goal: no payload makes the decoder of page messages, or the clamping of its page, go outside.
-// Method: decode, also with the code made right; what is good then is encoded and decoded to the same.
+// Checks that no payload makes the page message decoder or clamp_fsm_page() access memory out of bounds. The input is
+// decoded as it is and again with a correct HMAC appended. An accepted message must survive a round trip.
 
 #include "base/check.h"
 #include "pg/free_space_map.h"

@@ -1,5 +1,6 @@
-// Goal: a page message comes back as it was, and no other bytes count as one; a clamped map names no block behind the end.
-// Method: a golden file; every flipped bit and shorter length; map pages of each level at the edges of their reach.
+// Tests that a page message survives a round trip and that no modified message is accepted, using a golden file and
+// every bit flip and truncation. Also tests that a clamped free space map refers to no block past the end of the
+// relation, using map pages of each level at the edges of the ranges that they cover.
 
 #include "pg/page_message.h"
 
@@ -23,7 +24,7 @@ PageMessage sparse_message() {
   return message;
 }
 
-// HELIUM_WRITE_GOLDEN=DIR writes it.
+// Set HELIUM_WRITE_GOLDEN=DIR to regenerate the golden file.
 TEST(PageMessage, TheGoldenMessageIsWritten) {
   const EncodedPageMessage main = encode_page_message(sparse_message(), kPageKey);
   if (const char* folder = getenv("HELIUM_WRITE_GOLDEN")) std::ofstream(std::string(folder) + "/page_message_v1.bin") << as_text(main.view());

@@ -10,7 +10,7 @@ namespace {
 constexpr size_t kTupleXminAt = 0, kTupleXmaxAt = 4, kTupleCidAt = 8, kTupleCtidNumberAt = 16, kTupleInfomaskAt = 20;
 constexpr size_t kTupleHeaderBytes = 23;
 constexpr uint16_t kComboCid = 0x0020, kXmaxIsMulti = 0x1000, kSpeculativeToken = 0xFFFE;
-constexpr uint16_t kXminEnded = 0x0300, kXmaxEnded = 0x0C00;  // hints: committed, invalid
+constexpr uint16_t kXminEnded = 0x0300, kXmaxEnded = 0x0C00;  // The hint bits "committed" and "invalid".
 constexpr size_t kIndexFlagsAt = kBlockSize - 4, kCycleIdAt = kBlockSize - 2;
 constexpr uint16_t kSplitEnd = 0x0020, kEvacuating = 0x0001;
 
@@ -18,7 +18,8 @@ bool is_tuple(ByteView page, ItemId id) {
   return id.flags == ItemFlags::kNormal && id.length >= kTupleHeaderBytes && item_in_bounds(page, id);
 }
 
-// Outside of a build, pgvector 0.8 changes its pages by generic WAL alone: redo loses nothing.
+// Recognizes pgvector's index pages. Outside of an index build, pgvector 0.8 changes them only through generic WAL, so
+// redo loses nothing.
 bool is_of_pgvector(ByteView page) {
   constexpr uint16_t kIvfflatId = 0xFF84, kHnswId = 0xFF90;
   return page_special(page) == kBlockSize - 8 && (page_id(page) == kIvfflatId || page_id(page) == kHnswId);
@@ -56,7 +57,7 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
 }  // namespace
 
 std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t oldest_xid) {
-  if (page_was_never_logged(page)) return PageResidue();  // whoever has it, has it as an image
+  if (page_was_never_logged(page)) return PageResidue();  // Such a page is only ever stored as a full image.
   if (!page_header_valid(page)) return {};
   const auto flags = load<uint16_t>(page.data() + kIndexFlagsAt);
   switch (page_kind(page, blkno)) {

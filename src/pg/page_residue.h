@@ -1,11 +1,14 @@
-// A page's residue: what redo does not bring back, and running transactions still need.
+// A page's residue is the state that WAL redo does not restore but that running transactions still need:
 //
-//   heap    command id and combo bit of tuples that such a transaction has made, deleted or locked
-//   btree   VACUUM's cycle id, and the mark on the last page of a split
+//   heap    the command id and combo flag of tuples that a running transaction inserted, deleted or locked
+//   btree   VACUUM's cycle id, and the flag on the last page of a split
 //
-// Laid over what redo makes of the same page, it restores bytes that the page had and changes no others; so an extension's
-// page that is taken for one of these comes to no harm. Pages of one statement mostly have equal residues. It is never stored.
-// Pages are 8192 bytes of a main fork. Pure. Source: PostgreSQL 14 to 18 htup_details.h, nbtree.h, heap_mask(), btree_mask().
+// Applying a residue to the redo result for the same page restores bytes that the page had before and changes no
+// others. An extension's page that is mistaken for a heap or btree page is therefore not harmed. Pages written by one
+// statement usually have equal residues. A residue is never persisted.
+//
+// Pages have 8192 bytes and belong to a main fork. The functions are pure.
+// Source: PostgreSQL 14 to 18 htup_details.h, nbtree.h, heap_mask(), btree_mask().
 
 #pragma once
 
@@ -20,7 +23,7 @@ namespace helium::pg {
 
 struct PageResidue {
   struct Command {
-    uint16_t first = 0, last = 0;  // item numbers; UINT16_MAX: to the page's end
+    uint16_t first = 0, last = 0;  // A range of item numbers. UINT16_MAX means up to the page's last item.
     uint32_t cid = 0;
     bool is_combo = false;
     friend auto operator<=>(const Command&, const Command&) = default;
@@ -33,11 +36,12 @@ struct PageResidue {
   friend auto operator<=>(const PageResidue&, const PageResidue&) = default;
 };
 
-// No transaction before `oldest_xid` runs. Nothing: no residue makes up for this page (a speculative insertion or a BRIN's
-// evacuation is under way, or it is of an unknown kind).
+// Extracts the residue of a page. No transaction older than `oldest_xid` may be running. Returns nullopt if redo plus a
+// residue cannot restore this page, because a speculative insertion or a BRIN evacuation is in progress or the page is
+// of an unknown kind.
 std::optional<PageResidue> residue_of(ByteView page, uint32_t blkno, uint32_t oldest_xid);
 
-// A page that has a checksum gets a new one.
+// Applies `residue` to `page`. If the page has a checksum, it is recomputed.
 void lay_over(const PageResidue& residue, MutableByteView page, uint32_t blkno);
 
 }  // namespace helium::pg

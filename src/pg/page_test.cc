@@ -7,7 +7,7 @@ namespace {
 
 TEST(Page, HeaderFieldsLieWherePostgresqlHasThem) {
   Bytes page(kBlockSize);
-  page_init(page, 13);  // special space is aligned up to 16
+  page_init(page, 13);  // The special area is rounded up to 16 bytes.
   EXPECT_TRUE(page_header_valid(page));
   EXPECT_FALSE(page_is_new(page));
   EXPECT_EQ(page_lower(page), 24);
@@ -62,7 +62,7 @@ TEST(Page, HeadersThatLieAreNotValid) {
   EXPECT_TRUE(valid_with(kPdLowerAt, 28));
 }
 
-// Golden data: the first page of pg_class of a stock cluster with checksums.
+// The fixture is the first page of pg_class from a stock cluster with checksums.
 TEST(Page, ChecksumIsPostgresqls) {
   Bytes page = testing::read_fixture("pg15/checksummed_page.bin");
   ASSERT_EQ(page.size(), kBlockSize);

@@ -27,7 +27,7 @@ bool pglz_decompress(ByteView input, MutableByteView output) {
       }
       if (offset == 0 || offset > out) return false;
       length = std::min(length, output.size() - out);
-      // Byte by byte: the copy may read what it has just written.
+      // Copy byte by byte, because the source may overlap the destination.
       for (; length > 0; --length, ++out) output[out] = output[out - offset];
     }
   }

@@ -1,10 +1,12 @@
-// PostgreSQL's own compression ("pglz"), decompression only: full-page images with wal_compression = pglz, toasted
-// values.
+// Decompression of PostgreSQL's pglz format, which is used for TOAST values and for full-page images with
+// wal_compression = pglz.
 //
-// A control byte announces eight items, least significant bit first. Bit 0: one literal byte. Bit 1: a copy from the
-// output, two bytes LLLL = low nibble of the first (length - 3), offset = high nibble of the first << 8 | the second;
-// a length of 18 is followed by one byte that adds to it. Copies may overlap what they write.
-// Pure. Source: PostgreSQL 15 pg_lzcompress.c (format description there).
+// A control byte describes the next eight items, least significant bit first. A 0 bit means one literal byte. A 1 bit
+// means a copy from earlier output, encoded in two bytes. The low nibble of the first byte is length - 3. The offset is
+// the high nibble of the first byte << 8 | the second byte. If the length is 18, a third byte follows and is added to
+// it. A copy may overlap the bytes that it writes.
+//
+// The function is pure. Source: PostgreSQL 15 pg_lzcompress.c, which describes the format.
 
 #pragma once
 
@@ -12,7 +14,8 @@
 
 namespace helium::pg {
 
-// Fills `output` from untrusted `input`. False when the input is malformed or does not give exactly that many bytes.
+// Decompresses untrusted `input` into `output`. Returns false if the input is malformed or does not produce exactly
+// output.size() bytes.
 bool pglz_decompress(ByteView input, MutableByteView output);
 
 }  // namespace helium::pg

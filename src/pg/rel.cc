@@ -14,7 +14,7 @@ constexpr std::string_view kForkSuffixes[kForkCount] = {"", "_fsm", "_vm", "_ini
 constexpr const char* kSlruFolders[kSlruKindCount] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets",
                                                       "pg_commit_ts"};
 
-// Cuts off and returns what stands before the first slash; the whole text if there is none.
+// Removes and returns the part before the first slash, or the whole text if there is no slash.
 std::string_view take_part(std::string_view& path) {
   const size_t slash = path.find('/');
   const std::string_view part = path.substr(0, slash);
@@ -22,14 +22,14 @@ std::string_view take_part(std::string_view& path) {
   return part;
 }
 
-// "16384", "16384_vm", "16384.1", "16384_vm.1".
+// Parses names such as "16384", "16384_vm", "16384.1" and "16384_vm.1".
 std::optional<RelFile> parse_rel_file_name(std::string_view name, uint32_t spcnode, uint32_t dbnode) {
   RelFile file;
   file.rel.spcnode = spcnode;
   file.rel.dbnode = dbnode;
   if (const size_t dot = name.find('.'); dot != std::string_view::npos) {
     const auto segno = parse_decimal(name.substr(dot + 1));
-    if (!segno || *segno == 0) return std::nullopt;  // the first segment has no number
+    if (!segno || *segno == 0) return std::nullopt;  // The first segment has no suffix.
     file.segno = *segno;
     name = name.substr(0, dot);
   }
@@ -86,7 +86,8 @@ std::optional<SlruSegment> parse_slru_path(std::string_view path) {
     const std::string_view folder = kSlruFolders[kind];
     if (!path.starts_with(folder) || path.size() <= folder.size() || path[folder.size()] != '/') continue;
     const std::string_view name = path.substr(folder.size() + 1);
-    // "%04X", so four digits, more only when needed (members have up to 5); upper case.
+    // The format is "%04X", so there are four upper-case digits, and more only when needed (multixact members use up to
+    // 5).
     if (name.size() < 4 || name.size() > 6 || (name.size() > 4 && name[0] == '0')) return std::nullopt;
     if (name.find_first_not_of("0123456789ABCDEF") != std::string_view::npos) return std::nullopt;
     uint32_t segno = 0;

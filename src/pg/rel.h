@@ -1,5 +1,6 @@
-// Names of what PostgreSQL keeps in blocks: relation forks and SLRU segments.
-// Source: PostgreSQL 15 relfilenode.h, relpath.c, slru.c. Plain values.
+// Identifiers and paths of PostgreSQL's block-structured files, which are relation forks and SLRU segments. The types
+// are plain values.
+// Source: PostgreSQL 15 relfilenode.h, relpath.c, slru.c.
 
 #pragma once
 
@@ -15,10 +16,10 @@ enum class Fork : uint8_t { kMain = 0, kFsm = 1, kVm = 2, kInit = 3 };
 inline constexpr int kForkCount = 4;
 
 inline constexpr uint32_t kDefaultTablespace = 1663;
-inline constexpr uint32_t kGlobalTablespace = 1664;  // its database is 0
-inline constexpr uint32_t kFirstNormalObjectId = 16384;  // what is below was made by initdb (transam.h)
+inline constexpr uint32_t kGlobalTablespace = 1664;  // Relations in it have database 0.
+inline constexpr uint32_t kFirstNormalObjectId = 16384;  // Objects with lower OIDs were created by initdb (transam.h).
 
-// One fork of one relation.
+// Identifies one fork of one relation.
 struct RelTag {
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
@@ -26,15 +27,15 @@ struct RelTag {
   Fork forknum = Fork::kMain;
   friend auto operator<=>(const RelTag&, const RelTag&) = default;
 };
-std::string to_string(const RelTag& rel);  // "1663/5/16384", other forks "1663/5/16384_vm"
+std::string to_string(const RelTag& rel);  // "1663/5/16384" for the main fork, or "1663/5/16384_vm" and so on.
 inline std::string format_as(const RelTag& rel) { return to_string(rel); }
 
-// Numbers are stored in keys and travel in the page service protocol.
+// These numbers are stored in keys and sent in the page service protocol.
 enum class SlruKind : uint8_t { kClog = 0, kMultixactMembers = 1, kMultixactOffsets = 2, kCommitTs = 3 };
 inline constexpr int kSlruKindCount = 4;
 const char* slru_folder(SlruKind kind);  // "pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"
 
-// One segment of an SLRU: up to 32 pages.
+// Identifies one segment of an SLRU, which has up to 32 pages.
 struct SlruSegment {
   SlruKind kind = SlruKind::kClog;
   uint32_t segno = 0;
@@ -43,8 +44,9 @@ struct SlruSegment {
 std::string to_string(const SlruSegment& segment);  // "pg_xact/0000"
 inline std::string format_as(const SlruSegment& segment) { return to_string(segment); }
 
-// A file of a data directory that holds blocks, by its path relative to the directory:
-// "base/5/16384_vm.1" is fork VM, segment 1 of 1663/5/16384; "global/1262"; "pg_tblspc/16400/PG_15_…/5/16401".
+// Identifies one segment file of a relation fork. parse_rel_path() derives it from a path relative to the data
+// directory. For example, "base/5/16384_vm.1" is segment 1 of the VM fork of 1663/5/16384. The other path forms are
+// "global/1262" and "pg_tblspc/16400/PG_15_…/5/16401".
 struct RelFile {
   RelTag rel;
   uint32_t segno = 0;

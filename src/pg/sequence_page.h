@@ -1,6 +1,6 @@
-// Reads the only tuple of a sequence's page.
+// Reads the single tuple on a sequence's page.
 //
-// Pure, inline and without allocation, because the file layer uses it inside PostgreSQL. Threads: any.
+// The code is pure, thread safe, inline and does not allocate, because the file layer uses it inside PostgreSQL.
 // Source: PostgreSQL 14 to 18 sequence.h (FormData_pg_sequence_data), sequence.c (SEQ_MAGIC), htup_details.h.
 
 #pragma once
@@ -13,8 +13,8 @@ namespace helium::pg {
 
 // Offsets count bytes from the start of the page.
 struct SequenceTuple {
-  uint32_t offset = 0;  // of the tuple's header
-  uint32_t length = 0;  // including the header
+  uint32_t offset = 0;  // The offset of the tuple's header.
+  uint32_t length = 0;  // Includes the header.
   uint32_t last_value_offset = 0;
   uint32_t log_count_offset = 0;
   int64_t last_value = 0;
@@ -22,7 +22,7 @@ struct SequenceTuple {
   bool is_called = false;
 };
 
-// Returns nothing if the page is not a well-formed page of a sequence. The page may hold any bytes.
+// Returns nullopt if the page is not a well-formed sequence page. The page may hold any bytes.
 inline std::optional<SequenceTuple> find_sequence_tuple(ByteView page) {
   constexpr uint32_t kHeaderLengthAt = 22;  // HeapTupleHeaderData.t_hoff
   constexpr uint32_t kHeaderSizeMin = 23;

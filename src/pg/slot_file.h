@@ -1,17 +1,19 @@
-// pg_replslot/NAME/state: what a replication slot remembers. Only what Helium needs to know is read.
+// Reads pg_replslot/NAME/state, the persistent state of a replication slot. Only the fields that Helium needs are
+// decoded.
 //
 //   offset  size  field
 //        0     4  magic 0x1051CA1
-//        4     4  CRC-32C of all that follows
+//        4     4  CRC-32C of all following bytes
 //        8     4  version: 2 in 14 and 15, 3 in 16, 5 in 17 and 18
-//       12     4  length behind this field
+//       12     4  number of bytes after this field
 //       16    64  name, zero-terminated
-//       80     4  database, 0: a physical slot
+//       80     4  database, or 0 for a physical slot
 //       84     4  persistency: 0 persistent, 1 ephemeral, 2 temporary
 //       88     8  xmin, catalog_xmin
-//       96     8  restart_lsn: WAL from here on is needed; 0: none yet, or not any more
+//       96     8  restart_lsn: the slot needs WAL from here on; 0 if it needs none yet, or no longer
 //
-// Integers are little-endian. Pure. Errors: kCorrupt: not such a file; kTooNew: of a version that is not known.
+// Integers are little-endian. Decoding is pure. It returns kCorrupt for a malformed file and kTooNew for an unknown
+// version.
 // Source: PostgreSQL 14 to 18 slot.c (ReplicationSlotOnDisk), slot.h (ReplicationSlotPersistentData).
 
 #pragma once
@@ -27,7 +29,7 @@ namespace helium::pg {
 struct SlotFile {
   std::string name;
   uint32_t dbnode = 0;
-  bool persistent = false;  // others end with their session
+  bool persistent = false;  // Other slots are dropped when their session ends.
   Lsn restart_lsn;
 
   bool logical() const { return dbnode != 0; }

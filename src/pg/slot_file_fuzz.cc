@@ -1,5 +1,5 @@
-// Goal: no bytes make the reader of a slot's state read outside. Method: decode; the length and the checksum are also made
-// right.
+// Checks that no input makes the slot state decoder read out of bounds. The input is decoded as it is and again with a
+// corrected magic number, length and checksum.
 
 #include "base/crc32c.h"
 #include "pg/slot_file.h"

@@ -1,5 +1,5 @@
-// Goal: what PostgreSQL wrote of a slot is read as it meant it, and damage never. Method: files that stock servers of each
-// version wrote (tests/compat); every flipped bit, every shorter length.
+// Tests that slot files from stock servers of each version (in tests/compat) are decoded correctly, and that every bit
+// flip and truncation is rejected.
 
 #include "pg/slot_file.h"
 

@@ -1,5 +1,5 @@
-// Our WAL and control file against the real thing: a throw-away cluster of the installed PostgreSQL 15.
-// Skipped where that is not installed.
+// Tests Helium's WAL and control file code against a temporary cluster of the installed PostgreSQL 15. The tests are
+// skipped if that version is not installed.
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -63,7 +63,7 @@ class StockPostgres : public ::testing::Test {
     return output;
   }
   Output server_tool(const std::string& command) const { return run(fmt::format("{}{}/{}", as_user_, kBin, command)); }
-  // Without a pipe: the server would keep it open.
+  // Starts the server. This does not use run(), because the server would keep the pipe open.
   Output start() {
     Output output;
     output.status = std::system(fmt::format("{}{}/pg_ctl -D {} -l {}/log -w -t 20 start > /dev/null 2>&1", as_user_, kBin,
@@ -88,7 +88,7 @@ class StockPostgres : public ::testing::Test {
     const ByteView bytes = as_bytes(text.view());
     return {bytes.begin(), bytes.end()};
   }
-  // Over an existing file, or a new one with the owner of the data directory.
+  // Overwrites or creates a file, and gives it the same owner as the data directory.
   void write(const fs::path& path, ByteView bytes) const {
     std::ofstream(path, std::ios::binary) << as_text(bytes);
     struct stat owner;
@@ -103,7 +103,7 @@ class StockPostgres : public ::testing::Test {
     return std::move(*file);
   }
 
-  // All records from `start` to the end of WAL, by our decoder: "start length rmgr prev".
+  // Decodes all records from `start` to the end of the WAL with Helium's decoder, as lines of "start length rmgr prev".
   std::vector<std::string> our_records(Lsn start, Lsn* end = nullptr) const {
     std::vector<std::string> lines;
     WalStreamDecoder decoder(start);
@@ -122,7 +122,7 @@ class StockPostgres : public ::testing::Test {
     if (end != nullptr) *end = decoder.record_end_lsn();
     return lines;
   }
-  // The same by pg_waldump.
+  // Like our_records(), but uses pg_waldump.
   std::vector<std::string> pg_waldump_records(Lsn start) const {
     std::vector<std::string> lines;
     std::istringstream dump(run(fmt::format("{}/pg_waldump -p {}/pg_wal -s {}", kBin, data().string(), to_string(start))).text);
@@ -140,7 +140,7 @@ class StockPostgres : public ::testing::Test {
     return lines;
   }
 
-  // Makes the stopped cluster start from a checkpoint at x that never happened.
+  // Makes the stopped cluster start from a synthetic checkpoint at x.
   void plant_checkpoint(Lsn x, Lsn prev_record_start) {
     ControlFile file = control();
     const auto built = build_shutdown_checkpoint(x, prev_record_start, file.checkpoint(), file.system_identifier(), 15);
@@ -160,8 +160,8 @@ class StockPostgres : public ::testing::Test {
   bool running_ = false;
 };
 
-// Goal: every record that a server writes is seen as PostgreSQL itself sees it.
-// Method: a load that touches all built-in index types, prepared transactions, switches and all image compressions.
+// Helium must decode every record that a server writes exactly as PostgreSQL does. The workload covers all built-in
+// index types, a long logical message, a segment switch and all full-page image compression methods.
 TEST_F(StockPostgres, WeReadItsWalAsPgWaldumpDoes) {
   const Output started = start();
   ASSERT_EQ(started.status, 0) << started.text;
@@ -187,11 +187,12 @@ TEST_F(StockPostgres, WeReadItsWalAsPgWaldumpDoes) {
   for (size_t i = 0; i < ours.size(); ++i) ASSERT_EQ(ours[i], theirs[i]) << "record " << i;
 }
 
-// Goal: a server starts from our checkpoint wherever X lies, and its WAL chains on from it.
+// A server must start from a synthetic checkpoint at any position X, and its WAL must link back to that checkpoint.
 TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtAwkwardPlaces) {
   constexpr uint64_t kPage = kWalPageSize, kSegment = kWalSegmentSize;
-  // Distance of x from a segment's start: a page's start, 8 bytes before a page's end, the record header torn, its data
-  // torn, a segment's start, and over a segment's end.
+  // Offsets of x from the start of a segment. The cases are the start of a page, 8 bytes before the end of a page, a
+  // record header that spans two pages, record data that spans two pages, the start of a segment, and a record that
+  // spans two segments.
   const uint64_t places[] = {5 * kPage, 9 * kPage - 8, 11 * kPage - 16, 13 * kPage - 56, kSegment, 2 * kSegment - 16};
   int round = 0;
   for (const uint64_t place : places) {

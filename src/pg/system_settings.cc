@@ -6,7 +6,7 @@
 namespace helium::pg {
 namespace {
 
-// Not <cctype>: the locale inside PostgreSQL is the user's.
+// These do not use <cctype>, because inside PostgreSQL the locale is chosen by the user.
 constexpr bool is_blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
 constexpr char lower_ascii(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; }
 
@@ -22,7 +22,7 @@ std::string_view trim_text(std::string_view text) {
   return text;
 }
 
-// PostgreSQL's spelling of booleans: on, off, true, false, yes, no, 1, 0 and unique prefixes.
+// Parses a boolean as PostgreSQL does. It accepts on, off, true, false, yes, no, 1, 0 and their unique prefixes.
 std::optional<bool> boolean_of(std::string_view value) {
   const std::string v = lower_text(trim_text(value));
   if (v.empty()) return {};
@@ -33,11 +33,11 @@ std::optional<bool> boolean_of(std::string_view value) {
 }
 
 enum class GuardRule : uint8_t {
-  kManaged,   // never the user's
-  kMustBeOn,  // boolean
+  kManaged,   // The user must not set it at all.
+  kMustBeOn,  // The value must be a true boolean.
   kMustBeOff,
-  kMustEqual,  // `wanted`
-  kMustNotBe,  // `wanted`
+  kMustEqual,  // The value must equal `wanted`.
+  kMustNotBe,  // The value must differ from `wanted`.
 };
 
 struct Guard {
@@ -109,7 +109,8 @@ std::string check_guard(const Guard& guard, std::string_view value) {
   return "";
 }
 
-// The rest of a line behind the name: = value, or value; quoted or bare; a comment may follow.
+// Parses the part of a line after the name. It consists of an optional "=", a quoted or bare value, and an optional
+// comment.
 std::optional<std::string> value_of(std::string_view rest) {
   rest = trim_text(rest);
   if (!rest.empty() && rest.front() == '=') rest = trim_text(rest.substr(1));

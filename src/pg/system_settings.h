@@ -1,9 +1,11 @@
-// System settings: what ALTER SYSTEM writes into postgresql.auto.conf, and which settings belong to Helium.
+// Parses postgresql.auto.conf, which ALTER SYSTEM writes, and defines which settings are reserved for Helium.
 //
-// An endpoint keeps its postgresql.auto.conf from life to life: the preload library brings it into safety when ALTER SYSTEM
-// syncs it, and refuses what a compute could not start with; the agent reads it at each start.
+// An endpoint keeps its postgresql.auto.conf across restarts. When ALTER SYSTEM syncs the file, the preload library
+// saves a durable copy, and rejects settings that would prevent a compute from starting. The agent reads the file at
+// each start.
 //
-// Pure, without exceptions: the preload library uses it inside PostgreSQL. Threads: any.
+// The functions are pure and thread safe, and they throw no exceptions, because the preload library uses them inside
+// PostgreSQL.
 // Source: PostgreSQL 14 to 18 guc.c (AlterSystemSetConfigFile, write_auto_conf_file), guc-file.l (the file's grammar).
 
 #pragma once
@@ -16,9 +18,10 @@ namespace helium::pg {
 
 inline constexpr std::string_view kSystemSettingsFile = "postgresql.auto.conf";
 
-// Why the endpoint must not have this setting, in one line that says what to do; empty: it may. Names in any case.
+// Returns an empty string if an endpoint may use this setting. Otherwise returns one line that explains why not and
+// what to do. `name` is case-insensitive.
 std::string refuse_setting(std::string_view name, std::string_view value);
-// The same, for ALTER SYSTEM: it also leaves alone what is given at 'endpoint create' only.
+// Like refuse_setting(), but for ALTER SYSTEM. It also rejects settings that can only be given to 'endpoint create'.
 std::string refuse_system_setting(std::string_view name, std::string_view value);
 
 struct SystemSetting {
@@ -26,10 +29,11 @@ struct SystemSetting {
   std::string value;
   friend bool operator==(const SystemSetting&, const SystemSetting&) = default;
 };
-// The file's settings in its order. A line that is not a setting goes into `unread`, if that is wanted.
+// Returns the file's settings in file order. If `unread` is not null, it receives the lines that could not be parsed as
+// settings.
 std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unread = nullptr);
 
-// 'value' as a quoted string of postgresql.conf.
+// Returns `value` as a single-quoted string for postgresql.conf.
 std::string quote_setting(std::string_view value);
 
 }  // namespace helium::pg

@@ -1,5 +1,5 @@
-// Goal: postgresql.auto.conf is read as PostgreSQL reads it, and what belongs to Helium is refused there.
-// Method: files in PostgreSQL's own form and by hand.
+// Tests that postgresql.auto.conf is parsed as PostgreSQL parses it, for both generated and hand-written files, and
+// that settings reserved for Helium are rejected.
 
 #include "pg/system_settings.h"
 

@@ -1,4 +1,5 @@
-// What several tests of this folder share: a stream of records made by our own builder, and fixtures of stock WAL.
+// Helpers shared by the tests in this directory. They generate record streams with Helium's WAL builder and load
+// fixtures of stock WAL.
 
 #pragma once
 
@@ -20,7 +21,7 @@ namespace helium::pg::testing {
 
 inline constexpr uint64_t kSystemId = 7215389054271293749;
 
-// tests/compat/NAME; fails the test when it is missing.
+// Returns the content of tests/compat/NAME. Fails the test if the file is missing.
 inline Bytes read_fixture(const std::string& name) {
   std::ifstream file(source_path("tests/compat/" + name), std::ios::binary);
   EXPECT_TRUE(file) << "missing tests/compat/" << name;
@@ -35,7 +36,7 @@ struct WrittenRecord {
   Bytes bytes;
 };
 
-// Appends records as PostgreSQL lays them out, and remembers what a reader must find.
+// Appends records in PostgreSQL's layout, and keeps the list of records that a reader is expected to find.
 class StreamWriter {
  public:
   explicit StreamWriter(Lsn start, int pg_version = 15) : start_(start), end_(start), pg_version_(pg_version) {}
@@ -52,7 +53,7 @@ class StreamWriter {
     records_.push_back({record_start, end_, record});
     prev_ = record_start;
   }
-  // A switch: its record, then zeros up to the next segment.
+  // Appends an XLOG_SWITCH record, followed by zeros up to the next segment.
   void append_switch() {
     append(0, static_cast<uint8_t>(Rmgr::kXlog), 0x40);
     if (wal_segment_offset(end_) == 0) return;
@@ -60,7 +61,8 @@ class StreamWriter {
     wal_.resize(next - start_);
     end_ = records_.back().end = next;
   }
-  // The beginning of a record whose rest is lost; then a page that says so.
+  // Appends the beginning of a record whose remainder is lost, followed by a page with
+  // XLP_FIRST_IS_OVERWRITE_CONTRECORD set.
   void append_torn(size_t main_data_size) {
     const Bytes record = build_record(static_cast<uint8_t>(Rmgr::kLogicalMsg), 0, 700, prev_, Bytes(main_data_size));
     Lsn torn_end;
@@ -90,7 +92,8 @@ class StreamWriter {
   std::mt19937 random_{42};
 };
 
-// All records that the decoder gives for these bytes, fed in pieces of at most `piece` bytes; `ended` becomes its error.
+// Feeds `wal` to the decoder in pieces of at most `piece` bytes and returns all decoded records. If the decoder fails,
+// its error is stored in `ended`.
 inline std::vector<WrittenRecord> decode_all(WalStreamDecoder& decoder, ByteView wal, size_t piece,
                                              std::optional<Error>* ended = nullptr) {
   std::vector<WrittenRecord> found;

@@ -1,5 +1,7 @@
-// pg_control's unloggedLSN: the counter that pages of unlogged GiST indexes take their LSNs from. WAL does not have it, so it
-// goes with those pages. Pure; in control_file.cc. Source: PostgreSQL 14 to 18 xlog.c (GetFakeLSNForUnloggedRel).
+// Access to unloggedLSN in pg_control, the counter from which the pages of unlogged GiST indexes take their LSNs. The
+// counter is not in the WAL, so it must be saved together with those pages. The functions are pure and are implemented
+// in control_file.cc.
+// Source: PostgreSQL 14 to 18 xlog.c (GetFakeLSNForUnloggedRel).
 
 #pragma once
 

@@ -10,7 +10,7 @@
 namespace helium::pg {
 namespace {
 
-constexpr uint32_t kPgTimeline = 1;  // Helium's computes never promote: PostgreSQL's own timeline stays 1
+constexpr uint32_t kPgTimeline = 1;  // Computes are never promoted, so PostgreSQL's timeline id stays 1.
 constexpr uint8_t kCheckpointShutdown = 0x00;
 constexpr uint8_t kBuiltDataLong = 254;   // XLR_BLOCK_ID_DATA_LONG
 constexpr uint8_t kBuiltDataShort = 255;  // XLR_BLOCK_ID_DATA_SHORT
@@ -57,13 +57,13 @@ Bytes encode_wal_page_header(const WalPageHeader& header) {
 namespace {
 
 void begin_record(ByteWriter& out, uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev) {
-  out.u32(0);  // xl_tot_len, below
+  out.u32(0);  // xl_tot_len, set by finish_record()
   out.u32(xid);
   out.lsn(prev);
   out.u8(info);
   out.u8(rmgr);
   out.u16(0);
-  out.u32(0);  // xl_crc, below
+  out.u32(0);  // xl_crc, set by finish_record()
 }
 
 void write_main_head(ByteWriter& out, size_t size) {
@@ -78,7 +78,7 @@ void write_main_head(ByteWriter& out, size_t size) {
 
 Bytes finish_record(ByteWriter& out) {
   out.patch_u32(0, static_cast<uint32_t>(out.size()));
-  // The checksum covers what follows the header, then the header up to the checksum itself.
+  // The checksum covers everything after the header, and then the header up to the checksum field.
   constexpr size_t kCrcAt = kWalRecordHeader - sizeof(uint32_t);
   const ByteView record = out.view();
   out.patch_u32(kCrcAt, Crc32c().add(record.subspan(kWalRecordHeader)).add(record.first(kCrcAt)).value());
@@ -107,7 +107,7 @@ Bytes build_sequence_record(const RelTag& sequence, ByteView tuple, Lsn prev) {
   begin_record(out, static_cast<uint8_t>(Rmgr::kSeq), 0, 0, prev);
   out.u8(0);  // block reference 0
   out.u8(kWillInit);
-  out.u16(0);  // no data of its own
+  out.u16(0);  // no block data
   locator(out);
   out.u32(0);  // block 0
   write_main_head(out, kLocatorSize + tuple.size());
@@ -140,10 +140,10 @@ SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Chec
                                               uint64_t system_identifier, int pg_version) {
   SyntheticCheckpoint result;
   result.record_start = wal_record_start_after(x);
-  checkpoint.redo = result.record_start;  // of a shutdown checkpoint: nothing to replay
+  checkpoint.redo = result.record_start;  // A shutdown checkpoint leaves nothing to replay.
   checkpoint.this_tli = kPgTimeline;
   checkpoint.prev_tli = kPgTimeline;
-  checkpoint.oldest_active_xid = 0;  // only online checkpoints carry one
+  checkpoint.oldest_active_xid = 0;  // Only online checkpoints set this.
   result.checkpoint = checkpoint;
   const Bytes record = build_record(static_cast<uint8_t>(Rmgr::kXlog), kCheckpointShutdown, 0, prev_record_start,
                                     encode_checkpoint(checkpoint, pg_version));
@@ -154,12 +154,13 @@ SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Chec
 std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_identifier, int pg_version) {
   std::vector<WalPiece> pieces;
   const Lsn segment_start = wal_segment_start(wal_segment_number(x));
-  // Readers that start at x's page skip to x, as if a record from an earlier page ended there.
+  // A reader that starts at x's page will skip to x, as if a record from an earlier page ended there.
   const Lsn page_start(x.bytes() - wal_page_offset(x));
   if (segment_start != page_start) {
     pieces.push_back({segment_start, encode_wal_page_header({segment_start, system_identifier, 0, pg_version})});
   }
-  // At a segment's start `wal` brings the header itself; without any, a reader still wants to know whose segment it is.
+  // If x is the start of a page, `wal` contains the page header. If `wal` is empty and x is the start of a segment, the
+  // header is written anyway, so that readers can identify the segment.
   if (page_start != x || (page_start == segment_start && wal.empty())) {
     const uint32_t header_size = wal_page_header_size(page_start);
     const uint32_t in_page = wal_page_offset(x);
@@ -167,7 +168,7 @@ std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_i
     const uint32_t remaining = in_page == 0 ? 0 : in_page - header_size;
     pieces.push_back({page_start, encode_wal_page_header({page_start, system_identifier, remaining, pg_version})});
   }
-  // `wal`, cut where segments meet.
+  // Split `wal` at segment boundaries.
   for (Lsn at = x; !wal.empty();) {
     const size_t part = std::min<size_t>(kWalSegmentSize - wal_segment_offset(at), wal.size());
     pieces.push_back({at, Bytes(wal.begin(), wal.begin() + static_cast<ptrdiff_t>(part))});

@@ -28,7 +28,7 @@ Checkpoint some_checkpoint() {
   return checkpoint;
 }
 
-// Decodes the checkpoint at x and compares it with what was asked for; the WAL must end where it says.
+// Builds and decodes a checkpoint at x, and checks its content and its end position.
 void expect_checkpoint_decodes(Lsn x, Lsn prev, int pg_version) {
   SCOPED_TRACE(::testing::Message() << "x " << to_string(x) << ", version " << pg_version);
   const auto built = build_shutdown_checkpoint(x, prev, some_checkpoint(), kSystemId, pg_version);
@@ -53,8 +53,8 @@ void expect_checkpoint_decodes(Lsn x, Lsn prev, int pg_version) {
   ASSERT_EQ(*decoded, expected);
 }
 
-// Rule: the synthetic checkpoint crosses a page at 1.4 % of all offsets. Method: every aligned offset in a page, in the
-// middle of a segment, in its first page and in its last, and the segment's start.
+// The synthetic checkpoint crosses a page boundary at 1.4% of all offsets. This test tries every aligned offset in the
+// first, a middle and the last page of a segment, including the start of the segment.
 TEST(WalBuild, TheSyntheticCheckpointDecodesAtEveryOffset) {
   const Lsn segment = wal_segment_start(7);
   const Lsn pages[] = {segment, segment + 100 * kWalPageSize, segment + (kWalSegmentSize - kWalPageSize)};
@@ -72,7 +72,7 @@ TEST(WalBuild, TheSyntheticCheckpointDecodesAtEveryOffset) {
   for (const int pg_version : {14, 16, 17, 18}) expect_checkpoint_decodes(segment + 8000, segment + 7000, pg_version);
 }
 
-// Goal: a server that starts in a sparse segment finds the record, and so does one that only knows the page.
+// A reader of a sparse segment must find the record at x, both when it starts at x and when it starts at x's page.
 TEST(WalBuild, SparseSegmentsLeadAReaderToX) {
   const Lsn segment = wal_segment_start(3);
   for (const Lsn x : {segment, segment + 40, segment + 200, segment + kWalPageSize, segment + (5 * kWalPageSize + 24),

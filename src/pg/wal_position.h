@@ -1,8 +1,10 @@
-// Names of one WAL position. Where a record ends at a page's end, the next one begins behind the next page's header;
-// PostgreSQL gives the place between them as the one (pg_current_wal_flush_lsn(), a record's end) or as the other
-// (pg_current_wal_insert_lsn(): …018, or …028 where a segment begins, as after each pg_switch_wal()).
-// Here positions between records are records' ends. Source: PostgreSQL 15 xlog.c, XLogBytePosToRecPtr and
-// XLogBytePosToEndRecPtr. Pure.
+// Converts between the two LSNs that can denote the same WAL position. If a record ends exactly at the end of a page,
+// the next record begins after the next page's header. PostgreSQL reports this position either as the end of the first
+// record (pg_current_wal_flush_lsn()) or as the start of the second (pg_current_wal_insert_lsn()). The second form ends
+// in 018, or in 028 at the start of a segment, for example after pg_switch_wal().
+//
+// Helium always represents a position between records as a record end. The functions are pure.
+// Source: PostgreSQL 15 xlog.c, XLogBytePosToRecPtr and XLogBytePosToEndRecPtr.
 
 #pragma once
 
@@ -10,13 +12,14 @@
 
 namespace helium::pg {
 
-// The end of the record before, if `lsn` is where the first record of a page may begin; else `lsn`. No record ends there
-// itself: the part of a record on a page is never empty.
+// If `lsn` is directly after a page header, returns the start of that page, which is the end of the previous record.
+// Otherwise returns `lsn`. This is unambiguous, because a record that continues on a page has at least one byte there
+// and cannot end directly after the header.
 constexpr Lsn as_record_end(Lsn lsn) {
   return wal_page_offset(lsn) == wal_page_header_size(lsn) ? Lsn(lsn.bytes() - wal_page_header_size(lsn)) : lsn;
 }
 
-// Where a record of `total_len` bytes that starts at `record_start` ends (aligned), page headers counted in.
+// Returns the aligned end of a record of `total_len` bytes that starts at `record_start`, accounting for page headers.
 constexpr Lsn record_end_of(Lsn record_start, uint32_t total_len) {
   Lsn at = record_start;
   uint64_t left = total_len;

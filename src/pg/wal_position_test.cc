@@ -1,5 +1,5 @@
-// Goal: the two names of the place between two records at a page's end are one position.
-// Method: each side of page and segment starts.
+// Tests that the two LSNs for a position at a page boundary are treated as the same position, using LSNs on both sides
+// of page and segment starts.
 
 #include "pg/wal_position.h"
 

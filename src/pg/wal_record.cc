@@ -13,7 +13,7 @@
 namespace helium::pg {
 namespace {
 
-// Block ids above the real ones name other parts of the record.
+// Ids above kBlockIdMax identify the other parts of a record.
 constexpr uint8_t kBlockIdMax = 32;
 constexpr uint8_t kIdToplevelXid = 252;
 constexpr uint8_t kIdOrigin = 253;
@@ -32,7 +32,7 @@ constexpr uint8_t kImageHasHole = 0x01;
   return fail(ErrorCode::kCorrupt, "WAL record: " + std::move(text));
 }
 
-// bimg_info: bits 1 and 2 changed their meaning in 15, which added lz4 and zstd.
+// Decodes bimg_info. Bits 1 and 2 changed their meaning in version 15, which added lz4 and zstd.
 Status decode_image_info(uint8_t info, int pg_version, BlockImage& image) {
   if (pg_version <= 14) {
     if ((info & ~0x07) != 0) return malformed(fmt::format("image flags {:#x} are unknown", info));
@@ -51,7 +51,7 @@ Status decode_image_info(uint8_t info, int pg_version, BlockImage& image) {
   return {};
 }
 
-// An image's header; its bytes come later. `length` becomes their number.
+// Decodes an image's header and stores the image's size in `length`. The image bytes come later in the record.
 Status decode_image_header(ByteReader& reader, int pg_version, BlockImage& image, uint16_t& length) {
   length = reader.u16();
   image.hole_offset = reader.u16();
@@ -127,7 +127,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   return record;
 }
 
-// Flattened: behind so many checks g++ takes the fields for rarely read, and calls a function for each.
+// The function is flattened because g++ otherwise considers the code after this many checks to be cold, and does not
+// inline the field reads.
 [[gnu::flatten]] Status decode_record(ByteView bytes, int pg_version, DecodedRecord& record) {
   if (pg_version < 14 || pg_version > 18) {
     return fail(ErrorCode::kInvalid, fmt::format("decode WAL record: PostgreSQL {} is not supported", pg_version));
@@ -141,20 +142,20 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
   record.prev_lsn = reader.lsn();
   record.info = reader.u8();
   record.rmgr = reader.u8();
-  reader.raw(2 + sizeof(uint32_t));  // padding; the CRC is the stream decoder's business
+  reader.raw(2 + sizeof(uint32_t));  // Skip the padding and the CRC, which the stream decoder checks.
   if (reader.failed() || total_len != bytes.size()) {
     return malformed(fmt::format("length {} in {} bytes", total_len, bytes.size()));
   }
 
-  std::array<PendingBlock, kBlockIdMax + 1> pending;  // by position in record.blocks; cleared as they come
+  std::array<PendingBlock, kBlockIdMax + 1> pending;  // Indexed like record.blocks, and initialized on use.
   uint32_t main_length = 0;
-  uint64_t promised = 0;  // bytes that the headers so far say will follow all headers
+  uint64_t promised = 0;  // The total payload size that the headers so far have declared.
   while (reader.remaining() > promised) {
     const uint8_t id = reader.u8();
     if (id == kIdDataShort || id == kIdDataLong) {
       main_length = id == kIdDataShort ? reader.u8() : reader.u32();
       promised += main_length;
-      break;  // by convention the last header
+      break;  // By convention this is the last header.
     }
     if (id == kIdOrigin) {
       record.origin_id = reader.u16();
@@ -185,20 +186,21 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
 }
 
 void guess_blocks(ByteView wal, Lsn at, size_t records, const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
-  constexpr size_t kBlockHeaderSize = 20;  // without an image: id, flags, length, relation, block
+  constexpr size_t kBlockHeaderSize = 20;  // The size without an image: id, flags, length, relation and block number.
   for (Lsn end = at; records > 0; --records) {
     const Lsn start = wal_record_start_after(end);
     const uint64_t offset = start - at;
     if (offset + kWalRecordHeader + kBlockHeaderSize > wal.size()) return;
     const std::byte* block = &wal[offset + kWalRecordHeader];
-    // Each record says where the next is, so the processor cannot run ahead by itself.
+    // Each record's position depends on the previous record's length, so the CPU cannot prefetch on its own.
     for (const size_t ahead : {1024, 1088}) __builtin_prefetch(&wal[std::min(offset + ahead, wal.size() - 1)]);
     if (load<uint8_t>(block) <= kBlockIdMax && (load<uint8_t>(block + 1) & kHasImage) == 0) {
       const RelTag rel{load<uint32_t>(block + 4), load<uint32_t>(block + 8), load<uint32_t>(block + 12), Fork::kMain};
       visit(rel, load<uint32_t>(block + 16));
     }
     const auto length = load<uint32_t>(&wal[offset]);
-    if (length < kWalRecordHeader || length > kWalPageSize / 2) return;  // a long one has time enough
+    // A long record leaves enough time without prefetching.
+    if (length < kWalRecordHeader || length > kWalPageSize / 2) return;
     end = record_end_of(start, length);
   }
 }
@@ -228,7 +230,7 @@ Status restore_image(const BlockImage& image, MutableByteView page) {
   if (content.size() != content_length) {
     return malformed(fmt::format("image has {} bytes in place of {}", content.size(), content_length));
   }
-  // Not ranges::copy, which libstdc++ 12 does byte by byte.
+  // This avoids ranges::copy, which libstdc++ 12 implements byte by byte.
   const auto cut = content.begin() + static_cast<ptrdiff_t>(std::min<size_t>(image.hole_offset, content_length));
   const auto hole = std::copy(content.begin(), cut, page.begin());
   std::copy(cut, content.end(), std::fill_n(hole, image.hole_length, std::byte{0}));

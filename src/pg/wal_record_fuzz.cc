@@ -1,4 +1,5 @@
-// Any bytes as a record of any version: decoding stays within them, so do its views, and images restore or are refused.
+// Decodes arbitrary bytes as a record of any version. The decoder and the views that it returns must stay within the
+// input, and every image must be either restored or rejected.
 
 #include "base/check.h"
 #include "pg/wal_record.h"
@@ -20,7 +21,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Bytes record;
   for (const uint8_t b : std::span(data, size).subspan(1)) record.push_back(static_cast<std::byte>(b));
   guess_blocks(record, Lsn(kWalPageSize - 8 * data[0]), 64, [](const RelTag&, uint32_t) {});
-  store(record.data(), static_cast<uint32_t>(record.size()));  // or nothing would get past the first check
+  store(record.data(), static_cast<uint32_t>(record.size()));  // Otherwise no input would pass the length check.
 
   const auto decoded = decode_record(record, pg_version);
   if (!decoded) return 0;

@@ -10,7 +10,7 @@ namespace helium::pg {
 namespace {
 
 struct Name {
-  uint8_t op;  // xl_info & 0xF0, or & 0x70 where 0x80 is a flag
+  uint8_t op;  // xl_info & 0xF0, or xl_info & 0x70 if 0x80 is a flag.
   const char* text;
 };
 
@@ -65,8 +65,8 @@ constexpr Name kLogicalMsgOps[] = {{0x00, "MESSAGE"}};
 struct Manager {
   const char* name;
   std::span<const Name> ops;
-  uint8_t flag;         // a bit of info's upper half that says more about the same operation
-  const char* flagged;  // what it adds to the name; nullptr: nothing
+  uint8_t flag;         // A bit in the upper half of xl_info that is a flag and not part of the operation code.
+  const char* flagged;  // The suffix that the flag adds to the name, or nullptr for none.
 };
 
 constexpr Manager kManagers[] = {
@@ -89,7 +89,7 @@ const char* find(std::span<const Name> names, uint8_t op) {
   return nullptr;
 }
 
-// What this version calls it, where that differs from the table.
+// Returns the operation names in which this version differs from kManagers.
 std::span<const Name> special_ops(uint8_t rmgr, int pg_version) {
   if (rmgr == static_cast<uint8_t>(Rmgr::kXlog) && pg_version >= 17) return kXlogOps17;
   if (rmgr == static_cast<uint8_t>(Rmgr::kDbase) && pg_version <= 14) return kDbaseOps14;

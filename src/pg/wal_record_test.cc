@@ -16,7 +16,7 @@ namespace {
 
 using testing::read_fixture;
 
-// One record with everything in it, put together by hand: the layout of wal_record.h's source.
+// Builds a record with arbitrary parts by hand, following the layout in PostgreSQL's xlogrecord.h.
 struct HandMade {
   ByteWriter headers;
   ByteWriter payload;
@@ -71,7 +71,7 @@ TEST(WalRecord, TakesApartBlocksDataOriginAndToplevelXid) {
   HandMade made;
   const RelTag rel{1663, 5, 16384, Fork::kMain};
   made.block(0, 0x20 | 0x40, "new tuple", rel, 7);
-  made.block(2, 0x80 | 0x02, "", std::nullopt, 0);  // same relation, VM fork, no data; id 1 is missing
+  made.block(2, 0x80 | 0x02, "", std::nullopt, 0);  // Same relation, VM fork, no data. Id 1 is skipped.
   made.headers.u8(253);
   made.headers.u16(4);
   made.headers.u8(252);
@@ -147,7 +147,8 @@ TEST(WalRecord, EveryTruncationIsRefused) {
     if (size < kWalRecordHeader) continue;
     Bytes shortened(bytes.begin(), bytes.begin() + static_cast<ptrdiff_t>(size));
     store(shortened.data(), static_cast<uint32_t>(size));
-    // With a length that agrees, a beginning may look whole (the CRC is there for that), but never longer than it is.
+    // With a matching length field, a prefix can pass as a complete record, which only the CRC would catch. Its parts
+    // must still never exceed its size.
     const auto record = decode_record(shortened, 15);
     if (!record) continue;
     size_t parts = kWalRecordHeader + record->main_data.size();
@@ -217,7 +218,7 @@ TEST(WalRecord, ImageFlagsMeanOtherThingsIn14) {
   made.headers.u16(0);
   made.headers.u16(100);
   made.headers.u16(24);
-  made.headers.u8(0x07);  // 14: hole, compressed, apply. 15: hole, apply, pglz.
+  made.headers.u8(0x07);  // In 14 this means hole, compressed and apply. In 15 it means hole, apply and pglz.
   made.headers.u16(300);
   for (const uint32_t field : {1663, 5, 16384, 1}) made.headers.u32(field);
   made.payload.zeros(100);
@@ -250,7 +251,7 @@ TEST(WalRecord, ImagesAreRestoredFromEveryCompression) {
     const auto status = restore_image(image, restored);
     ASSERT_TRUE(status) << status.error().message;
     EXPECT_EQ(restored, page);
-    // Damage of the length is noticed, never read over.
+    // A wrong length must be detected, without reading out of bounds.
     BlockImage shorter = image;
     shorter.bytes = image.bytes.first(image.bytes.size() - 1);
     EXPECT_FALSE(restore_image(shorter, restored));
@@ -287,7 +288,7 @@ TEST(Pglz, LiteralsCopiesAndOverlappingCopies) {
   // Four literals.
   EXPECT_TRUE(pglz_decompress(bytes_of({0x00, 'a', 'b', 'c', 'd'}), out));
   EXPECT_EQ(as_text(out), "abcd");
-  // "ab", then 6 bytes from 2 back: the copy reads what it writes.
+  // "ab", then a copy of 6 bytes at offset 2, which overlaps its own output.
   out.resize(8);
   EXPECT_TRUE(pglz_decompress(bytes_of({0x04, 'a', 'b', 0x03, 0x02}), out));
   EXPECT_EQ(as_text(out), "abababab");
@@ -295,7 +296,7 @@ TEST(Pglz, LiteralsCopiesAndOverlappingCopies) {
   out.resize(29);
   EXPECT_TRUE(pglz_decompress(bytes_of({0x02, 'z', 0x0F, 0x01, 10}), out));
   EXPECT_EQ(as_text(out), std::string(29, 'z'));
-  // The last copy may promise more than is wanted.
+  // The last copy may be longer than the remaining output.
   out.resize(4);
   EXPECT_TRUE(pglz_decompress(bytes_of({0x02, 'z', 0x0F, 0x01, 10}), out));
 }
@@ -311,7 +312,7 @@ TEST(Pglz, MalformedInputIsRefused) {
   EXPECT_FALSE(pglz_decompress(bytes_of({0x02, 'a', 0x0F, 0x01}), out)) << "extended length is missing";
 }
 
-// Our decoders' view of a fixture, in the form of make_pg_fixtures.py. Restores every image on the way.
+// Decodes a fixture and describes each record in the format of make_pg_fixtures.py. Also restores every image.
 std::vector<std::string> describe_fixture(int pg_version) {
   const Bytes wal = read_fixture(fmt::format("pg{}/wal.bin", pg_version));
   std::vector<std::string> lines;
@@ -344,7 +345,7 @@ std::vector<std::string> describe_fixture(int pg_version) {
   }
 }
 
-// Golden data: WAL of stock PostgreSQL 15, taken apart by its own pg_waldump.
+// The golden data is WAL from stock PostgreSQL 15 and the output of its pg_waldump.
 TEST(WalRecord, ReadsStockWalAsPgWaldumpDoes) {
   const std::string text(as_text(read_fixture("pg15/wal.txt")));
   std::istringstream expected(text);

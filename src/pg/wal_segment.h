@@ -1,7 +1,9 @@
-// A WAL segment file seen from its start: which version, cluster and position it is, and where its first record begins.
+// Reads the beginning of a WAL segment file to find its version, cluster and position, and the start of its first
+// record.
 //
-// Most segments begin in the middle of a record whose start lies in an earlier one. Pure; bytes are untrusted.
-// Specification: docs/formats/wal_segment.md. Source: PostgreSQL 15 xlog_internal.h, xlogreader.c XLogFindNextRecord.
+// Most segments begin in the middle of a record that started in an earlier segment. The functions are pure and treat
+// their input as untrusted. docs/formats/wal_segment.md has the specification.
+// Source: PostgreSQL 15 xlog_internal.h, xlogreader.c XLogFindNextRecord.
 
 #pragma once
 
@@ -18,11 +20,13 @@ struct WalSegmentInfo {
   Lsn start_lsn;
 };
 
-// From the first 40 bytes. Errors: kTruncated, kCorrupt (no WAL segment, or one of another segment size).
+// Parses the first 40 bytes of a segment. Returns kTruncated if there are fewer, and kCorrupt if they are not a segment
+// header or the segment size is unsupported.
 Result<WalSegmentInfo> read_segment_info(ByteView segment);
 
-// The start of the first record that begins in these bytes, which start at `start` (a page's start): skips the rest of
-// a record that began before. Errors: kTruncated when no record begins in them, kCorrupt for a bad page header.
+// Returns the start of the first record that begins in `wal`, skipping the remainder of any earlier record. `start` is
+// the LSN of the first byte and must be the start of a page. Returns kTruncated if no record begins in `wal`, and
+// kCorrupt for an invalid page header.
 Result<Lsn> find_first_record(ByteView wal, Lsn start);
 
 }  // namespace helium::pg

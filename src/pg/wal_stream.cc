@@ -13,12 +13,12 @@
 namespace helium::pg {
 namespace {
 
-constexpr uint32_t kRecordLengthMax = 0x3FFFFFFF;  // MaxAllocSize: PostgreSQL refuses longer ones too
+constexpr uint32_t kRecordLengthMax = 0x3FFFFFFF;  // MaxAllocSize. PostgreSQL also rejects longer records.
 constexpr size_t kInfoAt = 16;                     // xl_info
 constexpr size_t kRmgrAt = 17;                     // xl_rmid
-constexpr size_t kCrcAt = 20;                      // xl_crc: the last field of the header
+constexpr size_t kCrcAt = 20;                      // xl_crc, the last field of the header
 constexpr uint8_t kXlogSwitch = 0x40;
-constexpr size_t kKeptCapacity = 1 << 20;          // what a long record leaves allocated
+constexpr size_t kKeptCapacity = 1 << 20;          // A record buffer larger than this is freed after use.
 
 constexpr Lsn align8(Lsn lsn) { return Lsn((lsn.bytes() + 7) & ~uint64_t{7}); }
 
@@ -33,25 +33,25 @@ bool has_its_checksum(ByteView record) {
 
 }  // namespace
 
-// A cursor walks over the fed bytes. Between records it stands at an aligned record end; inside one, `record` holds what
-// the record has got so far. A record that lies on one page and was fed as a whole is used where it lies.
+// A cursor moves over the fed bytes. Between records it is at an aligned record end. Within a record, `record` holds
+// the bytes collected so far. A record that is on a single page and was fed in one piece is returned without copying.
 struct WalStreamDecoder::Impl {
   Impl(Lsn start, int pg_version)
       : cursor(start), record_end(start), magic(pg_version == 0 ? 0 : wal_page_magic(pg_version)) {}
 
-  Lsn cursor;        // next byte to consume
-  ByteView unread;   // bytes from `cursor` on: the caller's, or in `kept`
-  Bytes kept;        // what was unread when next() wanted more
+  Lsn cursor;        // The next byte to consume.
+  ByteView unread;   // The bytes from `cursor` on, in the caller's buffer or in `kept`.
+  Bytes kept;        // A copy of the bytes that were unread when next() needed more input.
 
-  Lsn record_end;    // of the last record returned
-  Lsn last_start;    // of the last record returned
-  uint64_t system_identifier = 0;  // from the first long header seen; later ones must agree
-  uint16_t magic;                  // of the version that was asked for, or from the first page header seen; 0: neither
+  Lsn record_end;    // The end of the last record returned.
+  Lsn last_start;    // The start of the last record returned.
+  uint64_t system_identifier = 0;  // Taken from the first long page header. Later ones must match.
+  uint16_t magic;  // The magic of the requested version, or else of the first page header. 0 until it is known.
 
-  // The record being put together.
+  // The record that is being assembled.
   bool in_record = false;
   Lsn record_start;
-  uint32_t total_len = 0;          // 0 until its first four bytes are there
+  uint32_t total_len = 0;          // 0 until the record's first four bytes have been read.
   bool header_checked = false;
   Bytes record;
   std::optional<Error> error;
@@ -61,7 +61,7 @@ struct WalStreamDecoder::Impl {
     unread = unread.subspan(size);
     cursor = cursor + size;
   }
-  // The caller may let go of what was fed.
+  // Copies the unread bytes, so that the caller can release its buffer.
   void keep_unread() {
     if (unread.empty() || unread.data() + unread.size() == kept.data() + kept.size()) return;
     kept.assign(unread.begin(), unread.end());
@@ -105,7 +105,8 @@ struct WalStreamDecoder::Impl {
   Result<std::optional<WalRecordView>> finish(ByteView bytes);
 };
 
-// At a page's start: true when its header has been read (now, or there is none to read), false for "more bytes".
+// Checks and consumes the page header if the cursor is at the start of a page. Returns false if more bytes are needed,
+// and true otherwise.
 Result<bool> WalStreamDecoder::Impl::read_page_header() {
   if (wal_page_offset(cursor) != 0) return true;
   const bool segment_start = wal_segment_offset(cursor) == 0;
@@ -144,7 +145,7 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   }
   const bool continues = (info & kXlpFirstIsContrecord) != 0;
   if (in_record && (info & kXlpFirstIsOverwriteContrecord) != 0) {
-    drop_record();  // its rest was never written; PostgreSQL went on here after a crash
+    drop_record();  // The remainder of that record was never written. PostgreSQL resumed here after a crash.
   }
   if (in_record) {
     const uint64_t missing = total_len - record.size();
@@ -160,7 +161,7 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   return true;
 }
 
-// Appends to the record what this page has of it. True when the record is whole.
+// Appends the record's bytes on the current page to `record`. Returns true if the record is complete.
 Result<bool> WalStreamDecoder::Impl::gather() {
   while (true) {
     const uint32_t left_on_page = kWalPageSize - wal_page_offset(cursor);
@@ -183,7 +184,7 @@ Result<bool> WalStreamDecoder::Impl::gather() {
   }
 }
 
-// The record that begins at the cursor, if all of it and its padding are unread and on this page.
+// Returns the record at the cursor if all of it, including its padding, has been fed and is on the current page.
 inline std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const {
   if (unread.size() < kWalRecordHeader) return std::nullopt;
   const auto length = load<uint32_t>(unread.data());
@@ -196,7 +197,8 @@ inline std::optional<ByteView> WalStreamDecoder::Impl::whole_record_here() const
   return bytes;
 }
 
-// Nearly all records: sound, and on one page with the one before. Empty: next() must look closer.
+// The fast path for the common case of a valid record on the same page as the previous one. Returns an empty view if
+// the caller must take the slow path.
 inline ByteView WalStreamDecoder::Impl::take_plain_record() {
   if (error || !record.empty() || cursor != record_end || !last_start.is_valid() || wal_page_offset(cursor) == 0) return {};
   const ByteView bytes = whole_record_here().value_or(ByteView());
@@ -223,14 +225,16 @@ Status WalStreamDecoder::Impl::check_record_header(ByteView bytes) {
   return {};
 }
 
-// The record is whole and consumed: checks it, then runs to its aligned end, or its segment's for a switch.
+// Verifies the checksum of a fully consumed record, then advances to its aligned end, or to the end of the segment for
+// a switch.
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView bytes) {
   if (!has_its_checksum(bytes)) {
     return corrupt(fmt::format("WAL record at {}: checksum mismatch", to_string(record_start)));
   }
   Lsn end = align8(cursor);
   if (is_switch(bytes) && wal_segment_offset(end) != 0) end = wal_segment_start(wal_segment_number(end) + 1);
-  // What lies in between means nothing (zeros, mostly), but a record ends only where its WAL has been seen.
+  // The skipped bytes are meaningless (mostly zeros), but the record is returned only after all WAL up to its end has
+  // been fed.
   const uint64_t skip = std::min<uint64_t>(end - cursor, rest().size());
   consume(skip);
   if (cursor != end) return std::nullopt;
@@ -244,13 +248,14 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView byt
 Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::next() {
   if (error) return std::unexpected(*error);
   if (!in_record) {
-    drop_record();  // the one returned last
+    drop_record();  // Release the record that was returned last.
     const uint32_t offset = wal_page_offset(cursor);
     if (cursor.bytes() % 8 != 0 || (offset != 0 && offset < wal_page_header_size(cursor))) {
       return corrupt(fmt::format("{} is no place where a WAL record can begin", to_string(cursor)));
     }
   }
-  // A whole record that waits for the end of its padding or segment must not take a page's start for its own.
+  // Skip the loop for a complete record that is waiting for its padding or for the end of its segment. It must not
+  // interpret a page boundary in that range as its own continuation.
   while (!(in_record && total_len != 0 && record.size() == total_len)) {
     HELIUM_ASSIGN(const bool on_page, read_page_header());
     if (!on_page) return std::nullopt;

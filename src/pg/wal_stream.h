@@ -1,12 +1,15 @@
-// WalStreamDecoder: bytes of WAL in, whole CRC-checked records out.
+// WalStreamDecoder turns a stream of WAL bytes into complete, CRC-checked records.
 //
-// Bytes are fed in order from a record boundary. Page headers are checked and skipped, records that cross pages
-// and segments are put together, XLOG_SWITCH runs to its segment's end, an overwritten continuation
-// (XLP_FIRST_IS_OVERWRITE_CONTRECORD) drops the torn record before it.
-// end_lsn is PostgreSQL's EndRecPtr: aligned to 8, a page's start (not behind its header) if the record fills the page,
-// a segment's start after a switch.
-// Memory: bounded by the longest record (1 GiB is refused, as PostgreSQL does: XLogRecordMaxSize) plus what was fed.
-// Not thread safe. Source: PostgreSQL 15 xlogreader.c, xlog_internal.h, xlogrecord.h.
+// The caller feeds bytes in order, starting at a record boundary. The decoder checks and skips page headers, and
+// reassembles records that span pages or segments. An XLOG_SWITCH record extends to the end of its segment. A page with
+// XLP_FIRST_IS_OVERWRITE_CONTRECORD discards the incomplete record before it.
+//
+// end_lsn is PostgreSQL's EndRecPtr and is aligned to 8 bytes. If a record ends exactly at the end of a page, end_lsn
+// is the start of the next page, before its header. After a switch it is the start of the next segment.
+//
+// Memory use is bounded by the longest record plus the bytes that were fed. Records of 1 GiB or more are rejected, as
+// PostgreSQL does (XLogRecordMaxSize). The class is not thread safe.
+// Source: PostgreSQL 15 xlogreader.c, xlog_internal.h, xlogrecord.h.
 
 #pragma once
 
@@ -20,39 +23,42 @@
 namespace helium::pg {
 
 struct WalRecordView {
-  Lsn start_lsn;   // first byte of the record header
+  Lsn start_lsn;   // The first byte of the record header.
   Lsn end_lsn;     // EndRecPtr
-  ByteView bytes;  // the whole record, contiguous: header and data; valid until the next call on the decoder,
-                   // and while the caller keeps what it fed
+  // The whole record (header and data) as contiguous bytes. Valid until the next call on the decoder, and only while
+  // the caller keeps the fed bytes alive.
+  ByteView bytes;
 };
 
 class WalStreamDecoder {
  public:
-  // `start`: the end of a record (a page's start is fine), or the start of one. `pg_version`: pages of other major
-  // versions are refused; 0: the first page decides, the others must be like it.
+  // `start` is the end of a record (which may be the start of a page) or the start of a record. Pages of a major
+  // version other than `pg_version` are rejected. If `pg_version` is 0, the first page determines the version.
   explicit WalStreamDecoder(Lsn start, int pg_version = 0);
   ~WalStreamDecoder();
   WalStreamDecoder(WalStreamDecoder&&) noexcept;
   WalStreamDecoder& operator=(WalStreamDecoder&&) noexcept;
 
-  // Bytes at [fed_lsn(), fed_lsn() + bytes.size()). Not copied: the caller keeps them until next() has given all records
-  // and wants more, or said what is wrong.
+  // Supplies the bytes at [fed_lsn(), fed_lsn() + bytes.size()). They are not copied, so the caller must keep them
+  // alive until next() returns nullopt or an error.
   void feed(ByteView bytes);
 
-  // The next record; nullopt when more bytes are needed. Errors: kCorrupt: what follows is no valid record
-  // (length, CRC or page header); the decoder stays where it is, and says the same until rewind(). At the end of a
-  // file that is still being written (length zero, half a record) this is the normal answer, not damage.
+  // Returns the next record, or nullopt if more bytes are needed. Returns kCorrupt if the input is not a valid record
+  // (bad length, CRC or page header). The decoder then stops advancing and returns the same error until rewind(). At
+  // the end of a file that is still being written (a zero length or a partial record), this error is expected and does
+  // not indicate corruption.
   Result<std::optional<WalRecordView>> next();
 
-  // Forgets all bytes behind record_end_lsn(): feed from there again.
+  // Discards all bytes after record_end_lsn(). The caller must feed from that position again.
   void rewind();
 
-  // What was fed behind record_end_lsn(); nothing once a part of it was looked at. Valid until the next call.
+  // Returns the fed bytes after record_end_lsn(), or an empty view if the decoder has already consumed some of them.
+  // Valid until the next call.
   ByteView ahead() const;
 
-  Lsn fed_lsn() const;            // behind the last byte fed
-  Lsn record_end_lsn() const;     // end of the last record returned; `start` before the first
-  Lsn last_record_start() const;  // start of the last record returned; invalid before the first
+  Lsn fed_lsn() const;            // The position after the last byte fed.
+  Lsn record_end_lsn() const;     // The end of the last record returned, or `start` if there is none yet.
+  Lsn last_record_start() const;  // The start of the last record returned. Invalid if there is none yet.
 
  private:
   struct Impl;

@@ -1,6 +1,7 @@
-// Any bytes as WAL, in any pieces: the decoder ends, stays within its bytes, and what it returns is contiguous.
-// The first bytes choose the start and the size of the pieces. CRCs make whole records rare, so half of the inputs are
-// records' contents that our own writer lays out, with one damaged byte.
+// Feeds arbitrary bytes to the decoder in pieces. The decoder must terminate, stay within its input, and return records
+// in order without overlap. The first input bytes select the start LSN and the piece size. Random input rarely has a
+// valid CRC, so half of the inputs are instead wrapped into records by Helium's WAL builder, sometimes with one
+// corrupted byte.
 
 #include <algorithm>
 

@@ -11,7 +11,8 @@ using testing::kSystemId;
 using testing::StreamWriter;
 using testing::WrittenRecord;
 
-// About four pages of records of all lengths that matter around a page's end, from the middle of a page.
+// Writes about four pages of records, starting in the middle of a page. The lengths cover the interesting cases around
+// page boundaries.
 StreamWriter four_pages(Lsn start = Lsn(0x1500000 + 8192 + 200)) {
   StreamWriter writer(start);
   for (const size_t size : {0, 1, 7, 100, 255, 256, 3000, 10, 9000, 0, 0, 5000, 17, 8192, 300}) writer.append(size);
@@ -30,7 +31,7 @@ TEST(WalStream, RecordsComeOutWholeHoweverTheBytesArrive) {
   }
 }
 
-// Goal: nothing but whole records ever comes out. Method: every prefix of a stream.
+// For every prefix of a stream, the decoder must return only complete records.
 TEST(WalStream, EveryTruncationGivesExactlyTheRecordsThatAreWhole) {
   const StreamWriter writer = four_pages();
   for (size_t size = 0; size <= writer.wal().size(); ++size) {
@@ -44,8 +45,9 @@ TEST(WalStream, EveryTruncationGivesExactlyTheRecordsThatAreWhole) {
   }
 }
 
-// Goal: damage never becomes a record. Method: flip every bit; what still comes out must be the true beginning, and if
-// everything comes out, the bit had no meaning (page header: timeline, padding and the like; alignment padding).
+// Corruption must never produce a record. After each single bit flip, the decoded records must be a prefix of the
+// original ones. If all of them are decoded, the bit was insignificant (such as the timeline or padding in a page
+// header, or alignment padding).
 TEST(WalStream, EveryFlippedBitIsNoticedOrMeansNothing) {
   StreamWriter writer(Lsn(0x1500000 + 8192 - 64));
   for (const size_t size : {0, 30, 200, 5}) writer.append(size);
@@ -111,7 +113,7 @@ TEST(WalStream, ARecordThatFillsItsPageEndsAtTheNextPagesStart) {
   EXPECT_EQ(writer.records()[1].start, Lsn(0x1500000 + 2 * 8192 + 24));
   WalStreamDecoder decoder(writer.start());
   expect_same(decode_all(decoder, writer.wal(), 100), writer.records());
-  // Both the end of a record and the start of the next are good places to start.
+  // The decoder can start at the end of a record or at the start of the next one.
   for (const Lsn start : {writer.records()[0].end, writer.records()[1].start}) {
     WalStreamDecoder second(start);
     expect_same(decode_all(second, ByteView(writer.wal()).subspan(start - writer.start()), 100),
@@ -144,7 +146,8 @@ TEST(WalStream, ASwitchRunsToItsSegmentsEnd) {
     WalStreamDecoder decoder(writer.start());
     expect_same(decode_all(decoder, writer.wal(), piece), writer.records());
   }
-  // Not before all of it is there: an acknowledged end must lie within what was received.
+  // The switch is returned only after the whole segment has been fed, because an acknowledged end must be within the
+  // received WAL.
   WalStreamDecoder decoder(writer.start());
   const uint64_t to_segment_end = writer.records()[1].end - writer.start();
   EXPECT_EQ(decode_all(decoder, ByteView(writer.wal()).first(to_segment_end - 1), 1 << 20).size(), 1u);
@@ -190,7 +193,7 @@ TEST(WalStream, ATornRecordWithoutTheMarkIsAnError) {
   EXPECT_NE(error->message.find("continues with 0 bytes"), std::string::npos) << error->message;
 }
 
-// Goal: old, well-formed records in a recycled segment are not taken for new ones.
+// Old but well-formed records in a recycled segment must not be mistaken for new ones.
 TEST(WalStream, ARecordThatDoesNotFollowTheOneBeforeItIsRefused) {
   StreamWriter writer(Lsn(0x1500000 + 8192 + 200));
   writer.append(10);
