@@ -1,5 +1,5 @@
 find_package(prometheus-cpp REQUIRED)
-# The package's flags decide how large its classes are: never the header without them.
+# The package's compiler flags affect the size of its classes, so never include its header without them.
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
 add_component(http DEPS base io auth LIBS prometheus-cpp::core nlohmann_json::nlohmann_json WAITS)

@@ -14,7 +14,7 @@ std::string lower_case(std::string_view text) {
   return result;
 }
 
-// "[::1]:9898" → "::1", "Localhost:9898" → "localhost".
+// Returns the lower-case host without the port: "[::1]:9898" gives "::1", and "Localhost:9898" gives "localhost".
 std::string host_of(std::string_view header) {
   if (header.starts_with('[')) return lower_case(header.substr(1, header.find(']') - 1));
   return lower_case(header.substr(0, header.find(':')));

@@ -1,8 +1,9 @@
-// Whom a management server does not listen to: pages in a browser of this machine. They reach every local port, by their
-// own name (Origin), or by a name of theirs that suddenly means 127.0.0.1 (DNS rebinding).
+// Protects management servers from web pages that are open in a browser on the same machine. Such a page can reach
+// every local port, either with a cross-origin request (visible in the Origin header) or through a host name that it
+// re-points to 127.0.0.1 (DNS rebinding).
 //
-// Pure. A browser always sends Host, and sends Origin with whatever may change something. Who is no browser sends what it
-// likes: this keeps nobody out who can open a socket.
+// The functions are pure. They rely on browsers always sending Host, and sending Origin with every request that can
+// change state. Other clients can send any headers, so this is no protection against a program that can open a socket.
 
 #pragma once
 
@@ -11,11 +12,12 @@
 
 namespace helium::http {
 
-// A Host header that a foreign page cannot have: an IP address, localhost, or one of our own names; a port may follow.
-// None at all (HTTP/1.0) is no browser's.
+// Returns true if the Host header cannot result from DNS rebinding. It must be an IP address, localhost, or one of the
+// server's own names, optionally with a port. An empty header (HTTP/1.0) is accepted, because browsers always send one.
 bool is_own_host(std::string_view host_header, std::string_view listen_host, std::string_view machine_name);
 
-// The Origin header of a page that this server did not serve itself under the name in its Host header.
+// Returns true if the Origin header is present and names anything other than this server as addressed in the Host
+// header.
 bool is_foreign_origin(std::string_view origin_header, std::string_view host_header);
 
 }  // namespace helium::http

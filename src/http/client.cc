@@ -10,7 +10,7 @@
 namespace helium::http {
 namespace {
 
-// Its connection is to somebody who may see the token.
+// A client that checks, right after connecting, that the server runs as a user who may receive the token.
 class CheckingClient : public httplib::ClientImpl {
  public:
   CheckingClient(const HostPort& server, const auth::Pass& pass, Timeout timeout)
@@ -53,7 +53,8 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
   httplib::Request outgoing;
   outgoing.method = method;
   outgoing.path = path;
-  // A server takes its own names only (browser_guard.h), and may not know the one that it is advertised by.
+  // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
+  // advertised.
   outgoing.set_header("Host", "localhost");
   if (!json_body.empty()) {
     outgoing.body = json_body;
@@ -63,7 +64,8 @@ Result<Response> request(const auth::Pass& pass, const HostPort& server, std::st
     outgoing.set_header(kClusterIdName, ours.id);
     outgoing.set_header(kClusterFolderName, encode_folder(ours.folder));
   }
-  // PostgreSQL's user can answer in the place of an agent, and anybody on a free port.
+  // Limit the size of untrusted responses. PostgreSQL's user can impersonate an agent, and any user can listen on a
+  // free port.
   constexpr size_t kUntrustedBodyBytesMax = 16 << 20;
   const bool is_trusted = pass.server == ::geteuid() || (!pass.server && path != "/v1/status");
   std::string body;

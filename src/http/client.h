@@ -1,5 +1,6 @@
-// One HTTP request, blocking. Errors: kUnavailable when nobody answers, kTimeout. A response of any status is
-// a value; expect_ok() turns a bad one into an error with the server's "msg".
+// A blocking HTTP client that makes one request per call. A request fails with kUnavailable if the server cannot be
+// reached, or with kTimeout. A response counts as success regardless of its status. expect_ok() converts an error
+// status into an error with the server's "msg".
 
 #pragma once
 
@@ -13,13 +14,14 @@
 
 namespace helium::http {
 
-// With the token of this process, unless the path is open to all.
+// Sends a request with this process's token. The public paths /v1/status and /metrics are requested without a token.
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body = "", Timeout timeout = std::chrono::seconds(30));
 Result<Response> request(const auth::Pass& pass, const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout);
 
-// The body of a 2xx response; otherwise an error: 404 kNotFound, 409 kExists, 400 and 421 kInvalid, 503 kUnavailable.
+// Returns the body of a 2xx response. Other statuses become errors: 404 is kNotFound, 409 is kExists, 400 and 421 are
+// kInvalid, 406 is kLsnTooOld, 503 is kUnavailable, and all others are kInternal.
 Result<std::string> expect_ok(Result<Response> response);
 
 }  // namespace helium::http

@@ -1,6 +1,7 @@
-// The server and the client together.
-// accept() is this program's own, also for libraries, so that it can fail as the kernel's does when memory or the machine's
-// file table is short.
+// Tests the server and the client together.
+//
+// This program overrides accept(), for libraries too, so that a test can make it fail as the kernel does when memory or
+// the system's file table is exhausted.
 
 #include <gtest/gtest.h>
 #include <httplib.h>
@@ -22,7 +23,7 @@
 #include "io/net.h"
 
 namespace {
-std::atomic<int> accept_fails_with{0};  // once
+std::atomic<int> accept_fails_with{0};  // The errno with which the next accept() fails, once.
 }
 
 extern "C" int accept4(int socket, sockaddr* address, socklen_t* size, int flags) {
@@ -41,8 +42,9 @@ using namespace std::chrono_literals;
 
 class Http : public ::testing::Test {
  protected:
-  // ThreadSanitizer does not see the guards of cpp-httplib's statics: servers whose threads have ended have made them all. One for each
-  // request, or two of its threads would share what the first has made.
+  // ThreadSanitizer does not see the initialization guards of cpp-httplib's static variables. Warm-up requests
+  // therefore initialize them all in servers whose threads exit before the test begins. Each request needs its own
+  // server, because otherwise a second thread of that server would use variables that the first one initialized.
   void SetUp() override {
     for (const char* method : {"PUT", "POST"}) {
       start_server();
@@ -97,7 +99,7 @@ TEST_F(Http, ErrorsKeepTheirCodeAndText) {
   EXPECT_EQ(error_response(Error{ErrorCode::kInvalid, "'\xff' is not an id"}).status, 400);
 }
 
-// The server belongs to the cluster that its process was told when it began to serve.
+// A server belongs to the cluster that was set for its process when the server started.
 TEST_F(Http, ARequestOfAnotherClusterIsRefusedAndBothAreNamed) {
   set_own_cluster({"1111", "/one"});
   Server ours(registry_);
@@ -142,17 +144,18 @@ TEST_F(Http, ATakenPortIsRefusedAndAGoneServerIsUnavailable) {
 TEST_F(Http, AfterAConnectionThatCouldNotBeAcceptedOthersAre) {
   for (const int error : {ENFILE, EMFILE, ENOMEM, ENOBUFS, EPERM, ECONNABORTED, EPROTO}) {
     accept_fails_with = error;
-    (void)request(address_, "GET", "/v1/status");  // one may be waited for already
+    // An earlier accept() call may already be waiting for this connection.
+    (void)request(address_, "GET", "/v1/status");
     while (accept_fails_with != 0) std::this_thread::sleep_for(1ms);
     EXPECT_TRUE(expect_ok(request(address_, "GET", "/v1/status"))) << strerror(error);
   }
   accept_fails_with = ENFILE;
   (void)request(address_, "GET", "/v1/status");
   while (accept_fails_with != 0) std::this_thread::sleep_for(1ms);
-  server_->stop();  // and this ends
+  server_->stop();  // This must not hang.
 }
 
-// One request as bytes, and all that comes back.
+// Sends raw bytes as one request and returns everything that the server sends back.
 std::string answer_to(const HostPort& address, std::string_view bytes) {
   auto socket = tcp_connect(address, 5s);
   if (!socket || !send_all(*socket, as_bytes(bytes))) return "";
@@ -195,7 +198,8 @@ TEST_F(Http, BodiesAreBounded) {
   EXPECT_EQ(large->body.size(), size_t{1} << 20);
 }
 
-// The library's constructor writes into our object. A sanitizer does not see it: the library was compiled without one.
+// Checks that the library's constructor does not write beyond the object's size as compiled here. Sanitizers cannot
+// detect that, because the library was built without them.
 template <typename Object, typename... Arguments>
 void expect_constructor_stays_inside(const char* what, Arguments&&... arguments) {
   constexpr size_t kMargin = 256;

@@ -44,7 +44,7 @@ Response refused(int status, const std::string& reason) {
   return {status, nlohmann::json{{"msg", reason}}.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace), "application/json"};
 }
 
-// Why a request is not even read, if it is not.
+// Returns an error response if the request must be rejected based on its headers, before its body is read.
 std::optional<Response> refuse_unread(const httplib::Request& request, const std::string& listen_host,
                                       const std::string& machine) {
   const std::string host = request.get_header_value("Host");
@@ -54,7 +54,7 @@ std::optional<Response> refuse_unread(const httplib::Request& request, const std
   if (const std::string origin = request.get_header_value("Origin"); is_foreign_origin(origin, host)) {
     return refused(403, fmt::format("a page of '{}' may not use this server", origin));
   }
-  // Their size is known only behind them.
+  // The size of a chunked or compressed body is known only after reading it.
   if (request.has_header("Transfer-Encoding") || request.has_header("Content-Encoding")) {
     return refused(411, "a body comes as it is, with its Content-Length");
   }
@@ -85,7 +85,7 @@ Response error_response(const Error& error) {
 
 namespace {
 
-// A request of another cluster is answered with 421, Misdirected Request.
+// Rejects a request from another cluster with 421 (Misdirected Request).
 std::optional<Response> refuse_other_cluster(const ClusterIdentity& ours, const httplib::Request& request) {
   const ClusterIdentity theirs{request.get_header_value(kClusterIdName),
                                decode_folder(request.get_header_value(kClusterFolderName))};
@@ -120,7 +120,7 @@ std::optional<TenantTimelineId> timeline_in_path(const Request& request) {
 std::optional<Response> refuse_action(const httplib::Request& from, const Request& request, auth::Action action) {
   const Result<auth::Caller> caller = caller_of(from);
   if (!caller) return refused(401, caller.error().message);
-  // An agent is called with its own token, so that it never sees a better one.
+  // Callers authenticate to an agent with the agent's own token, so that it never sees a more privileged one.
   if (caller->claims && caller->claims->is_endpoint() && caller->claims == auth::own_claims()) return std::nullopt;
   const Status allowed = caller->may(action, timeline_in_path(request));
   return allowed ? std::nullopt : std::optional(refused(403, allowed.error().message));
@@ -128,8 +128,9 @@ std::optional<Response> refuse_action(const httplib::Request& from, const Reques
 
 }  // namespace
 
-// cpp-httplib ends, and closes its socket, when one connection cannot be accepted, as when memory or the machine's file table is
-// short. It gets its socket again, with all who wait there, until stop(). Its threads stay meanwhile.
+// A server that survives accept() failures. cpp-httplib stops listening and closes its socket when one accept() fails,
+// for example because memory or the system's file table is exhausted. Until stop(), this class then gives it a
+// duplicate of the socket, which preserves the queued connections. The worker threads keep running in the meantime.
 class Listener : public httplib::Server {
  public:
   Status start() {
@@ -143,8 +144,8 @@ class Listener : public httplib::Server {
   void stop() {
     if (!workers_) return;
     stopping_ = true;
-    shutdown_socket(socket_);  // for whoever accepts on it, now or later
-    svr_sock_ = INVALID_SOCKET;  // without a free descriptor accept() does not even look at it
+    shutdown_socket(socket_);  // Makes current and future accept() calls fail.
+    svr_sock_ = INVALID_SOCKET;  // Without a free descriptor, accept() fails before it notices the shutdown.
     if (thread_.joinable()) thread_.join();
     workers_.reset();
     socket_.reset();
@@ -155,7 +156,7 @@ class Listener : public httplib::Server {
   static constexpr std::chrono::milliseconds kPause{100};
   static constexpr std::chrono::minutes kSayAgain{1};
 
-  // The threads, as cpp-httplib has them while it listens.
+  // Adapts Workers to the task queue that cpp-httplib owns while it is listening.
   class Tasks : public httplib::TaskQueue {
    public:
     explicit Tasks(Workers& pool) : pool_(pool) {}
@@ -192,19 +193,19 @@ struct Server::Impl {
   Listener server;
   std::shared_ptr<prometheus::Registry> registry;
   std::mutex status_mutex;
-  std::function<std::string()> status = [] { return std::string("{}"); };  // guarded by status_mutex
+  std::function<std::string()> status = [] { return std::string("{}"); };  // Guarded by status_mutex.
   uint16_t port = 0;
 };
 
 Server::Server(std::shared_ptr<prometheus::Registry> registry) : impl_(std::make_unique<Impl>()) {
   impl_->registry = std::move(registry);
-  // SO_REUSEADDR only: with SO_REUSEPORT (cpp-httplib's default) two daemons would share a port silently.
+  // Set only SO_REUSEADDR. With SO_REUSEPORT, cpp-httplib's default, two daemons could silently share a port.
   impl_->server.set_socket_options([](socket_t socket) {
     const int one = 1;
     setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
   });
   impl_->server.set_tcp_nodelay(true);
-  // One request a connection: what was refused unread must not be taken for the next one.
+  // Allow one request per connection, so that the unread body of a rejected request is not parsed as the next request.
   impl_->server.set_keep_alive_max_count(1);
   impl_->server.set_payload_max_length(kBodyMax);
   impl_->server.Get("/metrics", [this](const httplib::Request&, httplib::Response& response) {
@@ -227,7 +228,7 @@ Server::Server(std::shared_ptr<prometheus::Registry> registry) : impl_(std::make
 Server::~Server() { stop(); }
 
 void Server::route(std::string_view method, std::string pattern, Handler handler, auth::Action action) {
-  // "/v1/tenant/:tenant_id" becomes a regular expression with the names kept aside.
+  // Convert a pattern such as "/v1/tenant/:tenant_id" to a regular expression and a list of parameter names.
   std::vector<std::string> names;
   std::string expression;
   std::stringstream parts(pattern);

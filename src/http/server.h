@@ -1,10 +1,14 @@
-// A small HTTP/1.1 server for management APIs and metrics, on cpp-httplib (Debian: libcpp-httplib-dev).
+// A small HTTP/1.1 server for management APIs and metrics, built on cpp-httplib (Debian: libcpp-httplib-dev).
 //
-// Routes are added before start(); handlers run on the server's own threads, several at a time. Errors are
-// JSON: {"msg":"what is wrong and what to do"}. /v1/status and /metrics are always there. Every answer names the cluster
-// that this process belongs to at start() (base/cluster_identity.h); a request that names another one is refused: 421.
-// With authentication on (auth/identity.h) all but /v1/status, and /metrics from this machine, needs "Authorization: Bearer TOKEN":
-// 401 without a good one, 403 when it does not permit the call.
+// Add routes before start(). Handlers run concurrently on the server's threads. Error responses are JSON of the form
+// {"msg":"what is wrong and what to do"}. /v1/status and /metrics are always available.
+//
+// Every response names the cluster that this process belonged to at start() (see base/cluster_identity.h). A request
+// that names another cluster is rejected with 421.
+//
+// If authentication is on (see auth/identity.h), requests need "Authorization: Bearer TOKEN", except for /v1/status and
+// for /metrics from the local machine. A missing or invalid token gets 401, and a token that does not permit the call
+// gets 403.
 
 #pragma once
 
@@ -26,7 +30,7 @@ class Registry;
 namespace helium::http {
 
 struct Request {
-  std::map<std::string, std::string> params;  // ":tenant_id" in the route becomes params["tenant_id"]
+  std::map<std::string, std::string> params;  // Path parameters. ":tenant_id" in the route becomes params["tenant_id"].
   std::map<std::string, std::string> query;
   std::string body;
 };
@@ -35,10 +39,11 @@ struct Response {
   int status = 200;
   std::string body;
   std::string content_type = "application/json";
-  ClusterIdentity cluster = {};  // of a response that was received: who answered, as far as it said so
+  ClusterIdentity cluster = {};  // In a received response, the cluster that the server named, if any.
 };
 
-// The response for an error: 404 kNotFound, 409 kExists, 400 kInvalid, 503 kUnavailable and kTimeout, else 500.
+// Converts an error to a response. kNotFound becomes 404, kExists 409, kInvalid 400, kLsnTooOld and kLsnInFuture 406,
+// kUnavailable and kTimeout 503, and all others 500.
 Response error_response(const Error& error);
 
 class Server {
@@ -47,15 +52,16 @@ class Server {
 
   // `registry` is served at /metrics in the Prometheus text format; it must outlive the server.
   explicit Server(std::shared_ptr<prometheus::Registry> registry);
-  ~Server();  // stops
+  ~Server();  // Calls stop().
 
-  // method: "GET", "PUT", "POST" or "DELETE"; pattern: "/v1/tenant/:tenant_id/timeline".
-  // The caller's token must permit `action`, on the timeline that :tenant_id and :timeline_id name.
+  // Adds a route. `method` is "GET", "PUT", "POST" or "DELETE". `pattern` is a path such as
+  // "/v1/tenant/:tenant_id/timeline". The caller's token must permit `action` on the timeline given by :tenant_id and
+  // :timeline_id.
   void route(std::string_view method, std::string pattern, Handler handler, auth::Action action = auth::Action::kManage);
-  // What /v1/status answers, a JSON object; "{}" by default.
+  // Sets the function that produces the JSON object served at /v1/status. The default is "{}".
   void set_status(std::function<std::string()> status);
 
-  // Errors: kIo when the address is taken. Returns when the server accepts connections.
+  // Starts the server and returns once it accepts connections. Returns kIo if the address is in use.
   Status start(const HostPort& address);
   uint16_t port() const;
   void stop();

@@ -1,7 +1,8 @@
-// Workers: the threads of an HTTP server. A connection keeps one for as long as its client likes, so who finds none idle gets a
-// new one: slow clients delay nobody. Beyond kMost, or when the system has none, connections wait. All but kLeast end when idle.
+// Workers is the thread pool of an HTTP server. A connection occupies a thread for as long as its client wants, so the
+// pool starts a new thread whenever none is idle, and slow clients do not delay others. Connections are queued if there
+// are already kMost threads or the system cannot create more. Idle threads beyond kLeast exit.
 //
-// Safe from any thread. The destructor waits until all is done.
+// The class is thread safe. The destructor waits for all tasks to finish.
 
 #pragma once
 
