@@ -34,11 +34,11 @@ struct Connection {
   Socket socket;
   boost::beast::flat_buffer in;
   std::optional<Parser> parser;
-  size_t received_bytes = 0;  // for this request
+  size_t received_bytes = 0;  // Counts only the current request.
   std::string out;
   size_t sent_bytes = 0;
-  Clock::time_point deadline;  // never, while a worker has its request
-  bool is_last = false;        // no request is taken behind this one
+  Clock::time_point deadline;  // time_point::max() while a worker handles the request.
+  bool is_last = false;        // The connection closes after the current request.
 };
 using Link = std::shared_ptr<Connection>;
 
@@ -51,7 +51,8 @@ std::string peer_of(const Socket& socket) {
   return text;
 }
 
-// What a proxy in front of us might read otherwise than we do is refused.
+// Converts the parsed request. To prevent request smuggling, it rejects anything that a reverse proxy might interpret
+// differently.
 Result<HttpRequest> take_request(Parser& parser) {
   auto& message = parser.get();
   HttpRequest request{.method = message.method_string(), .body = std::move(message.body())};
@@ -69,11 +70,11 @@ Result<HttpRequest> take_request(Parser& parser) {
 
 }  // namespace
 
-// Everything but `handler` runs on `thread`.
+// Everything except `handler` runs on `thread`.
 struct HttpServer::Impl {
   Impl(Fd listener, Handler handler, HttpLimits limits) : handler(std::move(handler)), limits(limits) {
     const int one = 1;
-    setsockopt(listener.get(), IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));  // connections inherit it
+    setsockopt(listener.get(), IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));  // Accepted connections inherit this.
     acceptor.assign(Protocol(AF_UNSPEC, 0), listener.release());
     sweep();
     thread = std::thread([this] { io.run(); });
@@ -88,7 +89,7 @@ struct HttpServer::Impl {
     is_accepting = true;
     acceptor.async_accept([this](error_code error, Socket socket) {
       if (error || connections.size() >= limits.connections) close_slowest();
-      is_accepting = !error;  // out of descriptors: the next sweep tries again
+      is_accepting = !error;  // After an error, such as running out of descriptors, the next sweep retries.
       if (error) return;
       if (connections.size() < limits.connections)
         begin(*connections.insert(std::make_shared<Connection>(std::move(socket))).first);
@@ -126,7 +127,8 @@ struct HttpServer::Impl {
     parse(link);
   }
 
-  // Behind the last answer what comes is dropped: closing at once would reset the connection, and lose the answer.
+  // Reads more input. After the last response, input is read and discarded, because closing immediately would reset the
+  // connection and the client could lose the response.
   void read(const Link& link) {
     link->socket.async_read_some(link->in.prepare(kReadBytes), [this, link](error_code error, size_t size) {
       link->received_bytes += size;

@@ -1,8 +1,9 @@
-// An HTTP/1.1 server for JSON that faces strangers, on Boost.Beast.
+// An HTTP/1.1 server for JSON APIs that are exposed to untrusted clients, built on Boost.Beast.
 //
-// One thread reads and writes for all connections; only a whole request gets a worker, so slow clients delay nobody. With too
-// many connections the one that has kept us waiting longest is closed. Its own refusals (400, 413, 431) are
-// {"code": "", "message": …} and end the connection.
+// One thread does the I/O for all connections. A request is passed to a worker only when it is complete, so slow
+// clients do not delay others. If there are too many connections, the server closes the one whose client it has been
+// waiting for the longest. The server's own error responses (400, 413, 431) have the form {"code": "", "message": ...}
+// and close the connection.
 #pragma once
 
 #include <functional>
@@ -16,9 +17,9 @@ namespace helium::net {
 struct HttpRequest {
   std::string method;
   Target target;
-  std::map<std::string, std::string> headers;  // names in lower case; a request that repeats one is refused
+  std::map<std::string, std::string> headers;  // Names are in lower case. A request that repeats a header is rejected.
   std::string body;
-  std::string peer;  // its IP address; empty on a Unix socket
+  std::string peer;  // The client's IP address. Empty for a Unix socket.
 };
 
 struct HttpResponse {
@@ -31,16 +32,17 @@ struct HttpLimits {
   uint64_t body_bytes = 64 << 10;
   size_t connections = 1000;
   size_t workers = 64;
-  Timeout patience = std::chrono::seconds(30);  // for a whole request, and for a whole answer
+  // The timeout for receiving a whole request, and separately for sending a whole response.
+  Timeout patience = std::chrono::seconds(30);
 };
 
 class HttpServer {
  public:
-  // Called by several workers at a time; may block, must not throw.
+  // Workers call the handler concurrently. It may block, but must not throw.
   using Handler = std::function<HttpResponse(const HttpRequest&)>;
 
   HttpServer(Fd listener, Handler handler, HttpLimits limits = {});
-  ~HttpServer();  // waits for handlers that run
+  ~HttpServer();  // Waits for running handlers to finish.
 
  private:
   struct Impl;

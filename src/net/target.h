@@ -1,4 +1,4 @@
-// The target of an HTTP request (RFC 3986): "/a/b%2Fc?x=1". Pure.
+// Parses the target of an HTTP request (RFC 3986), such as "/a/b%2Fc?x=1". The functions are pure.
 #pragma once
 
 #include <map>
@@ -11,13 +11,14 @@
 namespace helium::net {
 
 struct Target {
-  std::vector<std::string> path;  // decoded segments: "a", "b/c"
+  std::vector<std::string> path;  // The decoded path segments, such as "a" and "b/c".
   std::map<std::string, std::string> query;
 };
 
-// kInvalid: no leading slash, a bad escape, NUL, a segment "." or "..". Values of a repeated parameter are joined by commas.
+// Parses a target. The values of a repeated query parameter are joined with commas. Returns kInvalid for a missing
+// leading slash, a malformed escape, a NUL byte, or a "." or ".." segment.
 Result<Target> parse_target(std::string_view text);
-// Everything but letters, digits and "-_.~" as %XX.
+// Encodes every byte other than letters, digits and "-_.~" as %XX.
 std::string percent_encode(std::string_view text);
 
 }  // namespace helium::net

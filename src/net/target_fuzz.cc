@@ -1,4 +1,5 @@
-// Any text as a request's target; what is decoded comes through encoding and decoding unchanged.
+// Parses arbitrary text as a request target, and checks that an accepted target survives encoding and decoding
+// unchanged.
 #include "net/target.h"
 
 #include "base/check.h"

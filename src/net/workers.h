@@ -1,4 +1,5 @@
-// Threads for work that blocks: made when all are busy, up to a number; beyond it work waits in line. Safe from any thread.
+// A thread pool for blocking work. It starts a new thread when all threads are busy, up to a limit, and queues work
+// beyond that. The class is thread safe.
 #pragma once
 
 #include <condition_variable>
@@ -14,7 +15,7 @@ namespace helium::net {
 class Workers {
  public:
   explicit Workers(size_t threads_max) : threads_max_(threads_max) {}
-  // Waits for work that has begun, and drops the rest.
+  // Waits for running work and discards queued work.
   ~Workers() {
     {
       const std::lock_guard lock(mutex_);
@@ -24,7 +25,7 @@ class Workers {
     for (std::thread& thread : threads_) thread.join();
   }
 
-  // The caller bounds the line.
+  // Queues `work`. The queue is unbounded, so the caller must limit how much it adds.
   void add(std::function<void()> work) {
     const std::lock_guard lock(mutex_);
     if (ends_) return;
