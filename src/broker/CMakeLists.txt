@@ -4,7 +4,7 @@ find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
 find_program(HELIUM_GRPC_PLUGIN grpc_cpp_plugin REQUIRED)
 
-# Generated code is a library of its own: our warnings do not apply to it.
+# The generated code is a separate library, so that Helium's warning flags do not apply to it.
 add_library(broker_proto STATIC broker.proto)
 target_link_libraries(broker_proto PUBLIC gRPC::grpc++ protobuf::libprotobuf)
 target_compile_options(broker_proto PRIVATE ${HELIUM_BARELY_OPTIMIZED})

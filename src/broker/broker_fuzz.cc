@@ -1,4 +1,5 @@
-// Any bytes as a message from a peer: parsed by protobuf, checked by from_message, and what passes survives a round trip.
+// Parses arbitrary bytes as a peer's message and validates it with from_message(). An accepted message must survive a
+// round trip.
 
 #include "base/check.h"
 #include "broker/message.h"

@@ -1,4 +1,4 @@
-// The broker's server and client together, over real sockets.
+// Tests the broker's server and client together, over real sockets.
 
 #include <gtest/gtest.h>
 #include <grpcpp/grpcpp.h>
@@ -40,8 +40,8 @@ TimelineProgress progress(uint8_t timeline, uint64_t safekeeper, uint64_t flush)
   return value;
 }
 
-// Collects what a subscription delivers.
-// Declared before the clients that fill it, which end before it then.
+// Collects the values that a subscription delivers. Declare it before the clients that fill it, so that they are
+// destroyed first.
 class Inbox {
  public:
   std::function<void(const TimelineProgress&)> receiver() {
@@ -111,8 +111,8 @@ TEST(Broker, LateSubscriberGetsTheLastValues) {
   EXPECT_TRUE(inbox.wait_for(progress(1, 2, 30)));
 }
 
-// Goal: a restarted broker knows everything again by itself, although it stores nothing.
-// Method: nobody publishes anything new after the restart; a fresh subscriber must still hear of all.
+// A restarted broker must recover all values although it stores nothing. No new value is published after the restart,
+// and a new subscriber must still receive all of them.
 TEST(Broker, AfterARestartPublishersSayTheirLastValuesAgain) {
   Inbox before;
   Inbox after;
@@ -184,7 +184,8 @@ TEST(Broker, StopsWithStreamsOpen) {
   EXPECT_TRUE(tcp_listen(listened_at).has_value()) << "the stopped broker still listens";
 }
 
-// Goal: a burst costs neither memory nor time at the receiver. Method: a subscriber that is slow gets few, newest last.
+// A burst of updates must not cost the receiver memory or time. A slow subscriber receives only some of the values,
+// ending with the newest.
 TEST(Broker, SlowSubscriberSkipsToTheNewestValue) {
   Inbox inbox;
   const auto server = start_broker();
@@ -205,7 +206,7 @@ TEST(Broker, ASecondBrokerOnThePortIsRefused) {
   EXPECT_NE(second.error().message.find("in use"), std::string::npos);
 }
 
-// Goal: a process of another cluster hears nothing and says nothing here; one that names no cluster goes on.
+// A process of another cluster can neither publish nor subscribe. A process without a cluster identity is accepted.
 TEST(Broker, AnotherClustersProcessIsRefused) {
   set_own_cluster({"1111", "/one"});
   const auto server = start_broker();
@@ -261,7 +262,7 @@ TEST(Broker, OnlyASafekeeperTellsOfItselfAndOnlyDaemonsHearIt) {
     const auto stream = stub->Subscribe(&context, to_request(std::nullopt));
     v1::TimelineProgress message;
     const bool heard = stream->Read(&message);
-    if (heard) keys.rotate();  // which ends the stream
+    if (heard) keys.rotate();  // The rotation ends the stream.
     EXPECT_FALSE(stream->Finish().ok());
     return heard;
   };

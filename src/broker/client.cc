@@ -26,11 +26,12 @@ using std::chrono::milliseconds;
 constexpr milliseconds kBackoffMin{50};
 constexpr milliseconds kBackoffMax{1000};
 constexpr int kPingMs = 5000;
-constexpr milliseconds kConnectPatience{500};  // bounds how long a stop takes
+constexpr milliseconds kConnectPatience{500};  // This also limits how long stop() can take.
 
 using UseStream = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
 
-// We connect, not gRPC: the token goes only where we have looked who listens.
+// Opens a connection and runs `use` on it. The socket is connected here and not by gRPC, so that the server's user can
+// be checked before the token is sent.
 grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const UseStream& use) {
   const auth::Pass pass = auth::own_pass();
   Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectPatience);
@@ -40,20 +41,20 @@ grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& contex
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kPingMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kPingMs);
-  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // as many as keepalive wants
+  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // 0 removes the limit on keepalive pings.
   v1::Broker::Stub stub(grpc::CreateCustomInsecureChannelFromFd(to_string(broker), socket->release(), arguments));
   return use(stub, context);
 }
 
 }  // namespace
 
-// Each connection is a loop of its own in a thread of its own: open a stream, use it until it breaks, wait, again.
+// Each connection has its own thread, which opens a stream, uses it until it breaks, waits, and reconnects.
 struct BrokerClient::Impl {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
   explicit Impl(const HostPort& broker) : address(broker) {
     route_grpc_log();
-    grpc_init();  // or else it would begin and end with each connection
+    grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
   }
   ~Impl() { grpc_shutdown(); }
 
@@ -62,8 +63,8 @@ struct BrokerClient::Impl {
   std::mutex mutex;
   std::condition_variable changed;
   bool stopping = false;
-  std::set<grpc::ClientContext*> open;        // canceled by stop()
-  std::map<Key, TimelineProgress> published;  // the last value of each, said again after a reconnect
+  std::set<grpc::ClientContext*> open;        // The contexts of the open streams, which stop() cancels.
+  std::map<Key, TimelineProgress> published;  // The last value of each key, which is resent after a reconnect.
   std::set<Key> unsent;
   std::list<std::thread> threads;
   bool publisher_started = false;
@@ -72,14 +73,15 @@ struct BrokerClient::Impl {
   void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
   void stop();
 
-  // Calls `use` with a registered context again and again, until stop(). `use` returns how its stream ended.
+  // Calls `use` with a new connection and a context registered in `open`, repeatedly until stop(). `use` returns the
+  // final status of its stream.
   void keep_connected(const char* purpose, const UseStream& use);
   grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
 };
 
 void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
   milliseconds backoff = kBackoffMin;
-  bool reported = false;  // one line when the broker is lost, not one per attempt
+  bool reported = false;  // Log once per outage, not once per attempt.
   std::unique_lock lock(mutex);
   while (!stopping) {
     grpc::ClientContext context;
@@ -128,8 +130,8 @@ void BrokerClient::Impl::publish(const TimelineProgress& progress) {
 
 grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
   const auto stream = stub.Publish(&context);
-  bool broken = false;  // guarded by mutex
-  // Replies never come; a read that returns is how a broken stream is noticed while there is nothing to say.
+  bool broken = false;  // Guarded by mutex.
+  // The broker never sends replies. This thread reads only to detect a broken stream while there is nothing to publish.
   auto reader = start_thread([&] {
     v1::PublishReply reply;
     while (stream->Read(&reply)) {
@@ -138,7 +140,7 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
     broken = true;
     changed.notify_all();
   });
-  if (!reader) {  // tried again, as a broker that is away
+  if (!reader) {  // The caller retries, as it does for an unreachable broker.
     context.TryCancel();
     return stream->Finish();
   }

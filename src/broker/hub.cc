@@ -13,7 +13,8 @@ void Hub::publish(const TimelineProgress& progress) {
     ++published_;
     for (auto& [id, subscriber] : subscribers_) {
       if (subscriber.filter && *subscriber.filter != progress.id) continue;
-      if (!subscriber.queued.insert(key).second) continue;  // will take the newest value anyway
+      // The key is already queued, and take() will return its newest value.
+      if (!subscriber.queued.insert(key).second) continue;
       if (subscriber.queue.empty()) {
         if (auto waker = subscriber.waker.lock()) idle.push_back(std::move(waker));
       }
@@ -30,7 +31,7 @@ void Hub::store(const Key& key, const TimelineProgress& progress) {
     return;
   }
   if (entries_.size() >= limits_.entries_max) {
-    entries_.erase(by_age_.front());  // queued keys without an entry are skipped by take()
+    entries_.erase(by_age_.front());  // take() skips queued keys that have no entry.
     by_age_.pop_front();
   }
   entries_.emplace(key, Entry{progress, by_age_.insert(by_age_.end(), key)});

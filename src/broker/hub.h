@@ -1,9 +1,11 @@
-// Hub: the broker's memory. The last value per (timeline, safekeeper), and who still has to hear of it.
+// Hub is the broker's in-memory state. It holds the last value per (timeline, safekeeper) and tracks which subscribers
+// have not received it yet.
 //
-// A subscriber has a queue of *keys*, each at most once; the value is looked up when it is taken. So a slow subscriber
-// gets the newest value of each key, and memory is bounded by entries_max × subscribers_max. When there are more than
-// entries_max keys, the one that was updated the longest ago is forgotten.
-// No I/O, no threads of its own. Thread safe; wake() is called without any lock of the hub.
+// Each subscriber has a queue of keys, without duplicates, and take() looks up the current value of a key. A slow
+// subscriber therefore receives only the newest value of each key, and memory is bounded by entries_max ×
+// subscribers_max. When there are more than entries_max keys, the least recently updated one is evicted.
+//
+// The hub does no I/O and has no threads. It is thread safe, and it holds no lock while it calls wake().
 
 #pragma once
 
@@ -22,7 +24,7 @@
 
 namespace helium::broker {
 
-// What the hub calls when a subscriber that had nothing to take has something again. Must be quick.
+// The hub calls wake() when a subscriber's queue changes from empty to non-empty. wake() must return quickly.
 class Wakeable {
  public:
   virtual ~Wakeable() = default;
@@ -40,11 +42,11 @@ class Hub {
   void publish(const TimelineProgress& progress);
 
   using SubscriberId = uint64_t;
-  // All values that match are there to be taken at once; wake() is not called for them.
-  // Errors: kUnavailable: too many subscribers.
+  // Adds a subscriber. All existing values that match `filter` are immediately available from take(), without a call to
+  // wake(). Returns kUnavailable if there are too many subscribers.
   Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
   void unsubscribe(SubscriberId id);
-  // The next value for this subscriber; nullopt: none now, wake() will tell.
+  // Returns the subscriber's next value, or nullopt if there is none. In that case wake() signals the next value.
   std::optional<TimelineProgress> take(SubscriberId id);
 
   struct Counts {
@@ -72,7 +74,7 @@ class Hub {
   const Limits limits_;
   mutable std::mutex mutex_;
   std::map<Key, Entry> entries_;
-  std::list<Key> by_age_;  // the oldest first
+  std::list<Key> by_age_;  // The least recently updated key comes first.
   std::map<SubscriberId, Subscriber> subscribers_;
   SubscriberId last_id_ = 0;
   uint64_t published_ = 0;

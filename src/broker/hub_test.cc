@@ -34,7 +34,7 @@ class CountingWaker : public Wakeable {
 
 using Flushed = std::vector<uint64_t>;
 
-// Goal: who comes late misses nothing that still matters. Method: publish, then subscribe.
+// A subscriber that arrives after values were published must still receive the latest ones.
 TEST(Hub, LateSubscriberGetsTheLastValueOfEverySafekeeper) {
   Hub hub({});
   hub.publish(hub_progress(1, 1, 100));
@@ -71,13 +71,13 @@ TEST(Hub, SubscriberOfOneTimelineIsNotWokenForAnother) {
   EXPECT_FALSE(hub.take(*id));
 }
 
-// Goal: memory has a bound, whatever is published. Method: more timelines than entries_max; the oldest goes.
+// Memory must stay bounded. With more timelines than entries_max, the least recently updated entry is evicted.
 TEST(Hub, ForgetsTheLongestSilentEntryWhenFull) {
   Hub hub({.entries_max = 3, .subscribers_max = 2});
   const auto waker = std::make_shared<CountingWaker>();
   const auto early = hub.subscribe(std::nullopt, waker);
   for (uint8_t number = 1; number <= 3; ++number) hub.publish(hub_progress(number, 1, number));
-  hub.publish(hub_progress(1, 1, 11));  // 2 is the oldest now
+  hub.publish(hub_progress(1, 1, 11));  // Timeline 2 is now the oldest.
   hub.publish(hub_progress(4, 1, 4));
   EXPECT_EQ(hub.counts().entries, 3u);
   const auto late = hub.subscribe(std::nullopt, waker);

@@ -1,4 +1,4 @@
-// storage_broker: safekeepers tell it how far they are; pageservers and safekeepers hear it from it.
+// The storage_broker daemon. Safekeepers publish their progress to it, and pageservers and safekeepers subscribe to it.
 
 #include <sys/stat.h>
 
@@ -22,7 +22,7 @@ using namespace helium;
 
 namespace {
 
-// The broker's counts as metrics, at most a second old.
+// Exports the hub's counts as metrics. The main loop updates them once per second.
 class Metrics {
  public:
   explicit Metrics(prometheus::Registry& registry)
@@ -88,7 +88,7 @@ int run(const HostPort& address, const std::optional<HostPort>& http_address) {
 int main(int argc, char** argv) {
   block_stop_signals();
   raise_descriptor_limit();
-  ::umask(0077);  // what lies here is nobody else's to read
+  ::umask(0077);  // Other users must not be able to read this daemon's files.
   std::string listen = "127.0.0.1:50051", listen_http;
   ClusterIdentity cluster;
   std::string credentials;

@@ -1,4 +1,5 @@
-// TimelineProgress to and from its protobuf message. Only .cc files include this: it brings protobuf with it.
+// Converts TimelineProgress to and from its protobuf message. Include this header only from .cc files, because it pulls
+// in protobuf.
 
 #pragma once
 
@@ -11,14 +12,16 @@ namespace helium::broker {
 inline constexpr const char* kTokenMetadata = "helium-token";
 
 v1::TimelineProgress to_message(const TimelineProgress& progress);
-// Errors: kInvalid: an id that is not 16 bytes or all zero, an address of more than 255 bytes.
+// Validates and converts a message. Returns kInvalid if an id is not 16 bytes long or is all zeros, or if an address
+// exceeds 255 bytes.
 Result<TimelineProgress> from_message(const v1::TimelineProgress& message);
 
-// The filter of a subscription. Errors: kInvalid.
+// Returns the timeline that a subscription is limited to, or nullopt for all timelines. Malformed ids give kInvalid.
 Result<std::optional<TenantTimelineId>> filter_from(const v1::SubscribeRequest& request);
 v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter);
 
-// Sends gRPC's own log, which would go to stderr in a format of its own, to ours at level debug. Idempotent.
+// Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
+// Idempotent.
 void route_grpc_log();
 
 }  // namespace helium::broker

@@ -13,10 +13,10 @@
 namespace helium::broker {
 namespace {
 
-constexpr int kMessageSizeMax = 64 * 1024;  // real ones have about 150 bytes
-constexpr int kKeepaliveMs = 5000;          // a peer that vanished is noticed within twice that
+constexpr int kMessageSizeMax = 64 * 1024;  // Real messages have about 150 bytes.
+constexpr int kKeepaliveMs = 5000;          // A dead peer is detected within twice this time.
 
-// Who has opened a stream. It ends with the stream.
+// The result of authenticating the client of a stream. It must not outlive the stream.
 struct StreamPeer {
   grpc::Status refusal;
   std::optional<auth::Claims> claims{};
@@ -38,7 +38,7 @@ StreamPeer check_peer(grpc::CallbackServerContext& context, auth::Action action)
   return {grpc::Status::OK, caller->claims, std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
 }
 
-// One publisher's stream: reads until it ends.
+// Handles one publisher's stream, reading messages until the stream ends.
 class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply> {
  public:
   PublishReactor(Hub& hub, StreamPeer peer) : hub_(hub), peer_(std::move(peer)) {
@@ -46,7 +46,7 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
       Finish(peer_.refusal);
       return;
     }
-    StartSendInitialMetadata();  // tells the publisher that it is connected
+    StartSendInitialMetadata();  // This shows the publisher that it is connected.
     StartRead(&message_);
   }
   void OnReadDone(bool ok) override {
@@ -74,7 +74,7 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
   v1::TimelineProgress message_;
 };
 
-// One subscriber's stream. Lives until OnDone, and a little longer if the hub is just about to wake it.
+// Handles one subscriber's stream. The object lives until OnDone(), or slightly longer if the hub is about to wake it.
 class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgress>,
                                public Wakeable,
                                public std::enable_shared_from_this<SubscribeReactor> {
@@ -125,7 +125,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   void OnDone() override {
     watch_.reset();
     if (id_ != 0) hub_.unsubscribe(id_);
-    self_.reset();  // may delete this
+    self_.reset();  // This may delete the object.
   }
 
  private:
@@ -138,7 +138,8 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
     Finish(std::move(status));
   }
 
-  // Starts at most one operation; whoever sets writing_ or finished_ starts it, outside of the lock.
+  // Starts the next write, or finishes a canceled stream. Only one operation runs at a time. The thread that sets
+  // writing_ or finished_ starts it, after releasing the lock.
   void write_next() {
     bool write = false;
     {
@@ -167,7 +168,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   bool writing_ = false;
   bool canceled_ = false;
   bool finished_ = false;
-  v1::TimelineProgress message_;  // belongs to the write while writing_
+  v1::TimelineProgress message_;  // Owned by the pending write while writing_ is true.
 };
 
 class Service final : public v1::Broker::CallbackService {
@@ -180,7 +181,7 @@ class Service final : public v1::Broker::CallbackService {
                                                             const v1::SubscribeRequest* request) override {
     const auto reactor = std::make_shared<SubscribeReactor>(hub_);
     reactor->start(*request, check_peer(*context, auth::Action::kSubscribe));
-    return reactor.get();  // it holds itself
+    return reactor.get();  // The reactor keeps itself alive through self_.
   }
 
  private:
@@ -201,7 +202,7 @@ Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& addres
   route_grpc_log();
   auto impl = std::make_unique<Impl>(limits);
   grpc::ServerBuilder builder;
-  builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);  // a second broker must fail, not share the port
+  builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);  // A second broker must fail instead of sharing the port.
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, kKeepaliveMs / 2);
@@ -222,7 +223,7 @@ uint16_t BrokerServer::port() const { return static_cast<uint16_t>(impl_->port);
 Hub::Counts BrokerServer::counts() const { return impl_->hub.counts(); }
 
 void BrokerServer::stop() {
-  // The streams never end by themselves: no grace period.
+  // There is no grace period, because the streams never end by themselves.
   impl_->server->Shutdown(std::chrono::system_clock::now());
   impl_->server->Wait();
 }

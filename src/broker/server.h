@@ -1,7 +1,9 @@
-// BrokerServer: the storage broker's gRPC service. Publishers' streams feed a Hub, subscribers' streams drain it.
+// BrokerServer is the storage broker's gRPC service. Publisher streams write to a Hub, and subscriber streams read from
+// it.
 //
-// All state is in memory: after a restart publishers reconnect and say everything again. gRPC's threads do the work;
-// a subscriber costs no thread. Thread safe. Protocol: docs/protocols/broker.md.
+// All state is in memory. After a restart, publishers reconnect and resend their values. The work runs on gRPC's
+// threads, and a subscriber does not occupy a thread. The class is thread safe. See docs/protocols/broker.md for the
+// protocol.
 
 #pragma once
 
@@ -15,13 +17,13 @@ namespace helium::broker {
 
 class BrokerServer {
  public:
-  // Errors: kIo when the address cannot be listened on. Port 0 takes a free one.
+  // Starts the server. Port 0 selects a free port. Returns kIo if it cannot listen on the address.
   static Result<std::unique_ptr<BrokerServer>> start(const HostPort& address, Hub::Limits limits = {});
-  ~BrokerServer();  // stops
+  ~BrokerServer();  // Calls stop().
 
   uint16_t port() const;
   Hub::Counts counts() const;
-  // Ends all streams at once and returns when nothing runs any more.
+  // Cancels all streams immediately and waits until all handlers have finished.
   void stop();
 
  private:
