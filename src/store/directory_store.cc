@@ -20,17 +20,18 @@ namespace {
 
 constexpr size_t kUploadNameSize = 32;
 constexpr uint64_t kCopyBytes = 1 << 20;
-constexpr int kPublishAttempts = 100;        // then the put fails
-constexpr size_t kDurableFoldersMax = 4096;  // then all are forgotten, and synced again
+constexpr int kPublishAttempts = 100;        // The put fails after this many attempts.
+constexpr size_t kDurableFoldersMax = 4096;  // At this size the cache is cleared, and directories are synced again.
 
-// "a/b" of "a/b/c"; "" of "a".
+// Returns "a/b" for "a/b/c", and "" for "a".
 std::string_view folder_of(std::string_view key) {
   const size_t slash = key.rfind('/');
   return key.substr(0, slash == std::string_view::npos ? 0 : slash);
 }
 
-// What tells a folder from a later one of its name: when it was made, or else last changed, in nanoseconds. 0 while the
-// file system's coarse clock could give another one the same time.
+// Returns a value that distinguishes a directory from a later one with the same name. This is its creation time in
+// nanoseconds, or its ctime if that is unavailable. Returns 0 if the time is so recent that the file system's coarse
+// clock could assign it to another directory too.
 int64_t folder_stamp(const fs::path& folder) {
   using namespace std::chrono;
   const auto now = system_clock::now().time_since_epoch();
@@ -41,17 +42,18 @@ int64_t folder_stamp(const fs::path& folder) {
   return now - stamp > milliseconds(time.tv_nsec == 0 ? 2000 : 50) ? stamp.count() : 0;
 }
 
-// The names that put() gives.
+// Returns whether `name` has the form of the temporary files that put() creates.
 bool is_upload_name(const std::string& name) {
   return name.size() == kUploadNameSize && name.find_first_not_of("0123456789abcdef") == std::string::npos;
 }
 
 struct Upload {
   fs::path path;
-  Fd file;  // locked
+  Fd file;  // Holds the lock.
 };
 
-// Until a new file is locked it looks abandoned, and whoever opens the store just then takes it away.
+// Creates and locks a temporary file. A new file appears abandoned until it is locked, so a concurrent open() of the
+// store may delete it. In that case this function retries.
 Result<Upload> create_upload(const fs::path& uploads) {
   for (int attempt = 0; attempt < kPublishAttempts; ++attempt) {
     const fs::path path = uploads / hex(random_id_bytes());
@@ -66,7 +68,7 @@ Result<Upload> create_upload(const fs::path& uploads) {
   return fail(ErrorCode::kIo, fmt::format("somebody keeps removing new files of '{}'", uploads.string()));
 }
 
-// Files that a crashed writer left. Whoever still writes one holds its lock.
+// Removes the temporary files of crashed writers. A running writer holds a lock on its file.
 void remove_abandoned_uploads(const fs::path& uploads) {
   std::error_code error;
   for (fs::directory_iterator entry(uploads, error), end; !error && entry != end; entry.increment(error)) {
@@ -86,7 +88,7 @@ Status list_folder(const fs::path& folder, const std::string& key_prefix, std::s
     if (!key.starts_with(wanted)) continue;
     struct stat status {};
     if (::stat(entry->path().c_str(), &status) != 0) {
-      if (errno == ENOENT) continue;  // removed meanwhile
+      if (errno == ENOENT) continue;  // The entry was removed concurrently.
       return fail_errno(fmt::format("list '{}'", entry->path().string()), errno);
     }
     if (S_ISDIR(status.st_mode)) {
@@ -130,7 +132,8 @@ Result<fs::path> DirectoryStore::path_of(std::string_view key) const {
   return folder_ / key;
 }
 
-// A store that vanished (an unmounted disk, say) is not made anew.
+// Checks that the store still exists. A store that has disappeared, for example with an unmounted disk, is not
+// recreated.
 Status DirectoryStore::check_there() const {
   struct stat status {};
   const int error = ::stat(uploads().c_str(), &status) == 0 ? (S_ISDIR(status.st_mode) ? 0 : ENOTDIR) : errno;
@@ -164,8 +167,8 @@ Status DirectoryStore::make_folders(const fs::path& folder) const {
   return {};
 }
 
-// The names of the folders from the store down to this one. Once per folder and process: whoever made it may have died, or
-// met a disk that failed.
+// Syncs the directory entries on the path from the store's root to `folder`. Every process does this once per
+// directory, because the process that created the directory may have crashed or failed to sync it.
 Status DirectoryStore::make_names_durable(const fs::path& folder) {
   for (fs::path at = folder; at != folder_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
     const int64_t stamp = folder_stamp(at);
@@ -184,7 +187,8 @@ Status DirectoryStore::make_names_durable(const fs::path& folder) {
 Status DirectoryStore::make_object_durable(const fs::path& path) {
   Status synced = make_names_durable(path.parent_path());
   if (synced) synced = sync_folder(path.parent_path());
-  if (!synced && synced.error().code == ErrorCode::kNotFound) return check_there();  // removed meanwhile, with its folder
+  // The object and its directory were removed concurrently.
+  if (!synced && synced.error().code == ErrorCode::kNotFound) return check_there();
   return synced;
 }
 
@@ -217,14 +221,16 @@ Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_ASSIGN(const fs::path target, path_of(to));
   HELIUM_TRY(size(from));
   if (make_folders(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0) return make_object_durable(target);
-  return ObjectStore::copy(from, to);  // the name is taken, say, or the file has all the links that it can have
+  // The link fails if, for example, the name exists or the file has too many links.
+  return ObjectStore::copy(from, to);
 }
 
 Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::function<Status(const Fd&)>& write) {
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   const auto failed = [&](Error error) { return fail(std::move(error).context(fmt::format("put object '{}'", key))); };
   const auto exists = [&]() -> std::unexpected<Error> {
-    // Who is told so counts on it: perhaps its writer died before the name was synced, or could not sync it.
+    // The caller relies on an existing object being durable, but its writer may have crashed or failed before syncing
+    // the name.
     if (Status synced = make_object_durable(path); !synced) return failed(std::move(synced).error());
     return fail(ErrorCode::kExists, fmt::format("object '{}' exists", key));
   };
@@ -253,13 +259,13 @@ Status DirectoryStore::publish(const fs::path& upload, const fs::path& path, Put
     if (mode == PutMode::kReplace) {
       if (::rename(upload.c_str(), path.c_str()) != 0) return fail_errno("rename", errno);
     } else {
-      // link() fails if the name is taken: two writers cannot both win.
+      // link() fails if the name exists, so only one writer can succeed.
       if (::link(upload.c_str(), path.c_str()) != 0) return fail_errno(path.filename().string(), errno);
       ::unlink(upload.c_str());
     }
     return {};
   };
-  // As long as the folder is empty, whoever removes an object may take it away.
+  // Retry, because a concurrent remove may delete the directory while it is still empty.
   for (int attempt = 1;; ++attempt) {
     const Status named = give_name();
     if (named) return make_object_durable(path);
@@ -290,7 +296,7 @@ Result<uint64_t> DirectoryStore::size(std::string_view key) {
   struct stat status {};
   if (::stat(path.c_str(), &status) != 0) return missing(fail_errno(fmt::format("object '{}'", key), errno).error());
   if (!S_ISREG(status.st_mode)) return fail(ErrorCode::kNotFound, fmt::format("'{}' is no object", key));
-  HELIUM_TRY(make_object_durable(path));  // its writer's may have failed, or not have come yet
+  HELIUM_TRY(make_object_durable(path));  // The writer's sync may have failed or not happened yet.
   return static_cast<uint64_t>(status.st_size);
 }
 
@@ -298,9 +304,9 @@ Result<std::vector<ObjectInfo>> DirectoryStore::list(std::string_view prefix) {
   HELIUM_TRY(check_there());
   std::vector<ObjectInfo> found;
   const std::string below(folder_of(prefix));
-  if (!below.empty() && !check_object_key(below)) return found;  // no key begins so
+  if (!below.empty() && !check_object_key(below)) return found;  // No valid key has this prefix.
   HELIUM_TRY(list_folder(folder_ / below, below.empty() ? "" : below + "/", prefix, found));
-  HELIUM_TRY(check_there());  // a store that went meanwhile is not an empty one
+  HELIUM_TRY(check_there());  // A store that disappeared during the listing must not be reported as empty.
   std::ranges::sort(found, {}, &ObjectInfo::key);
   return found;
 }
@@ -320,7 +326,7 @@ Status DirectoryStore::remove_many(std::span<const std::string> keys) {
   return {};
 }
 
-// Objects of one folder, with one sync; then the folders that are empty.
+// Removes objects of one directory with a single sync, and then removes the directories that have become empty.
 Status DirectoryStore::remove_in(std::string_view folder_key, std::span<const std::string_view> keys) {
   HELIUM_TRY(check_there());
   const Result<Fd> folder = open_file(folder_ / folder_key, O_RDONLY | O_DIRECTORY);

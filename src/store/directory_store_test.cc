@@ -55,8 +55,8 @@ TEST_F(Directory, ALocalFileIsLinkedWhereThatCanBeAndReplacesNothing) {
   EXPECT_EQ(as_text(*store->get("a/put")), "two");
 }
 
-// Goal: a writer that is killed leaves whole objects only, and what else it left goes away.
-// Method: kill -9 a process that puts objects of one byte repeated, at random moments; look at what is there.
+// A killed writer must leave only complete objects, and its temporary files must be cleaned up. The test sends SIGKILL
+// at varying times to a process that writes objects of one repeated byte, and then checks the store.
 TEST_F(Directory, AKilledWriterLeavesWholeObjectsOnly) {
   constexpr size_t kSize = 300'000;
   for (int round = 0; round < 15; ++round) {
@@ -133,7 +133,7 @@ TEST_F(Directory, AStoreThatVanishedIsNotMadeAnew) {
 TEST_F(Directory, AFailedPutLeavesNothingAndSaysWhichObject) {
   const auto store = open();
   ASSERT_TRUE(store->put("a", as_bytes("x"), PutMode::kReplace));
-  const auto failed = store->put("a/b", as_bytes("y"), PutMode::kReplace);  // "a" is no folder
+  const auto failed = store->put("a/b", as_bytes("y"), PutMode::kReplace);  // "a" is not a directory.
   ASSERT_FALSE(failed);
   EXPECT_EQ(uploads(), 0u);
   EXPECT_EQ(*store->get("a"), Bytes(1, std::byte{'x'}));
@@ -165,12 +165,12 @@ TEST_F(Directory, NoPutFailsBecauseAnotherRemovesItsFolder) {
 TEST_F(Directory, AListLooksAtNothingBesideItsPrefix) {
   const auto store = open();
   ASSERT_TRUE(store->put("a/b/1", {}, PutMode::kReplace));
-  fs::create_symlink("loop", folder_ / "a/loop");  // who looks at it fails
+  fs::create_symlink("loop", folder_ / "a/loop");  // stat() on this link fails.
   EXPECT_FALSE(store->list("a/"));
   for (const char* prefix : {"a/b", "a/b/"}) EXPECT_EQ(store->list(prefix).value().size(), 1u);
 }
 
-// How often sync works before it fails, in the tests below.
+// The number of syncs that succeed before failing_sync() starts to fail.
 int store_syncs_left = 0;
 int failing_sync(int fd) {
   if (store_syncs_left-- > 0) return ::fsync(fd);
@@ -178,8 +178,8 @@ int failing_sync(int fd) {
   return -1;
 }
 
-// Goal: a disk that fails costs the call, not the process, and nobody is told that something is durable which is not.
-// Method: every sync of a put fails once; then the disk is well again.
+// A disk failure must fail the call but not the process, and an object that is not durable must never be reported as
+// durable. The test makes each sync of a put fail in turn, and then lets the disk recover.
 TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
   store_syncs_left = 1000;
   auto store = *DirectoryStore::open(folder_, failing_sync);
@@ -194,7 +194,7 @@ TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
       if (done) break;
       EXPECT_EQ(put.error().code, ErrorCode::kIo) << put.error().message;
       EXPECT_EQ(uploads(), 0u);
-      // If it is there already: nobody hears of it as long as it is not durable.
+      // Even if the file already exists, it must not be reported until it is durable.
       store_syncs_left = 0;
       EXPECT_FALSE(store->size(key));
       const Status again = store->put(key, as_bytes("x"), PutMode::kIfAbsent);
@@ -222,7 +222,7 @@ TEST_F(Directory, TheNameOfAFolderThatWasMadeAnewIsSyncedAnew) {
   };
   for (int life = 0; life < 2; ++life) {
     fs::remove_all(folder_ / "a");
-    fs::create_directory(folder_ / "a");  // by a writer that died before its syncs
+    fs::create_directory(folder_ / "a");  // Simulates a writer that crashed before syncing.
     { std::ofstream(folder_ / "a/1") << "x"; }
     usleep(60'000);
     EXPECT_GE(syncs_for_size(), 2);
@@ -251,7 +251,7 @@ TEST_F(Directory, AStoreThatBecameAFileFailsEachCall) {
   EXPECT_TRUE(absent->put("a/b", as_bytes("y"), PutMode::kIfAbsent)) << "it is back";
 }
 
-// What `check` finds in a process of its own; the first failure is its answer.
+// Runs `check` in a child process. `check` returns a description of its first failure, or an empty string.
 template <typename Check>
 void in_a_child(Check check) {
   int answer[2];

@@ -50,11 +50,11 @@ const Curl& curl() {
   return loaded;
 }
 
-// One exchange, as libcurl's callbacks see it.
+// The state of one request and its response, for libcurl's callbacks.
 struct Transfer {
   const Request& request;
   Answer answer;
-  Status status;  // why we ended it
+  Status status;  // The reason why this side aborted the transfer.
   uint64_t body_offset = 0;
   uint64_t header_bytes = 0;
   uint64_t moved_bytes = 0;
@@ -94,7 +94,8 @@ struct Transfer {
   }
 };
 
-// Without libcurl's longer text, which has times in it: who logs an error once compares the words.
+// Converts a libcurl error. Its detailed message is omitted because it contains timings, and callers compare messages
+// in order to log a repeated error only once.
 std::unexpected<Error> transfer_failed(CURLcode code) {
   if (code == CURLE_PEER_FAILED_VERIFICATION) {
     return fail(ErrorCode::kIo, "the server's certificate is not trusted, or is for another name: check --s3-endpoint and --s3-ca-file");
@@ -133,7 +134,8 @@ HttpConnection::~HttpConnection() {
 
 Result<Answer> HttpConnection::exchange(const Request& request, const std::function<Status(uint64_t)>& go_on) {
   Transfer transfer{request};
-  curl_slist* headers = curl().slist_append(nullptr, "Expect:");  // saves a round trip
+  // Disabling "Expect: 100-continue" saves a round trip.
+  curl_slist* headers = curl().slist_append(nullptr, "Expect:");
   for (const auto& [name, value] : request.headers) headers = curl().slist_append(headers, fmt::format("{}: {}", name, value).c_str());
 
   const auto set = [&](CURLoption option, auto value) { curl().easy_setopt(easy_, option, value); };
@@ -175,7 +177,7 @@ Result<Answer> HttpConnection::exchange(const Request& request, const std::funct
   }
   long status = 0;
   curl().easy_getinfo(easy_, CURLINFO_RESPONSE_CODE, &status);
-  curl().multi_remove_handle(multi_, easy_);  // closes the connection if the exchange is unfinished
+  curl().multi_remove_handle(multi_, easy_);  // This closes the connection if the transfer is unfinished.
   curl().easy_reset(easy_);
   curl().slist_free_all(headers);
 

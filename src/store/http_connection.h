@@ -1,9 +1,11 @@
-// HttpConnection: one request at a time to one server, by http or https, on a connection that is kept. By libcurl.
+// HttpConnection sends one request at a time to one server over a persistent HTTP or HTTPS connection, using libcurl.
 //
-// libcurl brings thirty libraries with it, so it is loaded when the first connection is made: a program that never speaks
-// to S3 starts without them. Redirects are not followed. The usual variables name a proxy, but not for this machine.
-// A request on a kept connection that turns out dead is sent again without a word: the server may have seen both.
-// A connection belongs to one thread at a time.
+// libcurl depends on about thirty other libraries, so it is loaded only when the first connection is created. A program
+// that never uses S3 starts without them.
+//
+// Redirects are not followed. The usual proxy environment variables apply, except for endpoints on the local machine.
+// If a reused connection turns out to be dead, the request is silently sent again, so the server may receive it twice.
+// Only one thread at a time may use a connection.
 
 #pragma once
 
@@ -16,22 +18,22 @@
 
 namespace helium::s3 {
 
-using Fields = std::map<std::string, std::string, std::less<>>;  // of headers: names in lower case
+using Fields = std::map<std::string, std::string, std::less<>>;  // Name-value pairs. Header names are in lower case.
 
 struct Body {
   uint64_t size = 0;
   ObjectStore::ContentReader read;
 
-  static Body of(ByteView bytes);  // which must outlive it
+  static Body of(ByteView bytes);  // `bytes` must outlive the result.
 };
 
 struct Request {
   std::string method;
-  std::string path;   // encoded
-  std::string query;  // encoded
+  std::string path;   // Already percent-encoded.
+  std::string query;  // Already percent-encoded.
   Fields headers;
-  Body body;                             // of PUT and POST
-  uint64_t answer_max_bytes = 16 << 20;  // a longer one is an error
+  Body body;                             // Used for PUT and POST.
+  uint64_t answer_max_bytes = 16 << 20;  // A longer response body is an error.
 };
 
 struct Answer {
@@ -40,19 +42,20 @@ struct Answer {
   Bytes body;
 
   bool ok() const { return status / 100 == 2; }
-  std::string_view header(std::string_view name) const;  // empty if there is none
+  std::string_view header(std::string_view name) const;  // Returns an empty view if the header is missing.
 };
 
 class HttpConnection {
  public:
-  // Connects when it is first used. kInvalid: libcurl is not installed.
+  // Creates an object that connects on first use. Returns kInvalid if libcurl is not installed.
   static Result<std::unique_ptr<HttpConnection>> create(std::string endpoint, std::string ca_file);
   ~HttpConnection();
   HttpConnection(const HttpConnection&) = delete;
   HttpConnection& operator=(const HttpConnection&) = delete;
 
-  // `go_on` is asked at least ten times a second, with the bytes that went either way so far.
-  // Errors: its own; the body's; kUnavailable: no whole answer came; kIo: the server is not trusted.
+  // Sends a request and returns the response. Calls `go_on` at least ten times per second with the number of bytes sent
+  // and received so far. An error from `go_on` or from the body's reader aborts the request and is returned. Returns
+  // kUnavailable if no complete response arrived, and kIo if the server's certificate is not trusted.
   Result<Answer> exchange(const Request& request, const std::function<Status(uint64_t moved_bytes)>& go_on);
 
  private:
@@ -60,8 +63,8 @@ class HttpConnection {
 
   const std::string endpoint_;
   const std::string ca_file_;
-  void* easy_ = nullptr;   // CURL
-  void* multi_ = nullptr;  // CURLM: keeps the connection
+  void* easy_ = nullptr;   // The CURL handle.
+  void* multi_ = nullptr;  // The CURLM handle, which keeps the connection open.
 };
 
 }  // namespace helium::s3

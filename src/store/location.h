@@ -1,6 +1,5 @@
-// StoreLocation: where an object store is, as a user says it, and its options on a command line. No secret is in here.
-//
-// Plain values. open_store.h makes a store of one.
+// StoreLocation is the location of an object store as the user specifies it, together with its command line options. It
+// is a plain value and contains no secrets. open_store.h opens the store at a location.
 
 #pragma once
 
@@ -11,20 +10,21 @@ namespace helium {
 
 struct S3Access {
   std::string endpoint;   // http://HOST[:PORT] or https://HOST[:PORT]
-  std::string region;     // empty: us-east-1
-  std::string keys_file;  // empty: the keys are in the environment
-  std::string ca_file;    // whom https trusts; empty: whom the system does
+  std::string region;     // Empty means us-east-1.
+  std::string keys_file;  // Empty means that the keys come from the environment.
+  std::string ca_file;    // The CA certificates for https. Empty means the system's.
   friend bool operator==(const S3Access&, const S3Access&) = default;
 };
 
 struct StoreLocation {
-  std::string text;  // a folder, or s3://BUCKET[/PREFIX]
+  std::string text;  // A directory, or s3://BUCKET[/PREFIX].
   S3Access s3;
 
   bool is_folder() const { return text.find("://") == std::string::npos; }
 };
 
-// `app` is a CLI::App. The program adds --object-store itself, and says what it keeps there.
+// Adds the --s3 options to `app`, which is a CLI::App. Each program adds --object-store itself, with a help text that
+// describes what it stores there.
 void add_s3_options(auto& app, S3Access& s3) {
   app.add_option("--s3-endpoint", s3.endpoint, "URL of the server of an s3:// object store: https://HOST[:PORT], or http://");
   app.add_option("--s3-region", s3.region, "region of the bucket; without it, us-east-1");
@@ -34,7 +34,7 @@ void add_s3_options(auto& app, S3Access& s3) {
   app.add_option("--s3-ca-file", s3.ca_file, "certificates (PEM) that https trusts in place of the system's");
 }
 
-// Appends --object-store and the options above.
+// Appends --object-store and the --s3 options of `location` to a command line.
 void append_arguments(const StoreLocation& location, std::vector<std::string>& arguments);
 
 }  // namespace helium

@@ -1,4 +1,4 @@
-// MemoryStore: an object store for tests and simulations: a map, with faults on demand. Thread safe.
+// MemoryStore is an in-memory object store with fault injection, for tests and simulations. It is thread safe.
 
 #pragma once
 
@@ -14,8 +14,9 @@ namespace helium {
 class MemoryStore : public ObjectStore {
  public:
   enum class Operation { kPut, kGet, kSize, kList, kRemove };
-  // Asked before each operation; an error is what the caller gets instead. after_put: an error from here is an answer
-  // that was lost on its way: the object is there all the same. Set both before the store is shared.
+  // Fault injection hooks. `before` runs before each operation, and its error is returned instead of performing the
+  // operation. An error from `after_put` simulates a lost response, where the put fails although the object was stored.
+  // Set both before sharing the store between threads.
   std::function<Status(Operation, std::string_view key)> before;
   std::function<Status(std::string_view key)> after_put;
 

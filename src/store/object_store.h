@@ -1,14 +1,25 @@
-// ObjectStore: named, immutable blobs outside of any one machine, as an S3 bucket has them.
+// ObjectStore is the interface to named, immutable blobs that are stored independently of any one machine, as in an S3
+// bucket.
 //
-// What S3 cannot do is not here: no rename, no append, no folders, no change of a part. A put is atomic: readers see
-// the whole object or none, also after a crash; it is durable when put() returns.
-// Keys: 1 to 512 bytes of parts joined by '/'; a part is [A-Za-z0-9_.=-]+ and does not begin with '.'.
-// Errors: kNotFound; kExists (put if absent); kTruncated (a range past the object's end); kNoSpace; kInvalid (a key that
-//   is none); kUnavailable and kIo: the store cannot be reached or refused: trying again may help.
-//   A put or removal that failed so may have happened, or happen later: who puts if absent again compares the bytes.
-// Calls block, on a network until a deadline.
-// Threads: all calls are safe from any thread, and from any number of processes on one store.
-// Layout of what Helium keeps there: docs/formats/object_store.md.
+// It offers only what S3 supports, so there is no rename, no append, no directories and no partial update. A put is
+// atomic, which means that readers see the whole object or none of it, even after a crash. The object is durable when
+// put() returns.
+//
+// A key has 1 to 512 bytes and consists of components separated by '/'. Each component matches [A-Za-z0-9_.=-]+ and
+// does not begin with '.'.
+//
+// Errors:
+// - kNotFound: the object does not exist.
+// - kExists: a put with kIfAbsent found an existing object.
+// - kTruncated: a range extends past the end of the object.
+// - kNoSpace: the store is full.
+// - kInvalid: the key is malformed.
+// - kUnavailable, kIo: the store is unreachable or rejected the request. A retry may succeed. A put or remove that
+//   failed in this way may have taken effect, or may take effect later. A caller that retries a put with kIfAbsent must
+//   therefore compare the content of an existing object.
+//
+// Calls block, and network calls have a deadline. All calls are thread safe, and any number of processes may use the
+// same store. docs/formats/object_store.md describes the objects that Helium stores.
 
 #pragma once
 
@@ -25,8 +36,9 @@
 namespace helium {
 
 enum class PutMode {
-  kReplace,   // whatever was there
-  kIfAbsent,  // kExists if there is an object, which stays as it is: of several writers exactly one wins
+  kReplace,   // Overwrites any existing object.
+  // Returns kExists and leaves the object unchanged if it exists. Of several concurrent writers, exactly one succeeds.
+  kIfAbsent,
 };
 
 struct ObjectInfo {
@@ -37,41 +49,45 @@ struct ObjectInfo {
 
 class ObjectStore {
  public:
-  // Fills `to` with the content's bytes from `offset` on. Called on the putting thread, perhaps twice for the same bytes.
+  // Fills `to` with the content starting at `offset`. It runs on the thread that calls put_from(), and may be called
+  // more than once for the same bytes.
   using ContentReader = std::function<Status(uint64_t offset, MutableByteView to)>;
 
   virtual ~ObjectStore() = default;
 
   virtual Status put(std::string_view key, ByteView content, PutMode mode) = 0;
-  // As put() with kReplace, in bounded memory. An error of `read` ends the put, keeps its code, and changes nothing.
+  // Like put() with kReplace, but streams the content in bounded memory. If `read` fails, the put fails with the same
+  // error code and changes nothing.
   virtual Status put_from(std::string_view key, uint64_t size, const ContentReader& read);
-  // As put() with kIfAbsent. The local `file` has that content, durably, and never changes: a store on its file system makes a
-  // link.
+  // Like put() with kIfAbsent. `file` must be a durable, immutable local file with the same content. A store on the
+  // same file system creates a hard link to it instead of writing a copy.
   virtual Status put_or_link(std::string_view key, ByteView content, const std::string& /*file*/) {
     return put(key, content, PutMode::kIfAbsent);
   }
-  // As put() with kReplace of what `from` has, up to 5 GiB; the bytes do not leave the store.
+  // Copies object `from`, of up to 5 GiB, to `to` and replaces any existing object. The data does not leave the store.
   virtual Status copy(std::string_view from, std::string_view to);
   virtual Result<Bytes> get(std::string_view key) = 0;
-  // Bytes [offset, offset + to.size()) of the object.
+  // Reads bytes [offset, offset + to.size()) of the object.
   virtual Status get_range(std::string_view key, uint64_t offset, MutableByteView to) = 0;
-  // Its size. kNotFound if it is not there. What is said to be there is durable.
+  // Returns the object's size, or kNotFound if it does not exist. An object that this call finds is durable.
   virtual Result<uint64_t> size(std::string_view key) = 0;
-  // All objects whose keys begin with `prefix` (any text, empty too), in the order of their keys.
+  // Returns all objects whose keys begin with `prefix`, sorted by key. The prefix may be any string, including an empty
+  // one.
   virtual Result<std::vector<ObjectInfo>> list(std::string_view prefix) = 0;
-  // Fine if it is not there.
+  // Removes an object. Succeeds if it does not exist.
   virtual Status remove(std::string_view key) = 0;
-  // In no order, and not atomic: after an error any of them may be gone.
+  // Removes objects in no particular order and not atomically. After an error, any subset of them may have been
+  // removed.
   virtual Status remove_many(std::span<const std::string> keys);
 
-  // For a process that ends: calls that wait for a network, and all later ones that would, fail with kCanceled.
+  // Used at shutdown. Makes all current and future calls that wait for the network fail with kCanceled.
   virtual void cancel() {}
 
-  // For messages: where it is.
+  // Returns the store's location, for use in messages.
   virtual std::string describe() const = 0;
 };
 
-// kInvalid, with what is wrong.
+// Returns kInvalid if `key` is not a valid object key.
 Status check_object_key(std::string_view key);
 
 }  // namespace helium

@@ -1,6 +1,6 @@
-// Goal: every store behaves as the interface says. Method: one set of tests, run on each.
-// "s3" is the server of our tests, or that which HELIUM_TEST_S3_ENDPOINT and HELIUM_TEST_S3_BUCKET name, with the keys
-// of the environment.
+// Runs one set of tests against every ObjectStore implementation. The "s3" variant uses the test S3 server by default.
+// If HELIUM_TEST_S3_ENDPOINT and HELIUM_TEST_S3_BUCKET are set, it uses that server and takes the keys from the
+// environment.
 
 #include "store/object_store.h"
 

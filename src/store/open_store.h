@@ -1,4 +1,4 @@
-// The one way from a location to a store, whatever its backend.
+// The single entry point for opening an object store of any backend from its location.
 
 #pragma once
 
@@ -10,11 +10,14 @@
 
 namespace helium {
 
-// Tries the store: a folder is made, a bucket is checked (S3Store::check).
+// Opens the store and checks that it works. A directory is created if necessary, and a bucket is tested with
+// S3Store::check().
 //
-// kInvalid is what waiting does not mend: a location that is none, no keys, a server that is unfit. Any other error says that
-// the store is away or refuses. A daemon gives `when_away`: that is told such an error, within about two seconds, and the
-// result is a store whose calls fail until it is back.
+// kInvalid indicates a permanent problem, such as a malformed location, missing keys or an unsuitable server. Any other
+// error means that the store is unreachable or rejects requests.
+//
+// A daemon passes `when_away` to tolerate those other errors. The function then calls `when_away` with the error,
+// within about two seconds, and returns a store whose calls fail until it is available again.
 Result<std::shared_ptr<ObjectStore>> open_store(const StoreLocation& location,
                                                 const std::function<void(const Error&)>& when_away = nullptr);
 

@@ -13,7 +13,7 @@
 namespace helium::s3 {
 namespace {
 
-// Beyond these a document is refused.
+// A document that exceeds these limits is rejected.
 constexpr size_t kXmlDepthMax = 16;
 constexpr size_t kXmlElementsMax = 200'000;
 
@@ -38,11 +38,11 @@ struct Element {
 };
 
 Result<Element> parse_xml(std::string_view xml, std::string_view root) {
-  // A server that is still at work sends blanks.
+  // Servers send whitespace while a long operation is in progress.
   xml.remove_prefix(std::min(xml.size(), xml.find_first_not_of(" \r\n")));
   struct Reading {
     XML_Parser parser = XML_ParserCreate(nullptr);
-    std::vector<Element> open = std::vector<Element>(1);  // the document, and the elements that have not ended
+    std::vector<Element> open = std::vector<Element>(1);  // The document, followed by the elements that are still open.
     size_t elements = 0;
   } reading;
   CHECK(reading.parser != nullptr);
@@ -60,7 +60,7 @@ Result<Element> parse_xml(std::string_view xml, std::string_view root) {
   XML_SetCharacterDataHandler(reading.parser, [](void* self, const char* text, int size) {
     static_cast<Reading*>(self)->open.back().text.append(text, static_cast<size_t>(size));
   });
-  // No document type, so no entities that grow.
+  // Reject any DOCTYPE, which rules out entity expansion attacks.
   XML_SetStartDoctypeDeclHandler(reading.parser, [](void* self, const char*, const char*, const char*, int) {
     XML_StopParser(static_cast<Reading*>(self)->parser, XML_FALSE);
   });

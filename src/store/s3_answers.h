@@ -1,6 +1,7 @@
-// What an S3 server says, read: headers and XML documents (by Expat). Pure; any bytes may come.
+// Parses the headers and XML documents (using Expat) in S3 responses. The functions are pure and accept arbitrary
+// input.
 //
-// Errors: kUnavailable: it is not what S3 would say, or was cut off; asking again may help.
+// They return kUnavailable if the input is truncated or is not a valid S3 response, because a retry may succeed.
 // Source: Amazon S3 API Reference (ListObjectsV2, DeleteObjects, CreateMultipartUpload, CompleteMultipartUpload, Error
 // Responses); RFC 9110.
 
@@ -15,7 +16,7 @@
 
 namespace helium::s3 {
 
-// "Name: value\r\n"; the name in lower case.
+// Splits "Name: value\r\n" into the lower-case name and the value.
 std::optional<std::pair<std::string, std::string>> parse_header(std::string_view line);
 Result<uint64_t> parse_size(std::string_view text);
 
@@ -24,21 +25,22 @@ struct ContentRange {
 };
 Result<ContentRange> parse_content_range(std::string_view text);
 
-// One short word each, fit for a log; empty if the body has none. The rest is left out: servers repeat keys and tokens there.
+// The fields of an error response. Each is a short word that is safe to log, or empty if the body lacks it. The rest of
+// the body is dropped, because servers echo keys and tokens in it.
 struct Refusal {
   std::string code;
-  std::string region;  // the bucket's, if we named another
+  std::string region;  // The bucket's actual region, if the request named a different one.
 };
 Refusal parse_refusal(std::string_view xml);
 
 struct ListPage {
   std::vector<ObjectInfo> objects;
-  std::string next;  // the token of the next page; empty: this is the last
+  std::string next;  // The continuation token, or empty on the last page.
 };
 Result<ListPage> parse_list_page(std::string_view xml);
 Result<std::string> parse_upload_id(std::string_view xml);
 
-// These may tell of a failure under status 200.
+// These functions check responses that can report a failure despite having status 200.
 Status parse_copy(std::string_view xml);
 Status parse_completion(std::string_view xml);
 Status parse_removals(std::string_view xml);

@@ -1,4 +1,5 @@
-// Any bytes as what an S3 server says: by themselves, and, since chance finds few documents, as a choice of their words.
+// Parses arbitrary bytes as S3 responses. Random input is rarely valid XML, so each input is also translated into a
+// document made of S3's element names.
 
 #include "base/check.h"
 #include "store/s3_answers.h"
@@ -21,7 +22,7 @@ void parse_as_everything(std::string_view text) {
   (void)s3::parse_removals(text);
 }
 
-// Bytes from 0xC0 on begin an element, those from 0x80 on end one.
+// Translates bytes into XML. A byte from 0xC0 up opens an element, and a byte from 0x80 to 0xBF closes one.
 std::string as_document(std::string_view text) {
   constexpr const char* kNames[] = {"ListBucketResult", "Contents", "Key", "Size", "IsTruncated", "NextContinuationToken",
                                     "Error", "Code", "Region", "InitiateMultipartUploadResult", "UploadId",

@@ -1,8 +1,15 @@
-// s3::Client: gets one request answered: signs it, finds it a connection, watches the time, and tries again.
+// s3::Client executes single S3 requests. It signs a request, takes a connection from its pool, enforces timeouts, and
+// retries.
 //
-// Tried again, after a pause: no whole answer; 408, 429 and 5xx but 501 and 507; a body that was damaged on its way; a
-// conflict with another put; an answer that the caller does not accept. Keys are read for each request, so that they can be
-// changed under a running process. Safe from any thread; it has none of its own.
+// It retries, after a backoff, in these cases:
+// - No complete response arrived.
+// - The status is 408, 429, or 5xx other than 501 and 507.
+// - The request body was corrupted in transit.
+// - The request conflicted with another put.
+// - The caller's `accept` function rejected the response with kUnavailable.
+//
+// The keys are reloaded for every request, so they can be changed while the process runs. The class is thread safe and
+// has no threads of its own.
 
 #pragma once
 
@@ -20,29 +27,35 @@ namespace helium::s3 {
 using Duration = std::chrono::milliseconds;
 
 struct Limits {
-  size_t connections = 16;  // further requests wait, until their deadline; large bodies get half of them at most
+  // The size of the connection pool. Further requests wait until their deadline. Requests with large bodies use at most
+  // half of the connections.
+  size_t connections = 16;
   int attempts = 6;
-  Duration first_pause{50};   // doubles; each is shortened at random by up to half
-  Duration stall{10'000};     // an attempt ends when no byte has moved for so long
-  Duration deadline{30'000};  // of a request with all its attempts, plus a second for so many bytes that one has moved:
+  // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
+  Duration first_pause{50};
+  Duration stall{10'000};     // An attempt is aborted if no byte is transferred for this long.
+  // The time limit for a request, including all attempts. It is extended by one second for every slowest_bytes_per_s
+  // bytes that the current attempt has transferred.
+  Duration deadline{30'000};
   uint64_t slowest_bytes_per_s = 128 << 10;
   uint64_t multipart_from_bytes = 64 << 20;
-  uint64_t part_bytes = 16 << 20;  // at least 5 MiB, says S3
-  size_t keys_per_request = 1000;  // listed or removed; at most 1000
+  uint64_t part_bytes = 16 << 20;  // S3 requires at least 5 MiB.
+  size_t keys_per_request = 1000;  // The batch size for listing and removing, at most 1000.
 };
 
 class Client {
  public:
   Client(Bucket bucket, S3Access access, Limits limits) : bucket_(std::move(bucket)), access_(std::move(access)), limits_(limits) {}
 
-  // Is shown each answer of status 2xx. kUnavailable asks again; any other error ends the request.
+  // Validates each 2xx response. Returning kUnavailable causes a retry, and any other error fails the request.
   using Accept = std::function<Status(const Answer&)>;
-  // The server's last word, which may be a refusal. Errors: kUnavailable at the end of attempts or time; kCanceled; kIo;
-  // those of the body and of `accept`.
+  // Sends a request and returns the final response, which may have an error status. Returns kUnavailable if the
+  // attempts or the time run out. Can also return kCanceled, kIo, or an error from the body's reader or from `accept`.
   Result<Answer> send(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
-  // The same, and a refusal is an error.
+  // Like send(), but converts an error status into an error with error_of().
   Result<Answer> demand(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
-  // kNotFound only if the server says that of the object; kTruncated; kNoSpace; else kIo or kUnavailable.
+  // Converts an error response into kNotFound, kTruncated, kNoSpace, kIo or kUnavailable. The result is kNotFound only
+  // if the server reports that the object itself is missing.
   Error error_of(const Answer& refused) const;
   void cancel();
 

@@ -20,13 +20,13 @@ constexpr std::pair<const char*, std::string Keys::*> kKeyNames[] = {
 
 std::unexpected<Error> invalid(std::string message) { return fail(ErrorCode::kInvalid, std::move(message)); }
 
-// Letters, digits and `others`.
+// Returns whether `text` is non-empty and consists only of letters, digits and characters from `others`.
 bool is_word(std::string_view text, std::string_view others) {
   return !text.empty() &&
          std::ranges::all_of(text, [&](char c) { return std::isalnum(static_cast<unsigned char>(c)) || others.contains(c); });
 }
 
-// What stands before the first `separator`; `rest` keeps what follows it.
+// Returns the part before the first `separator`, and leaves the part after it in `rest`.
 std::string_view take_until(std::string_view& rest, std::string_view separator) {
   const std::string_view first = rest.substr(0, rest.find(separator));
   rest.remove_prefix(std::min(rest.size(), first.size() + separator.size()));

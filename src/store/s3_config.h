@@ -1,6 +1,7 @@
-// Which bucket is meant, and the keys to it: what the user said, checked.
+// Parses and validates the user's S3 configuration, which consists of the bucket and the access keys.
 //
-// Errors: kInvalid, with what to do. No message holds a key, a line of the keys' file, or a URL that could have a password.
+// The functions fail with kInvalid and a message that explains the fix. Messages never contain a key, a line of the
+// keys file, or a URL that could include a password.
 
 #pragma once
 
@@ -16,17 +17,18 @@ struct Bucket {
   std::string host;      // "host:port"
   std::string region;
   std::string name;
-  std::string prefix;  // empty, or ends with '/'
+  std::string prefix;  // Empty, or ends with '/'.
 };
 Result<Bucket> parse_bucket(const StoreLocation& location);
 
 struct Keys {
   std::string id;
   std::string secret;
-  std::string session_token;  // of temporary keys
+  std::string session_token;  // Set only for temporary keys.
 };
-// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and perhaps AWS_SESSION_TOKEN: from lines NAME=VALUE of a file that only its
-// owner may use (names in either case; other lines are skipped), or, without a file, from the environment.
+// Loads AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the optional AWS_SESSION_TOKEN from `file`, or from the
+// environment if `file` is empty. The file must be accessible only to its owner. It contains NAME=VALUE lines with
+// case-insensitive names, and other lines are ignored.
 Result<Keys> load_keys(const std::string& file);
 
 }  // namespace helium::s3

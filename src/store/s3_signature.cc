@@ -51,7 +51,7 @@ Result<Digests> digest(const Body& body) {
 
 std::string content_md5(std::string_view body) {
   unsigned char sum[16], text[25];
-  // Where a policy forbids MD5 the server says what it misses.
+  // If a crypto policy forbids MD5, return nothing and let the server report the missing digest.
   if (EVP_Digest(body.data(), body.size(), sum, nullptr, EVP_md5(), nullptr) != 1) return "";
   return std::string(text, text + EVP_EncodeBlock(text, sum, sizeof(sum)));
 }

@@ -1,7 +1,8 @@
-// Signature Version 4 of a request to S3, and the digests of its body. Pure.
+// Signs S3 requests with Signature Version 4 and computes the digests of request bodies. The functions are pure.
 //
-// Source: Amazon S3 API Reference, "Signature Calculations for the Authorization Header: Transferring Payload in a Single
-// Chunk". Bodies are hashed by OpenSSL, which uses the processor's instructions for it; base/sha256.h does not.
+// Bodies are hashed with OpenSSL, which uses the CPU's SHA instructions, unlike base/sha256.h.
+// Source: Amazon S3 API Reference, "Signature Calculations for the Authorization Header: Transferring Payload in a
+// Single Chunk".
 
 #pragma once
 
@@ -15,18 +16,19 @@
 namespace helium::s3 {
 
 struct Digests {
-  std::string sha256;  // hex
+  std::string sha256;  // In hex.
   uint32_t crc32c = 0;
 };
-// Reads all of it once. Errors: the reader's.
+// Reads the whole body once and returns its digests, or the reader's error.
 Result<Digests> digest(const Body& body);
-std::string content_md5(std::string_view body);  // base64
+std::string content_md5(std::string_view body);  // Returns the MD5 digest in base64.
 
-// As it is signed and sent: "a=1&b=%2F".
+// Returns the query string in the form that is both signed and sent, such as "a=1&b=%2F".
 std::string encode_query(const Fields& query);
 std::string encode_path(std::string_view path);
 
-// Adds x-amz-date, the session's token and authorization. The headers have host and x-amz-content-sha256; all are signed.
+// Adds the x-amz-date, session token and authorization headers. The request must already have the host and
+// x-amz-content-sha256 headers. All headers are signed.
 void sign(Request& request, const Keys& keys, std::string_view region, std::time_t now);
 
 }  // namespace helium::s3

@@ -13,18 +13,18 @@
 namespace helium {
 namespace {
 
-// Stored with the objects.
+// Metadata that is stored with the objects.
 constexpr const char* kPutIdHeader = "x-amz-meta-helium-put";
 constexpr const char* kCrcHeader = "x-amz-meta-helium-crc32c";
 
-constexpr uint64_t kPartsMax = 10'000;           // S3's; then parts grow
-constexpr uint64_t kWholeMaxBytes = 5ull << 30;  // a larger object is read by ranges only
-constexpr int kEmptyPagesMax = 1000;             // in a row; then the list fails
+constexpr uint64_t kPartsMax = 10'000;           // S3's limit. Larger objects use larger parts.
+constexpr uint64_t kWholeMaxBytes = 5ull << 30;  // Larger objects can be read only by range.
+constexpr int kEmptyPagesMax = 1000;             // A listing fails after this many consecutive empty pages.
 constexpr s3::Duration kAbortPatience{2000};
 
 std::string crc_text(uint32_t crc) { return fmt::format("{:08x}", crc); }
 
-// Status 200 alone is what any web server says.
+// Checks that the response has an ETag. Status 200 alone could come from any web server.
 Status has_etag(const s3::Answer& answer) {
   if (answer.header("etag").empty()) return fail(ErrorCode::kUnavailable, "the answer is not that of an S3 server: no ETag");
   return {};
@@ -53,7 +53,7 @@ std::unexpected<Error> S3Store::failed(std::string_view verb, std::string_view k
   return fail(std::move(error).context(fmt::format("{} '{}' in {}", verb, key, describe())));
 }
 
-// -- is the server fit ------------------------------------------------------------------------------------------------
+// -- checking the server ----------------------------------------------------------------------------------------------
 
 Status S3Store::check(s3::Duration patience) {
   if (Status fit = probe(patience); !fit) return fail(std::move(fit).error().context("object store " + describe()));
@@ -63,8 +63,9 @@ Status S3Store::check(s3::Duration patience) {
 Status S3Store::probe(s3::Duration patience) {
   const auto end = std::chrono::steady_clock::now() + patience;
   const auto left = [&] { return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now()); };
-  const std::string key = ".probe-" + hex(random_id_bytes());  // no key of an object: list() leaves it out
-  // First, so that what is no S3 server at all, a page that a proxy shows meanwhile say, is not called unfit.
+  const std::string key = ".probe-" + hex(random_id_bytes());  // This is not a valid object key, so list() omits it.
+  // List first, so that a response that is not from S3 at all, such as a proxy's temporary error page, is not mistaken
+  // for an unsuitable server.
   HELIUM_TRY(list_all(key, left()));
   const auto examine = [&]() -> Status {
     s3::Request put = request("PUT", key);
@@ -130,7 +131,7 @@ Status S3Store::put_in_parts(std::string_view key, const s3::Body& body, const s
     return {};
   }));
   const Status sent = send_parts(key, body, put_id, upload_id);
-  // If this fails as well, the parts are left to the bucket's lifecycle rule.
+  // If the abort also fails, the bucket's lifecycle rule has to remove the parts.
   if (!sent) (void)client_.send(request("DELETE", key, {{"uploadId", upload_id}}), nullptr, kAbortPatience);
   return sent;
 }
@@ -149,7 +150,7 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   complete.headers["content-type"] = "application/xml";
   complete.body = s3::Body::of(as_bytes(xml));
   const auto completed = client_.demand(std::move(complete), [](const s3::Answer& answer) { return s3::parse_completion(as_text(answer.body)); });
-  // After a lost answer the server no longer knows the upload.
+  // If the response to a successful completion was lost, the retry fails because the upload no longer exists.
   if (completed || was_put_by(key, put_id).value_or(false)) return {};
   return fail(completed.error());
 }
@@ -175,12 +176,12 @@ Result<bool> S3Store::was_put_by(std::string_view key, const std::string& put_id
 Result<s3::Answer> S3Store::head(std::string_view key) {
   HELIUM_ASSIGN(s3::Answer answer, client_.send(request("HEAD", key), has_etag));
   if (answer.ok()) return answer;
-  // That refusal has no body to say whether it is the object that is missing, or the bucket.
+  // A HEAD response has no body, so a GET is needed to find out whether the object or the bucket is missing.
   s3::Request first_byte = request("GET", key);
   first_byte.headers["range"] = "bytes=0-0";
   HELIUM_ASSIGN(const s3::Answer reason, client_.send(std::move(first_byte)));
   if (!reason.ok() && reason.status != 416) return fail(client_.error_of(reason));
-  return client_.demand(request("HEAD", key), has_etag);  // it came meanwhile
+  return client_.demand(request("HEAD", key), has_etag);  // The object was created in the meantime.
 }
 
 Result<uint64_t> S3Store::size(std::string_view key) {
@@ -208,7 +209,7 @@ Result<Bytes> S3Store::get(std::string_view key) {
 Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
   HELIUM_TRY(check_object_key(key));
   const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range lies past the object's end"); };
-  if (to.empty() || offset > INT64_MAX - to.size()) {  // HTTP has no words for these
+  if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot express these cases.
     HELIUM_ASSIGN(const uint64_t object_size, size(key));
     return offset <= object_size ? Status() : past_end();
   }
@@ -217,7 +218,8 @@ Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView
   get.headers["range"] = fmt::format("bytes={}-{}", offset, end - 1);
   get.answer_max_bytes += to.size();
   const auto got = client_.demand(std::move(get), [&](const s3::Answer& answer) -> Status {
-    s3::ContentRange range{0, answer.body.size(), answer.body.size()};  // a server may send all of it
+    // A server may ignore the range and send the whole object.
+    s3::ContentRange range{0, answer.body.size(), answer.body.size()};
     if (answer.status == 206) {
       HELIUM_ASSIGN(range, s3::parse_content_range(answer.header("content-range")));
     } else {
@@ -275,11 +277,11 @@ Status S3Store::remove(std::string_view key) {
 }
 
 Status S3Store::remove_many(std::span<const std::string> keys) {
-  for (const std::string& key : keys) HELIUM_TRY(check_object_key(key));  // so nothing in them means anything to XML
+  for (const std::string& key : keys) HELIUM_TRY(check_object_key(key));  // Valid keys need no XML escaping.
   while (!keys.empty()) {
     const auto batch = keys.first(std::min(keys.size(), client_.limits().keys_per_request));
     keys = keys.subspan(batch.size());
-    // Not <Quiet>: some servers are quiet about failures too.
+    // Do not use <Quiet>, because some servers then omit failures too.
     std::string xml = "<Delete>";
     for (const std::string& key : batch) xml += fmt::format("<Object><Key>{}{}</Key></Object>", client_.bucket().prefix, key);
     xml += "</Delete>";

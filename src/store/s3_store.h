@@ -1,12 +1,21 @@
-// S3Store: an object store below a prefix in a bucket of any server that speaks S3 and has conditional puts.
+// S3Store is an object store under a prefix in a bucket, on any S3-compatible server that supports conditional puts.
 //
-// The server checks each body against its signed SHA-256; get() checks the CRC-32C that an object of one piece carries.
-// Each put marks its object with a random id. So a put if absent whose answer was lost, and whose next attempt finds an
-// object, knows whether that is its own: exactly one writer wins, even of several with equal bytes.
-// Large objects go in parts, but not those that are put if absent: too few servers keep the condition then.
-// Nothing is put before check() has succeeded once; if nobody called it, or the server was away, the next put does.
-// Errors: as ObjectStore; a bucket that is not there is kUnavailable, never kNotFound; kCorrupt: get() got other bytes
-// than were put, at each attempt. Requests and metadata: docs/formats/object_store.md. Bounds: s3::Limits.
+// The server verifies each request body against its signed SHA-256. get() verifies the CRC-32C that is stored with
+// every object that was uploaded in a single request.
+//
+// Each put tags its object with a random id. If the response to a put with kIfAbsent is lost and the retry finds an
+// existing object, the id shows whether this writer created it. Exactly one writer therefore succeeds, even if several
+// write identical bytes.
+//
+// Large objects use multipart uploads, except with kIfAbsent, because too few servers enforce the condition for
+// multipart uploads.
+//
+// No put is sent until check() has succeeded once. If it was never called or the server was unreachable, the next put
+// calls it.
+//
+// Errors are as in ObjectStore. A missing bucket is kUnavailable, never kNotFound. get() returns kCorrupt if the
+// checksum is wrong on every attempt. docs/formats/object_store.md describes the requests and the metadata, and
+// s3::Limits defines the limits.
 
 #pragma once
 
@@ -17,9 +26,10 @@ namespace helium {
 
 class S3Store : public ObjectStore {
  public:
-  // Does not ask the server. kInvalid: location or keys are none.
+  // Creates a store without contacting the server. Returns kInvalid if the location or the keys are invalid.
   static Result<std::unique_ptr<S3Store>> create(const StoreLocation& location, const s3::Limits& limits = {});
-  // Puts, lists and removes a small object. kInvalid: the server is unfit, and why.
+  // Tests the server by putting, listing and removing a small object. Returns kInvalid, with the reason, if the server
+  // is unsuitable.
   Status check(s3::Duration patience);
 
   Status put(std::string_view key, ByteView content, PutMode mode) override;
@@ -37,7 +47,7 @@ class S3Store : public ObjectStore {
  private:
   S3Store(s3::Bucket bucket, const S3Access& access, const s3::Limits& limits) : client_(std::move(bucket), access, limits) {}
 
-  // Without a key: to the bucket.
+  // Builds a request for an object, or for the bucket if `key` is empty.
   s3::Request request(const char* method, std::string_view key, const s3::Fields& query = {}) const;
   std::unexpected<Error> failed(std::string_view verb, std::string_view key, Error error) const;
   Status probe(s3::Duration patience);

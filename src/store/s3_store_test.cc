@@ -1,5 +1,5 @@
-// Goal: whatever a server or the way to it does, a call ends, and what it says is true.
-// Method: a server that fails on demand. What users are told of wrong options: tests/integration/test_s3.py.
+// Tests that every call terminates and returns a correct result, whatever the server or the network does. The tests use
+// a server with fault injection. tests/integration/test_s3.py covers the error messages for wrong options.
 
 #include "store/s3_store.h"
 

@@ -1,4 +1,4 @@
-// For tests: tests/integration/s3_server.py as a child process, which ends with ours.
+// Test support that runs tests/integration/s3_server.py as a child process, which exits together with the test process.
 
 #pragma once
 
@@ -28,7 +28,8 @@ class TestS3Server {
     static TestS3Server server;
     return server;
   }
-  // An empty store without faults; its keys are put into the environment.
+  // Resets the server and returns the location of an empty store without injected faults. Also puts the server's keys
+  // into the environment.
   StoreLocation fresh() {
     ask("reset()");
     ::setenv("AWS_ACCESS_KEY_ID", ask("key_id").c_str(), 1);
@@ -36,7 +37,7 @@ class TestS3Server {
     ::unsetenv("AWS_SESSION_TOKEN");
     return new_s3_location(ask("endpoint"), ask("bucket"));
   }
-  // The value of a Python expression over the members of S3Server.
+  // Evaluates a Python expression over the members of S3Server and returns its value.
   std::string ask(std::string expression) {
     expression += '\n';
     CHECK(::write(socket_.get(), expression.data(), expression.size()) > 0);

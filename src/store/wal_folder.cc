@@ -11,7 +11,7 @@ namespace {
 
 constexpr uint32_t kStoredPgTimeline = 1;
 
-// As far as it is one: a name is checked by writing it again.
+// Parses as much of `text` as forms a number. Callers validate a name by formatting it again and comparing.
 uint64_t number_in_name(std::string_view text, int base) {
   uint64_t value = 0;
   std::from_chars(text.data(), text.data() + text.size(), value, base);

@@ -1,10 +1,12 @@
-// WalFolder: the names of one timeline's WAL in the object store, where safekeepers put it and its pageserver lets it expire.
+// WalFolder manages the objects that hold one timeline's WAL in the object store. Safekeepers upload the WAL, and the
+// timeline's pageserver expires it.
 //
-//   wal/TENANT/TIMELINE/SEGMENT            a finished segment
-//   wal/TENANT/TIMELINE/horizon/LSN_TERM   empty; the highest counts: segments before that of LSN are missing on purpose
+//   wal/TENANT/TIMELINE/SEGMENT            A finished segment.
+//   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a horizon. Only the highest one is in effect.
+//                                          Segments before the one that contains LSN were deleted on purpose.
 //
-// Format: docs/formats/object_store.md. Why nothing is lost: docs/wal_expiry.md.
-// Errors: the store's; kCorrupt: a horizon's name is none. Blocking; safe from any thread.
+// docs/formats/object_store.md describes the format, and docs/wal_expiry.md explains why expiry loses no data. The
+// methods block and are thread safe. They return the store's errors, or kCorrupt for a malformed horizon name.
 
 #pragma once
 
@@ -17,15 +19,15 @@
 
 namespace helium {
 
-// Where a log may begin whose earlier WAL has expired.
+// A position at which a log can begin after its earlier WAL has expired.
 struct WalHorizon {
-  Lsn lsn;            // a record's end in the first segment that is kept; the record behind it is committed, too
-  uint64_t term = 0;  // has that record in its log, and stands in the term history of what is committed
+  Lsn lsn;            // The end of a record in the first retained segment. The record after it is also committed.
+  uint64_t term = 0;  // A term whose log contains that record and that is part of the committed term history.
 
-  Lsn kept_from_lsn() const;  // the start of its segment
+  Lsn kept_from_lsn() const;  // Returns the start of the segment that contains `lsn`.
   friend bool operator==(const WalHorizon&, const WalHorizon&) = default;
 };
-// Names are without their folders. nullopt: it is none.
+// These functions format and parse object names without their prefix. The parsers return nullopt for a malformed name.
 std::string horizon_name(const WalHorizon& horizon);
 std::optional<WalHorizon> parse_horizon_name(std::string_view name);
 std::optional<uint64_t> parse_segment_name(std::string_view name);
@@ -34,7 +36,7 @@ inline std::string wal_prefix(const TenantId& tenant) { return "wal/" + to_strin
 
 class WalFolder {
  public:
-  // `store` outlives it.
+  // `store` must outlive this object.
   WalFolder(ObjectStore& store, const TenantTimelineId& id)
       : store_(store), prefix_(wal_prefix(id.tenant) + to_string(id.timeline) + "/") {}
 
@@ -42,15 +44,16 @@ class WalFolder {
   std::string segment_key(uint64_t segno) const;
 
   struct Content {
-    std::set<uint64_t> segments;  // whole ones
-    uint64_t bytes = 0;           // of all objects
+    std::set<uint64_t> segments;  // The numbers of the complete segments.
+    uint64_t bytes = 0;           // The total size of all objects.
   };
   Result<Content> list() const;
 
-  // Its lsn is invalid if nothing has expired.
+  // Returns the current horizon. Its lsn is invalid if no WAL has expired.
   Result<WalHorizon> horizon() const;
   Status put_horizon(const WalHorizon& horizon) const;
-  // After put_horizon(): the segments before its own, and lower horizons. Partial segments are their safekeepers'.
+  // Removes the segments before the horizon's segment, and all lower horizons. Call it after put_horizon(). Partial
+  // segments are left to the safekeepers that uploaded them.
   Status remove_before(const WalHorizon& horizon, const Content& content) const;
 
  private:

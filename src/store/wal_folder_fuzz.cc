@@ -1,4 +1,4 @@
-// Goal: no name of an object makes its reader read outside, and a horizon's name is read as it was written.
+// Checks that no object name makes the parsers read out of bounds, and that a horizon's name survives a round trip.
 
 #include "base/check.h"
 #include "store/wal_folder.h"
