@@ -1,4 +1,4 @@
-// layer_dump: says what is in a layer file or in a timeline's index.
+// layer_dump prints the contents of a layer file or of a timeline's index.
 
 #include <fmt/format.h>
 

@@ -1,10 +1,11 @@
-// wal_dump: prints the records of WAL segment files, one line each.
+// wal_dump prints the records of WAL segment files, one per line.
 //
 //   wal_dump 000000010000000000000001 [000000010000000000000002 …] [--start 0/14EDF40] [--end 0/1500000]
 //   0/14EDF40 end 0/14EDF78 len 54 xid 731 prev 0/14EDF08 HEAP/INSERT blk 0: 1663/5/16384 7 data main 3
 //
-// Files must follow each other. Without --start, it begins at the first record that begins in the first file. It ends
-// where no valid record follows: that is the normal end of WAL, said on stderr; --strict makes it exit 1 there.
+// The files must be consecutive segments. Without --start, output begins with the first record that starts in the first
+// file. It stops at the first invalid record, which is the normal end of the WAL and is reported on stderr. With
+// --strict, the exit status is then 1.
 
 #include <CLI/CLI.hpp>
 #include <fmt/format.h>
@@ -49,7 +50,8 @@ Status check_image(const pg::DecodedRecord& record) {
   return {};
 }
 
-// Prints until the files end, `end` is reached or no valid record follows; returns why it ended early.
+// Prints records until the files end, `end` is reached or an invalid record is found. In the last case, returns the
+// decoder's error as its value.
 Result<std::optional<Error>> dump(const Options& options) {
   pg::WalSegmentInfo first;
   std::optional<pg::WalStreamDecoder> decoder;
