@@ -1,2 +1,2 @@
-# The simulation compiles these two by itself, and takes everything else from here.
+# The simulation compiles its own copies of these two files, and links everything else from here.
 add_component(walclient DEPS base io auth pg wire NO_UNITY proposer.cc membership_change.cc)

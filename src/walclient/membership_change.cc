@@ -12,8 +12,10 @@
 namespace helium::walclient {
 namespace {
 
-constexpr int kCleaningRoundsMax = 3;      // then what could not be deleted stays; it is no member, and knows so or not
-constexpr int kStalledRoundsMax = 2;       // without progress: no proposer feeds it, a peer must
+// After this many rounds, a removed member keeps its timeline. It may not know that it was removed.
+constexpr int kCleaningRoundsMax = 3;
+// After this many rounds without progress, assume that no proposer sends WAL and use a peer.
+constexpr int kStalledRoundsMax = 2;
 
 auto rank(const wire::MembershipReply& reply) { return std::tuple(reply.log_term, reply.flush_lsn); }
 
@@ -47,12 +49,12 @@ void MembershipChange::learn(const wire::Membership& membership) {
   }
 }
 
-// -- answers ------------------------------------------------------------------------------------------------------------
+// -- responses ---------------------------------------------------------------------------------------------------------
 
 void MembershipChange::on_reply(uint64_t from, const wire::MembershipReply& reply) {
   if (reply.safekeeper_id != from || !wire::is_valid_membership(reply.membership)) return;
   learn(reply.membership);
-  // Messages overtake each other; an acceptor's generation and promise never fall.
+  // Replies may be reordered. An acceptor's generation and promise never decrease, so keep the highest.
   const auto age = [](const wire::MembershipReply& r) {
     return std::tuple(r.membership.generation, r.promised_generation, !r.filling, r.term, r.log_term, r.flush_lsn);
   };
@@ -85,12 +87,13 @@ const wire::Membership* MembershipChange::newest() const {
   return highest;
 }
 
-// A quorum has accepted exactly this: whoever reads at a quorum of it, or of the one before, finds it.
+// Returns true if a quorum has accepted exactly this membership. Any quorum of it, or of its predecessor, then reveals
+// it.
 bool MembershipChange::is_in_force(const wire::Membership& membership) const {
   return is_quorum(membership, replied([&](const auto& reply) { return reply.membership == membership; }));
 }
 
-// -- where to -----------------------------------------------------------------------------------------------------------
+// -- the target membership ---------------------------------------------------------------------------------------------
 
 MembershipChange::Members MembershipChange::target(const wire::Membership& stable) const {
   Members members = stable.members;
@@ -122,8 +125,8 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
   wire::Membership after{.generation = ballot_, .members = current.members, .new_members = {}, .previous = {}};
   const bool is_waiting = !config_.abort && (current.is_joint() ? !is_filled(current) : is_goal(current));
   if (!is_in_force(current) || is_waiting) {
-    // First make it a fact: nothing is ever built on what a minority holds. Or, where somebody has promised more than its
-    // generation, a fact with a number that it can take.
+    // Propose the same members again under the new generation. Either only a minority has them, and nothing may be
+    // built on that, or a member has promised a higher generation and needs a number that it can accept.
     after.new_members = current.new_members;
     after.previous = current.previous;
   } else if (!current.is_joint()) {
@@ -151,7 +154,7 @@ void MembershipChange::advance() {
   advance_from(wire::Membership(*current));
 }
 
-// The proposal is accepted, or somebody else has been promised a later number: then true, and there is none any more.
+// Returns true, and clears the proposal, if it is in force or another changer was promised a higher generation.
 bool MembershipChange::check_proposal() {
   const bool outbid = !replied([&](const auto& reply) {
                          return reply.promised_generation > ballot_ || reply.membership.generation > ballot_;
@@ -166,8 +169,8 @@ bool MembershipChange::check_proposal() {
   return true;
 }
 
-// A newcomer has its timeline before anybody else hears that it is to become a member; it is made only then. (Whatever
-// newcomers of other changes say meanwhile.)
+// Returns true while the new member's timeline still has to be created. That must happen before any other safekeeper
+// learns of the joint membership, and only then. Replies from new members of other changes are ignored.
 bool MembershipChange::must_create() const {
   if (!creates_) return false;
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
@@ -206,7 +209,7 @@ void MembershipChange::advance_from(const wire::Membership& current) {
   prepare(current);
 }
 
-// Is what is wanted sensible, now that it is known what there is?
+// Validates the requested change against the current membership, and fails if it is impossible.
 void MembershipChange::check_order(const wire::Membership& current) {
   if (config_.abort || is_goal(current)) return;
   if (current.is_joint()) {
@@ -238,9 +241,10 @@ void MembershipChange::check_lost_newcomers(const wire::Membership& current) {
 
 // -- filling ------------------------------------------------------------------------------------------------------------
 
-// What members that are to count must hold: at least the term and the log that a majority of the old members told of
-// after they had accepted the joint membership. Any majority will do, at any time after: so the one that asks for least
-// is taken, once. First of all for the lowest term: the members are made to promise it, and a compute of an earlier one ends.
+// Computes the term and WAL that new members must have before they count. That is the highest term and log reported by
+// a majority of the old members after they accepted the joint membership. Any such majority is valid at any later time,
+// so the least demanding one is chosen, once. The lowest term has priority, because the new members must promise that
+// term, which stops a compute of an earlier term.
 std::optional<MembershipChange::Threshold> MembershipChange::threshold(const wire::Membership& joint) const {
   std::vector<const wire::MembershipReply*> old;
   for (const wire::Member& member : joint.members) {
@@ -265,7 +269,8 @@ bool MembershipChange::holds(const wire::MembershipReply& reply, const Threshold
          rank(reply) >= std::tuple(threshold.log_term, threshold.flush_lsn);
 }
 
-// All newcomers, and a majority of the new members, hold it: then these can do without those that leave.
+// Returns true if all added members, and a majority of new_members, meet the threshold. The removed members are then no
+// longer needed.
 bool MembershipChange::is_filled(const wire::Membership& joint) const {
   if (planted(Bug::kNewcomerVotesEmpty)) return true;
   if (!threshold_ || fill_generation_ != joint.generation) return false;
@@ -274,7 +279,8 @@ bool MembershipChange::is_filled(const wire::Membership& joint) const {
          std::ranges::all_of(newcomers(joint), [&](uint64_t id) { return ready.contains(id); });
 }
 
-// A member that is to count lags behind this generation and may not take it any more: another changer made it promise more.
+// Returns true if a target member has an older generation and cannot accept this one, because it promised another
+// changer a higher one.
 bool MembershipChange::is_refused(const wire::Membership& current) const {
   return std::ranges::any_of(current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
     const auto reply = replies_.find(member.id);
@@ -320,8 +326,9 @@ void MembershipChange::prepare(const wire::Membership& current) {
   (void)check_proposal();
 }
 
-// Both halves of a joint membership; of a stable one also the half that it came from, unless it is a fact already: who
-// knows only that half must not go another way.
+// Returns true if enough members have promised our ballot. A joint membership needs a majority of both lists. A stable
+// one that is not in force yet also needs a majority of `previous`, so that a changer that reaches only those members
+// cannot decide differently.
 bool MembershipChange::is_prepared(const wire::Membership& current) const {
   if (planted(Bug::kChangerSkipsPrepare)) return true;
   const auto promised = replied([&](const auto& reply) {
@@ -383,7 +390,7 @@ void MembershipChange::ask_fills(std::vector<Request>& out) const {
   for (const auto& [id, member] : contacts_) {
     const auto reply = replies_.find(id);
     if (asked.contains(id)) continue;
-    // Who lags behind the generation is told of it; the rest say where they are now.
+    // Send the membership to members with an older generation, and poll the others.
     if (wire::is_member(joint, id) && reply != replies_.end() && reply->second.membership.generation < joint.generation) {
       out.push_back({member, wire::AcceptRequest{joint, {}}});
     } else {
@@ -402,8 +409,8 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
     case State::kFilling: ask_fills(out); break;
     case State::kCleaning: {
       const wire::Membership& current = *newest();
-      // Who left may still be needed: while a member has not heard of it, those who have may be lost, and then only a
-      // majority of the members before can tell that nothing else was decided.
+      // Delete a removed member only when all current members have the new membership. Until then, those that have it
+      // could be lost, and only a majority of the previous members could prove that nothing else was decided.
       const auto knows = replied([&](const auto& reply) { return reply.membership == current; });
       const bool all_know =
           std::ranges::all_of(current.members, [&](const wire::Member& member) { return knows.contains(member.id); });
@@ -422,7 +429,7 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
   return out;
 }
 
-// -- for people ---------------------------------------------------------------------------------------------------------
+// -- text for users ----------------------------------------------------------------------------------------------------
 
 std::string MembershipChange::waits_for() const {
   std::string answered, silent, without;

@@ -1,15 +1,19 @@
-// MembershipChange: replaces one member of a timeline by another, as pure decisions of the changer.
+// MembershipChange makes the decisions of a changer, the process that replaces one member of a timeline with another.
 //
-// No I/O, no clock, no threads. The host asks for requests(), sends them all, hands in the answers that come (in any
-// order, some never, some late or twice), calls advance() when the round is over (all answered, or some time has
-// passed), pauses for a random moment, and begins again, until state() is kDone or kFailed. Everything that must survive
-// is at the acceptors: a changer may die at any point, and another one, with an id of its own, goes on from there; two at
-// once are safe.
+// It does no I/O and uses no clock or threads. The caller repeats these steps until state() is kDone or kFailed:
+// - Send all of requests().
+// - Pass in the responses. They may be reordered, lost, delayed or duplicated.
+// - Call advance() when all responses have arrived or some time has passed.
+// - Sleep for a short random time.
 //
-// Each step of the membership is a ballot: the generation number is promised by a quorum (prepare), then the next
-// membership is accepted by a quorum: stable → joint → stable. A newcomer is created when the number is promised and
-// before anybody else hears of the joint membership: where that is known, a newcomer without state has lost it.
-// Protocol, proof sketch and what each crash leaves: docs/protocols/membership.md.
+// All persistent state is at the acceptors. A changer may die at any point, and another one with its own id continues
+// from there. Two concurrent changers are safe.
+//
+// The membership goes from stable to joint (old and new members) to stable. Each step is a ballot: a quorum promises
+// the generation number (prepare), and then a quorum accepts the next membership. The new member's timeline is created
+// after the promise and before any other safekeeper learns of the joint membership. So if the joint membership is known
+// and the new member has no state, it has lost that state.
+// docs/protocols/membership.md has the protocol, a proof sketch and the state after each crash.
 
 #pragma once
 
@@ -30,20 +34,21 @@ class MembershipChange {
  public:
   struct Config {
     ChangerId id;
-    uint64_t remove = 0;               // the member that leaves
-    wire::Member add;                  // the newcomer
-    bool abort = false;                // go back to the members before a change that is not finished
-    std::vector<wire::Member> known;   // addresses to begin with; more are learned
+    uint64_t remove = 0;               // Id of the member to remove.
+    wire::Member add;                  // The member to add.
+    bool abort = false;                // Revert an unfinished change to the old members.
+    std::vector<wire::Member> known;   // Initial addresses. More are learned from responses.
   };
   explicit MembershipChange(Config config);
 
   // -- one round ------------------------------------------------------------------------------------------------------
-  struct Ask {};  // how are you?
-  // Make the timeline, with this joint membership, to be filled; if it is there: accept.
+  struct Ask {};  // Requests the acceptor's current state.
+  // Creates the timeline in the filling state with this joint membership. If the timeline exists, it acts as an accept.
   struct Create {
     wire::AcceptRequest request;
   };
-  // Pull WAL of `log_term` from the donor. Not needed where a proposer lives; may be refused.
+  // Makes the receiver fetch WAL of `log_term` from the donor. It is unnecessary while a proposer runs, and may be
+  // refused.
   struct CatchUp {
     wire::Member donor;
     uint32_t generation = 0;
@@ -51,7 +56,8 @@ class MembershipChange {
     TermHistory history;
     Lsn upto_lsn;
   };
-  // It is no member of this generation. Refused by who has accepted a later one: that may count on it again.
+  // Deletes the timeline at a safekeeper that is not a member in `generation`. A safekeeper that has accepted a later
+  // generation refuses, because it may be a member again.
   struct Delete {
     uint32_t generation = 0;
   };
@@ -62,26 +68,27 @@ class MembershipChange {
   };
   std::vector<Request> requests() const;
 
-  void on_reply(uint64_t from, const wire::MembershipReply& reply);  // to whatever it was
-  void on_missing(uint64_t from);                                    // it does not have the timeline
-  void on_deleted(uint64_t from);                                    // Delete is done
+  void on_reply(uint64_t from, const wire::MembershipReply& reply);  // Handles the reply to any request.
+  void on_missing(uint64_t from);                                    // That safekeeper does not have the timeline.
+  void on_deleted(uint64_t from);                                    // A Delete succeeded.
   void advance();
 
   enum class State { kDiscovering, kPreparing, kCreating, kAccepting, kFilling, kCleaning, kDone, kFailed };
   State state() const { return state_; }
   bool is_over() const { return state_ == State::kDone || state_ == State::kFailed; }
-  const std::string& error() const { return error_; }  // kFailed: what is wrong and what to do
-  // Somebody else's change came in between: a longer pause makes sense.
+  const std::string& error() const { return error_; }  // In kFailed, the problem and how to fix it.
+  // Returns true if another changer interfered in the last round. The caller should then sleep longer.
   bool was_outbid() const { return outbid_; }
 
-  // The highest membership that was seen; null before the first answer.
+  // Returns the membership with the highest generation seen, or null before the first response.
   const wire::Membership* newest() const;
-  // While filling: how far the newcomer is, and how far it must come.
+  // The new member's current and required position while it is filling.
   struct Progress {
     Lsn flush_lsn, target_lsn;
   };
   Progress progress() const;
-  // What the round waits for, for a user who wonders: "a majority of 1,2,3 answered, but not 2".
+  // Describes for the user which safekeepers have responded, which are silent or lack the timeline, and the newest
+  // membership.
   std::string waits_for() const;
 
  private:
@@ -124,16 +131,16 @@ class MembershipChange {
   std::string error_;
   bool outbid_ = false;
   std::map<uint64_t, wire::Member> contacts_;
-  std::map<uint64_t, wire::MembershipReply> replies_;  // the latest of each
-  std::set<uint64_t> missing_;                         // who said that it has no such timeline, since it last had one
-  uint32_t ballot_ = 0;                                // 0: none
-  std::optional<wire::Membership> proposal_;           // of generation ballot_, prepared
-  bool creates_ = false;                               // it brings a newcomer, which is made first
+  std::map<uint64_t, wire::MembershipReply> replies_;  // The latest reply of each safekeeper.
+  std::set<uint64_t> missing_;  // Safekeepers whose last response was that they lack the timeline.
+  uint32_t ballot_ = 0;                                // The generation being prepared, or 0.
+  std::optional<wire::Membership> proposal_;           // The prepared membership of generation ballot_.
+  bool creates_ = false;                               // proposal_ adds a member, whose timeline must be created first.
   std::set<uint64_t> deleted_;
   int cleaning_rounds_ = 0;
-  std::optional<Threshold> threshold_;                 // of the joint membership of fill_generation_
+  std::optional<Threshold> threshold_;                 // For the joint membership of fill_generation_.
   uint32_t fill_generation_ = 0;
-  int stalled_rounds_ = 0;                             // of filling
+  int stalled_rounds_ = 0;                             // Consecutive filling rounds without progress.
   Lsn filled_before_;
 };
 

@@ -1,8 +1,9 @@
-// Pace: which safekeepers get new WAL at once. Pure: the caller brings the time.
+// Flush latency tracking, which decides which safekeepers get new WAL at once. The caller supplies the time.
 //
-// A commit needs a majority, so the quickest majority is *prompt*. The others get the same WAL in one piece per kSendInterval,
-// which costs them one sync for many commits, and shows how quick they are. A prompt member that stalls delays one commit by
-// at most that interval. Only delays are decided here: the protocol is safe under any (docs/decisions/0016-prompt-majority.md).
+// A commit needs only a majority, so only the fastest majority is "prompt" and gets WAL at once. The other members get
+// the same WAL in one batch per kSendInterval. That costs them one sync for many commits and still measures their
+// latency. A prompt member that stalls delays one commit by at most that interval. This only affects timing, and the
+// protocol is safe under any delays (docs/decisions/0016-prompt-majority.md).
 
 #pragma once
 
@@ -13,10 +14,11 @@
 
 namespace helium::walclient {
 
-// What nobody waits for leaves so long after the message before it: WAL for a member that is not prompt, news of a commit.
+// Delay after the previous message for data that no commit waits for: WAL for a member that is not prompt, and
+// commit_lsn updates.
 inline constexpr std::chrono::milliseconds kSendInterval{10};
 
-// How long one member takes to make WAL durable.
+// Measures how long one member takes to make WAL durable.
 class Pace {
  public:
   using Clock = std::chrono::steady_clock;
@@ -33,7 +35,7 @@ class Pace {
     usual_ += (now - timed_since_ - usual_) / 4;
   }
 
-  // The usual one, or as long as it owes an answer by now.
+  // Returns the moving average, or the age of the unacknowledged timed send if that is larger.
   Clock::duration latency(Clock::time_point now) const {
     return timed_lsn_.is_valid() ? std::max(usual_, now - timed_since_) : usual_;
   }

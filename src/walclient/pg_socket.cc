@@ -15,7 +15,7 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-constexpr size_t kRoomMin = 16 * 1024;  // what one receive may bring
+constexpr size_t kRoomMin = 16 * 1024;  // Minimum free buffer space for one recv().
 
 Timeout remaining(Clock::time_point deadline) {
   const auto left = std::chrono::duration_cast<Timeout>(deadline - Clock::now());
@@ -32,7 +32,7 @@ Result<bool> PgSocket::fill(size_t need, std::optional<Timeout> timeout) {
     std::copy(buffer_.begin() + begin_, buffer_.begin() + end_, buffer_.begin());
     end_ -= begin_;
     begin_ = 0;
-    // With a long message comes room for the beginning of the next.
+    // Leave space after a long message for the beginning of the next.
     if (buffer_.size() < need + kRoomMin) buffer_.resize(std::max<size_t>(2 * need, 4 * kRoomMin));
   }
   const MutableByteView room(buffer_.data() + end_, buffer_.size() - end_);

@@ -10,14 +10,14 @@
 namespace helium::walclient {
 namespace {
 
-// What an acceptor says in its generation counts in this one.
+// Returns true if a message sent in generation `said_in` counts in `generation`.
 bool counts_in(uint32_t said_in, uint32_t generation) {
   return said_in == generation || (planted(Bug::kOldGenerationAccepted) && said_in > generation);
 }
 
 }  // namespace
 
-// -- what acceptors say of themselves -----------------------------------------------------------------------------------
+// -- acceptor state ----------------------------------------------------------------------------------------------------
 
 bool Proposer::on_greeting(uint64_t safekeeper_id, const Greeted& greeted) {
   const bool is_new = on_membership(safekeeper_id, greeted.term, greeted.membership);
@@ -32,7 +32,7 @@ bool Proposer::on_greeting(uint64_t safekeeper_id, const Greeted& greeted) {
 
 bool Proposer::on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership) {
   if (!wire::is_valid_membership(membership)) return false;
-  // Below the generation that committed last nothing can be committed any more.
+  // Nothing can be committed in a generation below the one that last committed.
   const bool is_over = commit_lsn_.is_valid() && membership.generation < memberships_.begin()->first;
   const bool is_new = !is_over && memberships_.try_emplace(membership.generation, membership).second;
   Acceptor& acceptor = acceptors_[safekeeper_id];
@@ -102,7 +102,7 @@ std::optional<wire::VoteRequest> Proposer::question(uint64_t safekeeper_id) cons
   if (!has_begun() || found == acceptors_.end()) return std::nullopt;
   const Acceptor& acceptor = found->second;
   if (!acceptor.heard || acceptor.filling || acceptor.has_answered || acceptor.term <= won_) return std::nullopt;
-  if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // it is asked for its vote
+  if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // It gets a real vote request.
   const auto membership = memberships_.find(acceptor.generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
   return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kQuestionTerm, .proposer = id_};
@@ -113,7 +113,8 @@ EarlierTerms Proposer::terms() const {
   for (const auto& [id, acceptor] : acceptors_) {
     if (!follows_later_start(id)) highest = std::max(highest, acceptor.term);
   }
-  // Whoever wanted a term while this one was being elected has had its time; while this one served, perhaps not.
+  // A candidate that competed during our election has had its chance. One that appeared while we were committing may
+  // not have.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
   return {.highest = highest, .settled = settled, .won = won_, .was_elected = has_begun(), .owned = earlier_.owned};
 }
@@ -134,7 +135,8 @@ std::set<uint64_t> Proposer::heard_in(uint32_t generation) const {
   return ids;
 }
 
-// Who may still follow in this generation, as far as is known: has neither gone on to a later one, nor promised a later term.
+// Returns the members that may still follow this term in this generation. As far as is known, they have neither
+// accepted a later generation nor promised a later term.
 std::set<uint64_t> Proposer::followers(const wire::Membership& membership) const {
   std::set<uint64_t> ids;
   for (const wire::Member& member : wire::all_members(membership)) {
@@ -145,7 +147,7 @@ std::set<uint64_t> Proposer::followers(const wire::Membership& membership) const
   return ids;
 }
 
-// The newest membership of which a quorum is heard.
+// Returns the newest membership that has an available quorum, or null.
 const wire::Membership* Proposer::electable() const {
   for (auto each = memberships_.rbegin(); each != memberships_.rend(); ++each) {
     if (is_quorum(each->second, heard_in(each->first))) return &each->second;
@@ -189,13 +191,13 @@ wire::VoteRequest Proposer::vote_request() const {
 Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply) {
   see_term(safekeeper_id, reply.term);
   const auto acceptor = acceptors_.find(safekeeper_id);
-  if (!reply.granted && acceptor != acceptors_.end()) {  // (who votes for this one follows no other one any more)
+  if (!reply.granted && acceptor != acceptors_.end()) {  // A member that voted for us follows no other term.
     acceptor->second.has_answered = true;
     see_log(safekeeper_id, log_term_at(reply.history, reply.flush_lsn));
     if (planted(Bug::kRefusalEnds) && earlier_.was_elected && term_ != 0) fenced_by_ = reply.term;
   }
   const bool is_open = term_ != 0 && election_ == Election::kWaiting;
-  // Below term_ it is the answer to an earlier attempt.
+  // A reply with a term below term_ belongs to an earlier attempt.
   const bool counts = is_open && (reply.granted ? reply.term == term_ : reply.term >= term_) &&
                       counts_in(reply.generation, vote_generation_) &&
                       wire::is_member(memberships_.at(vote_generation_), safekeeper_id);
@@ -204,8 +206,8 @@ Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteRep
   return is_open ? election_ : Election::kWaiting;
 }
 
-// Before its start is committed, a term that nobody follows is a lost election. Later, promises may be all that is left of
-// somebody who was not elected.
+// Re-evaluates the election. Until the start is committed, a term without a quorum of followers is a lost election.
+// Afterwards, promises of later terms are ignored, because their candidate may never have been elected.
 void Proposer::judge() {
   judge_starts();
   if (!commit_lsn_.is_valid()) return judge_votes();
@@ -227,7 +229,8 @@ void Proposer::judge_starts() {
   if (!is_quorum(*newest(), left)) fenced_by_ = latest;
 }
 
-// Won, lost, or still open: who has refused, or follows others by now, will not help.
+// Decides whether the election is won, lost or still open. Members that refused or follow a later term cannot help to
+// win it.
 void Proposer::judge_votes() {
   if (term_ == 0 || election_ == Election::kLost) return;
   const wire::Membership& membership = memberships_.at(vote_generation_);
@@ -244,7 +247,7 @@ void Proposer::judge_votes() {
              (!is_quorum(membership, possible) || !is_quorum(membership, still_here))) {
     election_ = Election::kLost;
   }
-  // The start can be committed in this generation only: members of a later one may never have been asked.
+  // The start can be committed only in this generation, because members of a later one may never have voted.
   if (election_ == Election::kWon && !is_quorum(membership, still_here)) election_ = Election::kLost;
   if (election_ == Election::kLost) {
     for (auto& [id, acceptor] : acceptors_) acceptor.heard = false;
@@ -255,7 +258,7 @@ void Proposer::win() {
   const wire::VoteReply* best = nullptr;
   for (const auto& [id, vote] : votes_) {
     if (!vote.granted) continue;
-    // Rule 1: the term that owns the flushed end counts first, then how far it goes.
+    // Rule 1: compare the log term first, and then flush_lsn.
     const auto rank = [](const wire::VoteReply& v) {
       return std::tuple(log_term_at(v.history, v.flush_lsn), v.flush_lsn);
     };
@@ -282,10 +285,10 @@ bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
   see_term(safekeeper_id, ack.term);
   see_log(safekeeper_id, ack.log_term);
   judge();
-  // Rule 5: an answer from before this term's vote, or from after a later one, is void. Rule 2: a member counts once
-  // its log is this term's. Rule 8: a newcomer does not count before it holds what it must.
+  // Rule 5: a reply from before this term's vote, or after a later vote, is void. Rule 2: a member counts once its log
+  // term is this term. Rule 8: a filling member does not count.
   if (election_ != Election::kWon || ack.term != term_ || ack.log_term != term_ || ack.filling) return false;
-  // Rule 9: it counts in the generation that it was given in.
+  // Rule 9: an acknowledgement counts only in the generation in which it was sent.
   const uint32_t generation = counts_in(ack.generation, vote_generation_) ? vote_generation_ : ack.generation;
   const auto membership = memberships_.find(generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return false;
@@ -311,7 +314,7 @@ std::vector<uint64_t> Proposer::members_with(Lsn upto) const {
   for (const auto& [id, held] : held_) {
     if (held.lsn >= upto) members.push_back(id);
   }
-  // Before it has adopted the history, the donor's log is this term's up to X already.
+  // The donor's log matches this term's up to X even before it adopts the history.
   if (upto <= start_lsn_ && std::ranges::find(members, donor_) == members.end()) members.push_back(donor_);
   return members;
 }

@@ -40,7 +40,7 @@ Proposer asking(uint64_t term) {
   return proposer;
 }
 
-// Elected in generation 1 by 1 and 2, start committed at 1000.
+// Returns a proposer elected by 1 and 2 in generation 1, with its start committed at 1000.
 Proposer leading(uint64_t term) {
   Proposer proposer = asking(term);
   proposer.on_vote(1, vote(term, {}, Lsn(1000)));
@@ -54,7 +54,7 @@ TEST(ProposerElection, ATermAboveAllThatAMajorityTellsOf) {
   Proposer proposer(kMe);
   EXPECT_EQ(proposer.next_term(), std::nullopt);
   greet(proposer, 1, 4);
-  greet(proposer, 7, 9);  // no member
+  greet(proposer, 7, 9);  // Not a member.
   EXPECT_EQ(proposer.next_term(), std::nullopt);
   greet(proposer, 2, 6);
   EXPECT_EQ(proposer.next_term(), 7u);
@@ -74,7 +74,8 @@ TEST(ProposerElection, AStartNeverOutbidsALaterOneAndEndsWhenThatLeavesNoQuorum)
   EXPECT_EQ(proposer.fenced_by(), owned.end);
 }
 
-// Safekeepers 2 and 3 could not write for a while: 1 alone holds the votes that earlier proposers of this compute asked for.
+// Safekeepers 2 and 3 could not write for a while, so only 1 holds the votes that this compute's earlier proposers
+// requested.
 TEST(ProposerElection, VotesThatTheSameComputeAskedForEarlierAreNoRival) {
   Proposer proposer(kMe, {.highest = 7});
   greet(proposer, 2, 4);
@@ -87,7 +88,7 @@ TEST(ProposerElection, VotesThatTheSameComputeAskedForEarlierAreNoRival) {
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
 }
 
-// 3 granted the votes of a compute that died, or that gets no other one.
+// Member 3 voted for a compute that died or cannot get a second vote.
 TEST(ProposerFence, APromiseOfAMinorityEndsNobody) {
   Proposer proposer(kMe);
   greet(proposer, 1, 5);
@@ -108,7 +109,7 @@ TEST(ProposerFence, APromiseOfAMinorityEndsNobody) {
   EXPECT_FALSE(proposer.is_abandoned({1})) << "nothing would";
 }
 
-// 2 and 3 have promised their votes, and may be about to elect somebody.
+// Members 2 and 3 have promised a later term, and may be about to elect another compute.
 TEST(ProposerFence, PromisesOfAMajorityEndNobodyAndAreRespectedAtFirst) {
   Proposer proposer = leading(6);
   greet(proposer, 2, 8);
@@ -161,10 +162,10 @@ TEST(ProposerFence, BeforeItsStartIsCommittedATermIsLostAndALaterOneTried) {
   EXPECT_EQ(proposer.next_term(), 8u);
 }
 
-// Won and committed terms up to 7, and asked for 8.
+// The compute has won and committed terms up to 7, and has requested term 8.
 constexpr EarlierTerms kMine{.highest = 8, .settled = 8, .won = 7, .was_elected = true};
 
-// What a member says that is asked for its log.
+// Simulates a member's greeting and its reply to question().
 void tell_log(Proposer& proposer, uint64_t id, uint64_t term, uint64_t log_term) {
   greet(proposer, id, term);
   ASSERT_TRUE(proposer.question(id).has_value());
@@ -191,20 +192,20 @@ TEST(ProposerComesBack, WhoClaimsALaterTermIsNotOutbidBeforeItHadItsTime) {
   Proposer lucky = proposer;
   greet(lucky, 3, 7);
   EXPECT_EQ(lucky.next_term(), 10u) << "no: 1 and 3 have promised it nothing";
-  // It came to nothing while this proposer waited. The next one goes on.
+  // The other compute was not elected while this proposer waited, so the next proposer proceeds.
   EXPECT_EQ(proposer.terms(), (EarlierTerms{.highest = 9, .settled = 9, .won = 7, .was_elected = true}));
   Proposer next(kMe, proposer.terms());
   greet(next, 1, 7);
   tell_log(next, 2, 9, 7);
   EXPECT_EQ(next.next_term(), 10u);
-  // The first time a compute takes over.
+  // A compute that was never elected takes over at once.
   Proposer first(kMe, {.highest = 7});
   greet(first, 1, 9);
   greet(first, 2, 9);
   EXPECT_EQ(first.next_term(), 10u);
 }
 
-// A member that a change of members made promise a term gives it to nobody.
+// A member whose term was raised by a membership change grants that term to no proposer.
 TEST(ProposerComesBack, AVoteThatIsRefusedIsNoRival) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
@@ -286,7 +287,7 @@ TEST(ProposerPreVote, WhoIsNotHeardByAQuorumAsksForNoTerm) {
   EXPECT_EQ(proposer.next_term(), std::nullopt) << "one of three is connected";
   greet(proposer, 2, 4);
   EXPECT_EQ(proposer.next_term(), 5u);
-  // A joint membership: a majority of each half.
+  // A joint membership needs a majority of both member lists.
   Proposer joint(kMe);
   greet(joint, 2, 4, kJoint);
   greet(joint, 3, 4, kJoint);
@@ -295,7 +296,7 @@ TEST(ProposerPreVote, WhoIsNotHeardByAQuorumAsksForNoTerm) {
   EXPECT_EQ(joint.next_term(), std::nullopt) << "a newcomer that is being filled does not vote";
   greet(joint, 4, 4, kJoint);
   EXPECT_EQ(joint.next_term(), 5u);
-  // Those who lag behind would refuse.
+  // Acceptors with an older generation would refuse a request in the newer one.
   Proposer mixed(kMe);
   greet(mixed, 1, 4, kJoint);
   greet(mixed, 2, 4, kThree);
@@ -321,7 +322,7 @@ TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(1900), 2)));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(1900));
   EXPECT_EQ(proposer.oldest_generation(), 2u);
-  // And on to the next: 1 has left nothing behind that counts, 3 is out.
+  // Move to the next generation, in which no earlier acknowledgement counts and 3 is not a member.
   EXPECT_TRUE(proposer.on_membership(4, 6, kAfter));
   EXPECT_FALSE(proposer.on_ack(3, ack(6, 6, Lsn(3000), 3))) << "no member";
   EXPECT_FALSE(proposer.on_ack(4, ack(6, 6, Lsn(3000), 3)));
@@ -332,7 +333,7 @@ TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
 
 TEST(ProposerRule9, AHalfMadeChangeStopsNothing) {
   Proposer proposer = leading(6);
-  proposer.on_membership(1, 6, kJoint);  // 1 alone has it, and the changer is dead
+  proposer.on_membership(1, 6, kJoint);  // Only 1 has the joint membership, and the changer died.
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(2000), 2)));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 1)));
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1))) << "2 and 3 still are a majority of generation 1";
@@ -361,7 +362,7 @@ TEST(ProposerRule8, ANewcomerThatIsBeingFilledDoesNotCount) {
 }
 
 TEST(ProposerRule9, ATermWhoseStartIsNotCommittedDiesWithItsGeneration) {
-  // Members to come may hold more of an older term, and count that for themselves: they were never asked.
+  // The new members never voted. They may hold more WAL of an older term and count it as committed among themselves.
   Proposer proposer = asking(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {}, Lsn(1000)));
@@ -386,7 +387,7 @@ TEST(ProposerRule9, VotesOfOneGenerationOnly) {
   other.generation = 2;
   EXPECT_EQ(proposer.on_vote(2, other), Proposer::Election::kWaiting);
   EXPECT_EQ(proposer.on_vote(3, vote(6, {}, Lsn(1000))), Proposer::Election::kWon);
-  // Refusals by going on: too few are left in the generation.
+  // The election is also lost when too many members move to a later generation.
   Proposer left = asking(6);
   left.on_membership(1, 6, kJoint);
   EXPECT_EQ(left.election(), Proposer::Election::kWaiting);

@@ -1,7 +1,7 @@
-// WalBuffer: the newest WAL of a proposer, for sending it (again) to each safekeeper.
+// WalBuffer holds a proposer's newest WAL, so that it can be sent or resent to each safekeeper.
 //
-// A ring of `capacity` bytes indexed by LSN; holds [start, end). Memory is touched only as far as it is used.
-// Not thread safe: its owner locks.
+// It is a ring of `capacity` bytes, indexed by LSN, that holds [start, end). Memory is touched only as it is used. It
+// is not thread safe, so its owner must lock.
 
 #pragma once
 
@@ -19,25 +19,25 @@ class WalBuffer {
  public:
   explicit WalBuffer(size_t capacity) : capacity_(capacity), ring_(new std::byte[capacity]) {}
 
-  // Empty, at `lsn`.
+  // Empties the buffer and positions it at `lsn`.
   void reset(Lsn lsn) { start_ = end_ = lsn; }
   Lsn start() const { return start_; }
   Lsn end() const { return end_; }
   size_t capacity() const { return capacity_; }
 
-  // How much fits behind end() if what lies before `needed_from` may be overwritten.
+  // Returns how many bytes can be appended without overwriting WAL from `needed_from` on.
   size_t room(Lsn needed_from) const {
     const Lsn keep = std::clamp(needed_from, start_, end_);
     return capacity_ - (end_ - keep);
   }
-  // The oldest bytes go if they do not fit.
+  // Changes the capacity, dropping the oldest bytes if they do not fit.
   void resize(size_t capacity) {
     WalBuffer other(capacity);
     other.reset(end_ - start_ > capacity ? Lsn(end_.bytes() - capacity) : start_);
     while (other.end_ < end_) other.append(piece(other.end_, capacity));
     *this = std::move(other);
   }
-  // The oldest bytes go if there is no room: ask room() first.
+  // Appends `bytes`, overwriting the oldest bytes if the buffer is full. Check room() first.
   void append(ByteView bytes) {
     CHECK(bytes.size() <= capacity_);
     while (!bytes.empty()) {
@@ -48,7 +48,8 @@ class WalBuffer {
     }
     if (end_ - start_ > capacity_) start_ = Lsn(end_.bytes() - capacity_);
   }
-  // Up to `max` bytes from `from`, which must be in [start, end]; fewer where the ring wraps. Valid until the next change.
+  // Returns up to `max` bytes starting at `from`, which must be in [start, end]. It returns fewer where the ring wraps.
+  // The view is valid until the buffer changes.
   ByteView piece(Lsn from, size_t max) const {
     CHECK(start_ <= from);
     const size_t at = from.bytes() % capacity_;

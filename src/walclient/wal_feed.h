@@ -1,13 +1,22 @@
-// WalFeed: committed WAL of one timeline from one safekeeper, as a pageserver reads it (START_WAL_FEED).
+// WalFeed is the client with which a pageserver reads one timeline's committed WAL from one safekeeper
+// (START_WAL_FEED).
 //
-// Only committed WAL arrives, in order, without gaps; chunks may split records, what arrived before a keepalive's
-// commit_lsn is whole. The term history comes first and again at each change: a reader that already has WAL refuses
-// the stream unless fit_history(its own, its last LSN, announced, commit_lsn) is kAgrees (rule 6). The commit_lsn of
-// a keepalive or of WAL always belongs to the history that was announced last.
-// A start ahead of the safekeeper's commit_lsn waits there. Keepalives come at least once a second.
-// Errors: kUnavailable (nobody listens), kNotFound (no such timeline there), kLsnTooOld (before the timeline's start),
-//   kClosed (the safekeeper ended), kTimeout (nothing came in time; call again), kCorrupt.
-// Threads: next() from one thread, feedback() from another one; stop() from any makes next() return kClosed.
+// Only committed WAL arrives, in order and without gaps. Chunks may split records, but a keepalive's commit_lsn is
+// always a record end. The term history arrives first, and again whenever it changes. A reader that already has WAL
+// must refuse the stream unless fit_history(its history, its last LSN, announced history, commit_lsn) is kAgrees (rule
+// 6). The commit_lsn of a keepalive or WAL message always belongs to the history announced last.
+// If the start is after the safekeeper's commit_lsn, the feed waits. Keepalives arrive at least once per second.
+//
+// Errors:
+// - kUnavailable: the safekeeper is unreachable.
+// - kNotFound: it does not have the timeline.
+// - kLsnTooOld: the start is before the timeline's start.
+// - kClosed: the safekeeper ended the stream.
+// - kTimeout: nothing arrived in time. Call again.
+// - kCorrupt: the stream is invalid.
+//
+// One thread may call next() while another calls feedback(). Any thread may call stop(), which makes next() return
+// kClosed.
 
 #pragma once
 
@@ -25,23 +34,24 @@ namespace helium::walclient {
 
 class WalFeed {
  public:
-  // Having sent all that is committed, the safekeeper gathers further commits for so long, unless the reader is in a hurry.
+  // After sending all committed WAL, the safekeeper batches further commits for this long, unless the reader sends
+  // Hurry::kYes.
   static constexpr Timeout kGatherTime{50};
 
   struct History {
-    TermHistory entries;  // cut at the safekeeper's commit_lsn
+    TermHistory entries;  // The entries up to the safekeeper's commit_lsn.
   };
   struct Wal {
     Lsn start;
-    ByteView bytes;  // valid until the next call of next()
-    Lsn commit_lsn;  // the safekeeper's, when it sent this; at least start + bytes.size()
+    ByteView bytes;  // Valid until the next call of next().
+    Lsn commit_lsn;  // The safekeeper's value when it sent this. At least start + bytes.size().
   };
   struct Keepalive {
     Lsn commit_lsn;
   };
   using Event = std::variant<History, Wal, Keepalive>;
 
-  // `start`: a record end of this timeline, or its start.
+  // Connects and starts the feed at `start`, which must be a record end of this timeline or the timeline's start.
   static Result<std::unique_ptr<WalFeed>> connect(const HostPort& safekeeper, const TenantTimelineId& timeline,
                                                   Lsn start, Timeout timeout);
   ~WalFeed();
@@ -50,11 +60,11 @@ class WalFeed {
 
   Result<Event> next(Timeout timeout);
 
-  enum class Hurry { kNo, kYes };  // kYes: what is being gathered comes now
-  // Tells the safekeeper how far this reader is: received, and safe on its own disk.
+  enum class Hurry { kNo, kYes };  // kYes makes the safekeeper send batched WAL at once.
+  // Reports to the safekeeper how much WAL this reader has received, and how much is durable on its own disk.
   Status feedback(Lsn received, Lsn disk_consistent, Hurry hurry = Hurry::kNo);
 
-  // next() would wait.
+  // Returns true if next() would block.
   bool is_quiet() const;
 
   void stop();

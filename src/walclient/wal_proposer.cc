@@ -9,7 +9,7 @@
 
 namespace helium::walclient {
 
-// -- news for everybody -------------------------------------------------------------------------------------------------
+// -- notifications -----------------------------------------------------------------------------------------------------
 
 void WalProposer::Impl::check_fenced() {
   if (fenced || !core.fenced_by()) return;
@@ -42,7 +42,7 @@ EarlierTerms WalProposer::terms() const {
 void WalProposer::append(Lsn start, ByteView whole_records) {
   std::unique_lock lock(impl_->mutex_);
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
-  // Only whole records are committed, so each must fit at once: the buffer is larger for as long as one needs that.
+  // Only whole records can be committed, so each must fit into the buffer. It grows temporarily for a large append.
   const size_t wanted = std::max(impl_->options.buffer_bytes, whole_records.size());
   const size_t capacity = impl_->buffer.capacity(), uncommitted = capacity - impl_->buffer.room(impl_->core.commit_lsn());
   if (wanted != capacity && uncommitted <= wanted) impl_->buffer.resize(wanted);
@@ -106,7 +106,7 @@ void WalProposer::stop() {
   const std::lock_guard one_at_a_time(impl_->stop_mutex);
   {
     const std::lock_guard lock(impl_->mutex_);
-    impl_->send_due(Impl::Clock::now() + kSendInterval);  // what was held back
+    impl_->send_due(Impl::Clock::now() + kSendInterval);  // Send what was delayed for batching.
     impl_->stopping = true;
     for (const auto& peer : impl_->peers) {
       if (peer->socket) peer->socket->shutdown();

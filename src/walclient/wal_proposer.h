@@ -1,14 +1,20 @@
-// WalProposer: a compute's end of the WAL service. Wins a term, then commits WAL on a majority of safekeepers.
+// WalProposer is a compute's client of the WAL service. It wins a term and then commits WAL on a majority of
+// safekeepers.
 //
-// Unit: LSNs are record ends. Owns its connections, an event loop, and a thread per safekeeper that connects and votes;
-// the destructor stops them. Lost safekeepers are tried again for ever; one that lags behind the buffer is fed from a
-// donor (READ_WAL) and never delays the others. The membership may change at any time: new members are connected to,
-// those that left are dropped, the term stays (docs/protocols/membership.md).
-// Errors: elect(): kFenced: another compute won a later term, again and again, or while this one was away; kTimeout: no majority in time;
-//   kInvalid: the safekeepers know the timeline differently (system id, version);
-//   kNotFound: a majority does not have the timeline.
-// Threads: elect() once, then append() from one thread; commit_lsn(), stats() and stop() from any.
-// Protocol: docs/protocols/wal_commit.md. The decisions are in walclient/proposer.h, which is pure.
+// All LSNs are record ends. It owns its connections, an event loop, and one thread per safekeeper that connects and
+// requests votes. The destructor stops them. Lost connections are retried indefinitely. A safekeeper that needs WAL
+// older than the buffer gets it from another safekeeper, the donor (READ_WAL), and never delays the others. The
+// membership may change at any time without a new term. The proposer then connects to new members and drops removed
+// ones (docs/protocols/membership.md).
+//
+// Errors of elect():
+// - kFenced: another compute won a later term, either in every attempt or while this one was down.
+// - kTimeout: no majority responded in time.
+// - kInvalid: the safekeepers have another system id or version for the timeline.
+// - kNotFound: a majority does not have the timeline.
+//
+// Call elect() once, and then append() from one thread. Any thread may call commit_lsn(), safekeepers() and stop().
+// docs/protocols/wal_commit.md describes the protocol. walclient/proposer.h makes the decisions.
 
 #pragma once
 
@@ -33,7 +39,7 @@ using helium::TermSwitch;
 
 struct Safekeeper {
   uint64_t id = 0;
-  HostPort address;  // its pg protocol port
+  HostPort address;  // Its PostgreSQL protocol port.
 };
 
 class WalProposer {
@@ -43,23 +49,25 @@ class WalProposer {
   struct Options {
     TenantTimelineId timeline;
     int pg_version = 15;
-    uint64_t system_id = 0;   // 0: not known yet; learned from the safekeepers, who must agree
-    std::vector<Safekeeper> safekeepers;  // to begin with: they tell who the members are, now and later
-    EarlierTerms earlier;     // of this compute, under proposers before this one
+    uint64_t system_id = 0;   // If 0, it is learned from the safekeepers, which must agree.
+    std::vector<Safekeeper> safekeepers;  // Initial contacts. They report the current and future members.
+    EarlierTerms earlier;     // From this compute's earlier proposers.
     size_t buffer_bytes = 64 * 1024 * 1024;
-    // Another compute holds a later term: end everything. Called at most once, at once (before elect() has won only if
-    // `earlier` says that this compute comes back), from a thread of its own; it may call stop(), but must not destroy the proposer.
+    // Called when another compute holds a later term, so that this one must shut down. It is called at most once,
+    // immediately, from a separate thread. Before elect() has won, it is called only if `earlier` shows that this
+    // compute was elected before. It may call stop(), but must not destroy the proposer.
     std::function<void(uint64_t newer_term)> on_fenced;
-    // commit_lsn advanced. From whoever turns the loop, in order; must be quick and must not call back.
+    // Called in order whenever commit_lsn advances, by the thread that runs the event loop. It must be quick and must
+    // not call back into the proposer.
     std::function<void(Lsn)> on_commit;
   };
 
   struct Elected {
     uint64_t term = 0;
-    Lsn start_lsn;        // X: the end of WAL that the majority agreed on; committed
-    HostPort donor;       // a safekeeper that has committed WAL up to X
+    Lsn start_lsn;        // X, the committed end of WAL that the majority agreed on.
+    HostPort donor;       // A safekeeper that has committed WAL up to X.
     uint64_t system_id = 0;
-    Lsn timeline_start;   // the timeline's first LSN at the safekeepers
+    Lsn timeline_start;   // The timeline's first LSN at the safekeepers.
   };
 
   explicit WalProposer(Options options);
@@ -67,25 +75,27 @@ class WalProposer {
   WalProposer(const WalProposer&) = delete;
   WalProposer& operator=(const WalProposer&) = delete;
 
-  // Wins a term, makes a majority adopt its start X, and tells the safekeepers that X is committed.
+  // Wins a term, makes a majority adopt its start X, and notifies the safekeepers that X is committed.
   Result<Elected> elect(Timeout timeout);
-  // With what this one asked for, won or not: for the next proposer of the same compute. From any thread.
+  // Returns the terms to pass to the same compute's next proposer, including those requested but not won. Thread safe.
   EarlierTerms terms() const;
 
-  // WAL at `start` = the end of what was appended before (X at first); whole records. Copies into a bounded buffer and
-  // returns; waits while the buffer is full of uncommitted WAL. After stop() or fencing it does nothing.
+  // Copies whole records into a bounded buffer and returns. `start` must be the end of the previous append, or X for
+  // the first. Blocks while the buffer is full of uncommitted WAL. Does nothing after stop() or fencing.
   void append(Lsn start, ByteView whole_records);
 
-  // While it lives, the thread that made it turns the event loop, so that a commit is handed to no other thread. Nothing is sent
-  // or heard but in turn(), and while that thread waits in append() or wait_commit(). After elect(); one at a time.
+  // While a Loop exists, the thread that created it runs the event loop, so that a commit needs no handoff to another
+  // thread. Messages are then sent and received only in turn(), or while that thread waits in append() or
+  // wait_commit(). Create it after elect(), and only one at a time.
   class Loop {
    public:
-    // `bell`: an eventfd that nobody reads, or -1.
+    // `bell` is an eventfd that wakes turn() when it is written, or -1. The caller must not read it.
     Loop(WalProposer& proposer, int bell);
     ~Loop();
     Loop(const Loop&) = delete;
     Loop& operator=(const Loop&) = delete;
-    // Sends what is due, and takes what comes. Returns at the first answer or ring of the bell, or earlier.
+    // Runs one iteration, which sends what is due and handles responses. It waits at most `longest`, and returns at the
+    // first response or write to `bell`, or earlier.
     void turn(Timeout longest);
 
    private:
@@ -93,13 +103,13 @@ class WalProposer {
     const int bell_;
   };
 
-  // WAL waits, and members that could commit it have promised a later term. If it lasts, nobody won that term, and only this
-  // compute's next start gets them back.
+  // Returns true if WAL is waiting to be committed, and the members needed for that have promised a later term. If this
+  // persists, no compute won that term, and only a restart of this compute regains those members.
   bool is_abandoned() const;
 
-  // What a majority holds durably in this term. Never falls.
+  // Returns the end of the WAL that a majority holds durably in this term. It never decreases.
   Lsn commit_lsn() const;
-  // Waits until commit_lsn() >= lsn. Errors: kTimeout, kFenced, kCanceled.
+  // Waits until commit_lsn() >= lsn. Fails with kTimeout, kFenced or kCanceled.
   Status wait_commit(Lsn lsn, Timeout timeout);
 
   struct SafekeeperState {
@@ -107,17 +117,17 @@ class WalProposer {
     HostPort address;
     bool connected = false;
     Lsn flush_lsn;
-    std::string error;  // why it takes no part, in the election or in commits; empty: it does
+    std::string error;  // Why it does not take part in the election or in commits. Empty if it does.
   };
-  // Those that it speaks to: as the options say at first, then as the membership does. Also after stop().
+  // Returns the safekeepers in use: at first those in the options, later the members. Also works after stop().
   std::vector<SafekeeperState> safekeepers() const;
-  TermHistory term_history() const;  // of the elected term
+  TermHistory term_history() const;  // Returns the history of the elected term.
 
-  // Ends all threads; appended WAL that is not committed yet may or may not be.
+  // Stops all threads. WAL that was appended but not yet committed may or may not become committed.
   void stop();
 
  private:
-  friend struct WalProposerInside;  // a test's
+  friend struct WalProposerInside;  // For tests.
   std::unique_ptr<Impl> impl_;
 };
 

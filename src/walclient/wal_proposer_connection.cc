@@ -1,4 +1,4 @@
-// One safekeeper's connection: set up, its answers taken in, and set up again when it is lost.
+// Manages the connection to one safekeeper: sets it up, hands it to the event loop, and reconnects when it is lost.
 
 #include <fmt/format.h>
 #include <algorithm>
@@ -10,7 +10,8 @@ namespace helium::walclient {
 namespace {
 
 constexpr Timeout kBackoffMin{20}, kBackoffMax{1000};
-constexpr Timeout kLeftBackoffMax{5000};  // for who has left: it is only asked whether somebody won meanwhile
+// For a member that promised a later term. It is only polled for a winner of that term.
+constexpr Timeout kLeftBackoffMax{5000};
 
 }  // namespace
 
@@ -22,7 +23,7 @@ void WalProposer::Impl::run_peer(Peer& peer) {
     std::unique_lock lock(mutex_);
     peer.socket.reset();
     const bool was_streaming = std::exchange(peer.streaming, false);
-    if (stopping) return;  // that is no news of the safekeeper
+    if (stopping) return;  // We closed the connection, so this is not a safekeeper failure.
     core.on_lost(peer.safekeeper.id);
     const bool has_greeted = !peer.last_error;
     peer.left = has_greeted && core.election() == Proposer::Election::kWon && core.has_left(peer.safekeeper.id);
@@ -30,7 +31,7 @@ void WalProposer::Impl::run_peer(Peer& peer) {
     peer.last_error = ended.error();
     changed.notify_all();
     if (fenced || peer.removed) return;
-    if (std::exchange(peer.retry_now, false)) continue;  // each generation gives rise to one of these
+    if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
     if (news || was_streaming) {
       log::info("safekeeper lost; trying again", {{"safekeeper", peer.safekeeper.id},
                                                   {"address", to_string(peer.safekeeper.address)},
@@ -49,7 +50,7 @@ void WalProposer::Impl::run_peer(Peer& peer) {
   }
 }
 
-// Never returns success: a connection ends by an error.
+// Runs one connection until it ends. Always returns an error.
 Status WalProposer::Impl::serve_connection(Peer& peer) {
   HELIUM_ASSIGN(PgSocket connected, connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout,
                                                         "proposer"));
@@ -102,7 +103,7 @@ Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
       if (reached) {
         peer.next = *reached;
       } else {
-        take_answers(peer);  // it may have said why
+        take_answers(peer);  // The safekeeper may have sent the reason.
         leave_loop(peer, reached.error());
       }
       peer.relaying = false;

@@ -1,4 +1,5 @@
-// How a term is won: elect() waits and decides, each safekeeper's thread greets, votes and announces.
+// Implements the election. elect() waits and decides, while each safekeeper's thread sends the greeting, the vote
+// request and the Elected message.
 
 #include <fmt/format.h>
 
@@ -14,8 +15,8 @@ namespace helium::walclient {
 namespace {
 
 constexpr int kElectionAttempts = 20;
-// How long a quorum waits for those who have not said yet which term they promised: they may hold votes that a killed
-// compute asked for, and could not follow a term that is won without them.
+// How long to wait for the remaining safekeepers' terms once a quorum has responded. They may hold votes for a killed
+// compute, and could not follow a lower term that was won without them.
 constexpr Timeout kOthersPatience{100};
 
 }  // namespace
@@ -64,7 +65,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     if (!core.next_term()) {
       if (!heard) return fail(timed_out());
       if (const auto why = hopeless()) return fail(*why);
-      continue;  // it was lost again meanwhile
+      continue;  // The quorum was lost again during the wait.
     }
     ask_for_votes();
     changed.wait_until(lock, deadline,
@@ -79,13 +80,13 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
       return fail(why ? *why : timed_out());
     }
     votes_wanted = false;
-    wake_all();  // everybody greets again
+    wake_all();  // Every peer thread sends a new greeting.
     if (attempt++ == kElectionAttempts) {
-      // Who was elected before ends for WAL of a later term only.
+      // A compute that was elected before is fenced only by WAL of a later term.
       return fail(options.earlier.was_elected ? ErrorCode::kUnavailable : ErrorCode::kFenced,
                   fmt::format("another compute of timeline {} wins the elections", to_string(options.timeline)));
     }
-    // Somebody else ran in between: step aside for a random moment.
+    // Another compute interfered, so back off for a random time.
     const auto pause = std::chrono::milliseconds(5 + random_u64() % 50);
     changed.wait_until(lock, std::min(deadline, Clock::now() + pause), [&] { return stopping; });
   }
@@ -124,7 +125,7 @@ std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(s
   return elected;
 }
 
-// An error that waiting will not cure at so many safekeepers that no quorum is left.
+// Returns an error if so many safekeepers have permanent errors that no quorum is left.
 std::optional<Error> WalProposer::Impl::hopeless() const {
   std::set<uint64_t> left;
   size_t against = 0;
@@ -181,7 +182,7 @@ Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socke
   return receive<wire::GreetingReply>(peer, socket, kConnectTimeout);
 }
 
-// Did somebody win the later term that it has promised?
+// Queries the log term of a safekeeper that has promised a later term, to learn whether that term was won.
 Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
   std::optional<wire::VoteRequest> question;
   {
@@ -199,9 +200,10 @@ Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
   return {};
 }
 
-// An acceptor takes no term that is far above its own: one that was away for very long is led up by votes that nobody counts.
+// Raises a safekeeper's term in steps, with votes that are not counted. An acceptor refuses a term far above its own,
+// which happens after it was offline for very long.
 Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
-  if (!options.earlier.owned.is_all()) return {};  // the token proves the term
+  if (!options.earlier.owned.is_all()) return {};  // With a token, any step is allowed.
   const uint64_t target = step.term;
   while (peer.promised < target && target - peer.promised > wire::kTermStep) {
     step.term = peer.promised + wire::kTermStep;
@@ -213,8 +215,8 @@ Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteReques
   return {};
 }
 
-// Votes in each term that is tried, until one is won. Who lost greets again before the next one: a proposer that is not
-// heard by a quorum any more must not raise terms.
+// Requests this safekeeper's vote in each attempted term until one is won. After a lost election it greets again first,
+// because a proposer that no longer reaches a quorum must not raise terms.
 Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
   const uint64_t safekeeper = peer.safekeeper.id;
   uint64_t voted = 0;
@@ -256,7 +258,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     peer.promised = reply.term;
     const bool was_won = core.election() == Proposer::Election::kWon;
     core.on_vote(safekeeper, reply);
-    // With the vote that decides, before any sender looks at the buffer: elect() may wake up after them.
+    // Position the buffer together with the deciding vote, because senders may read it before elect() wakes up.
     if (!was_won && core.election() == Proposer::Election::kWon) buffer.reset(core.start_lsn());
     peer.flush_lsn = reply.flush_lsn;
     check_fenced();
@@ -264,7 +266,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
   }
 }
 
-// Makes the safekeeper adopt the term's history; it gets WAL from where it is then.
+// Makes the safekeeper adopt the term's history, and prepares to send WAL from the flush_lsn in its reply.
 Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   wire::ProposerMessage message;
   {

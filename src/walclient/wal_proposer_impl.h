@@ -1,14 +1,15 @@
-// Inside of WalProposer, shared by its files; nobody else includes this.
+// The internals of WalProposer. Only its implementation files and its test include this header.
 //
-//   wal_proposer.cc             the interface: append, waiting for commits, fencing, the end
-//   wal_proposer_election.cc    from the first greeting to a committed X
-//   wal_proposer_connection.cc  one safekeeper's connection: set up, handed to the loop, tried again
-//   wal_proposer_membership.cc  connections follow the membership
-//   wal_proposer_loop.cc        the event loop, and acknowledgements
-//   wal_proposer_send.cc        WAL out to one safekeeper: from the buffer, or from a donor
+//   wal_proposer.cc             the public interface: append, waiting for commits, fencing, stopping
+//   wal_proposer_election.cc    the election, from the first greeting until the term's start is committed
+//   wal_proposer_connection.cc  one safekeeper's connection: setup, handover to the event loop, reconnecting
+//   wal_proposer_membership.cc  adding and removing connections when the membership changes
+//   wal_proposer_loop.cc        the event loop and acknowledgements
+//   wal_proposer_send.cc        sending WAL to one safekeeper, from the buffer or from a donor
 //
-// Threads: mutex_ guards everything that is not constant. Each safekeeper has a Peer: its thread connects, greets, votes, and
-// then sleeps while the loop has its socket, unless WAL is to be fetched from a donor. The loop never waits for a socket.
+// mutex_ guards all mutable state. Each safekeeper has a Peer, whose thread connects, greets and requests the vote.
+// That thread then sleeps while the event loop uses the socket, unless WAL must be fetched from a donor. The event loop
+// never blocks on a single socket.
 
 #pragma once
 
@@ -31,7 +32,7 @@
 namespace helium::walclient {
 
 inline constexpr Timeout kConnectTimeout = std::chrono::seconds(2);
-inline constexpr Timeout kAnswerTimeout = std::chrono::seconds(10);  // silence for so long: connect again
+inline constexpr Timeout kAnswerTimeout = std::chrono::seconds(10);  // Reconnect after this long without a response.
 inline constexpr Timeout kHeartbeatInterval = std::chrono::seconds(1);
 
 struct WalProposer::Impl {
@@ -40,32 +41,32 @@ struct WalProposer::Impl {
   struct Peer {
     Safekeeper safekeeper;
     std::thread thread;
-    std::shared_ptr<PgSocket> socket;  // of the connection there is
+    std::shared_ptr<PgSocket> socket;  // The current connection, if any.
     bool streaming = false;
     Lsn flush_lsn;
-    std::optional<Error> last_error;   // why there is no connection
-    uint32_t generation = 0;           // that this connection speaks of
-    uint32_t told_generation = 0;      // the newest membership that it was told of
-    bool retry_now = false;            // the connection ended for news of the membership: no pause
-    bool removed = false;              // no member any more: its thread ends
+    std::optional<Error> last_error;   // Why there is no connection.
+    uint32_t generation = 0;           // The membership generation used on this connection.
+    uint32_t told_generation = 0;      // The newest generation that was sent to this safekeeper.
+    bool retry_now = false;            // The connection ended for a membership change, so reconnect without backoff.
+    bool removed = false;              // It is no longer a member, and its thread exits.
 
-    // While streaming.
+    // The fields below are used while streaming.
     bool in_loop = false;
     Error why_left_loop;
-    bool relaying = false;             // its own thread sends, not the loop
-    bool counts = false;               // towards commits, by its last answer
-    bool is_due = false;               // in this turn
+    bool relaying = false;             // The peer's thread, not the event loop, is sending WAL from a donor.
+    bool counts = false;               // According to its last response, it counts toward commits.
+    bool is_due = false;               // A message is due in this loop iteration.
     Pace pace;
-    Lsn next;                          // WAL up to here was sent
+    Lsn next;                          // WAL up to here was sent.
     Lsn commit_sent;
-    Bytes unsent;                      // the end of a message that the socket had no room for
+    Bytes unsent;                      // The rest of a message that did not fit into the socket.
     Clock::time_point sent_at;
-    std::optional<Clock::time_point> asked_at;  // first, since its last answer
+    std::optional<Clock::time_point> asked_at;  // Time of the oldest request since its last response.
     Clock::time_point heartbeat_due;
-    uint64_t term = 0;                 // that it was announced to be in
-    uint64_t promised = 0;             // the term that it told of last on this connection
-    bool left = false;                 // it answered last time, and has promised a later term than was won
-    uint64_t warned_of = 0;            // that term, when nobody had won it for a while
+    uint64_t term = 0;                 // The term that was announced to it.
+    uint64_t promised = 0;             // The term that it last reported on this connection.
+    bool left = false;  // It responded on the last connection, and has promised a later term than the one won.
+    uint64_t warned_of = 0;            // The promised term that a warning was last logged for.
   };
 
   explicit Impl(Options o)
@@ -84,16 +85,16 @@ struct WalProposer::Impl {
 
   // -- election -----------------------------------------------------------------------------------------------------
   Result<WalProposer::Elected> elect(Timeout timeout);
-  void start_peers();    // with mutex_
-  void ask_for_votes();  // with mutex_; next_term() is known
-  bool all_have_spoken() const;  // with mutex_: each safekeeper has told of its term, or cannot be asked now
-  // nullopt: the term died with its generation.
+  void start_peers();    // Requires mutex_.
+  void ask_for_votes();  // Requires mutex_ and a next_term().
+  bool all_have_spoken() const;  // Requires mutex_. True if each safekeeper has reported its term or is unreachable.
+  // Waits until the term's start is committed. Returns nullopt if the term was lost first, as when its generation ends.
   std::optional<Result<WalProposer::Elected>> finish_election(std::unique_lock<std::mutex>& lock,
                                                               Clock::time_point deadline);
   std::optional<Error> hopeless() const;
   Error timed_out() const;
-  std::string trouble_with(const Peer& peer) const;  // with mutex_; empty: none
-  Error fenced_error() const;  // with mutex_; core.fenced_by() is known
+  std::string trouble_with(const Peer& peer) const;  // Requires mutex_. Empty if there is no error.
+  Error fenced_error() const;  // Requires mutex_ and a core.fenced_by().
   Result<wire::GreetingReply> greet(Peer& peer, PgSocket& socket);
   Status ask_for_log(Peer& peer, PgSocket& socket);
   Status vote(Peer& peer, PgSocket& socket);
@@ -107,27 +108,27 @@ struct WalProposer::Impl {
   template <typename Reply>
   Result<Reply> receive(Peer& peer, PgSocket& socket, Timeout timeout);
   template <typename Reply>
-  Result<Reply> understand(Peer& peer, const PgSocket::Message& message);  // with mutex_
+  Result<Reply> understand(Peer& peer, const PgSocket::Message& message);  // Requires mutex_.
 
-  // -- the loop; all with mutex_ ------------------------------------------------------------------------------------
+  // -- the event loop; all require mutex_ ------------------------------------------------------------------------------
   void start_loop();
   void wake_loop();
   void turn(std::unique_lock<std::mutex>& lock, Timeout longest);
-  void wait_for_commits(std::unique_lock<std::mutex>& lock, Timeout longest);  // may return early
+  void wait_for_commits(std::unique_lock<std::mutex>& lock, Timeout longest);  // May return early.
   void enter_loop(Peer& peer);
   void leave_loop(Peer& peer, Error why);
   void watch_for_room(Peer& peer);
   void take_answers(Peer& peer);
   Status on_ack(Peer& peer, const wire::AppendReply& ack);
 
-  // -- the membership, as the safekeepers tell of it ------------------------------------------------------------------
+  // -- the membership, as the safekeepers report it --------------------------------------------------------------------
   Status tell_membership(Peer& peer, PgSocket& socket);
-  void on_refusal(Peer& peer, const wire::Refusal& refusal);  // with mutex_
-  void follow_membership();  // with mutex_: connects to new members, tells those that lag
-  void drop_removed();       // with mutex_
+  void on_refusal(Peer& peer, const wire::Refusal& refusal);  // Requires mutex_.
+  void follow_membership();  // Requires mutex_. Connects to new members and updates lagging ones.
+  void drop_removed();       // Requires mutex_.
 
-  // -- sending; all with mutex_ -------------------------------------------------------------------------------------
-  Clock::time_point send_due(Clock::time_point now);  // returns when more will be due
+  // -- sending; all require mutex_ -------------------------------------------------------------------------------------
+  Clock::time_point send_due(Clock::time_point now);  // Returns when the next send is due.
   bool may_send(const Peer& peer) const;
   bool is_prompt(const Peer& peer, Clock::time_point now) const;
   Clock::time_point due_at(const Peer& peer, Clock::time_point now) const;
@@ -136,9 +137,9 @@ struct WalProposer::Impl {
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock);
 
-  // -- news for everybody -------------------------------------------------------------------------------------------
-  void check_fenced();  // with mutex_
-  void wake_all() {     // with mutex_
+  // -- notifications ---------------------------------------------------------------------------------------------------
+  void check_fenced();  // Requires mutex_.
+  void wake_all() {     // Requires mutex_.
     changed.notify_all();
     for_threads.notify_all();
     wake_loop();
@@ -149,8 +150,8 @@ struct WalProposer::Impl {
 
   mutable std::mutex mutex_;
   std::condition_variable changed;
-  std::condition_variable for_threads;  // of streaming peers, and the loop's own: no commit wakes them
-  int commit_waiters = 0;               // on `changed`
+  std::condition_variable for_threads;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
+  int commit_waiters = 0;               // Threads waiting on `changed` for a commit.
   Proposer core;
   WalBuffer buffer;
   std::vector<std::unique_ptr<Peer>> peers;
@@ -158,20 +159,20 @@ struct WalProposer::Impl {
   bool stopping = false;
   bool fenced = false;
   size_t donor_turn = 0;
-  bool votes_wanted = false;  // core has a term to vote for
-  uint32_t followed_generation = 0;  // members of up to this one have a Peer
-  uint32_t dropped_generation = 0;   // who is in none from this one on has none
+  bool votes_wanted = false;  // True while votes are being requested for core's term.
+  uint32_t followed_generation = 0;  // Members of generations up to this one have a Peer.
+  uint32_t dropped_generation = 0;   // Safekeepers in no generation from this one on have been removed.
   uint64_t system_id = 0;
   Lsn timeline_start;
   std::thread fence_thread;
 
   Fd epoll, bell;
   std::thread loop_thread;
-  std::thread::id driver;     // who holds a Loop; loop_thread stands aside meanwhile
-  bool turns_itself = false;  // it has not yet
+  std::thread::id driver;     // The thread that holds a Loop. loop_thread sleeps meanwhile.
+  bool turns_itself = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps = false;
 
-  std::mutex stop_mutex;  // who stops waits for the threads
+  std::mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
 };
 
 template <typename Reply>

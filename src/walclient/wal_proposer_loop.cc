@@ -1,4 +1,4 @@
-// The event loop: WAL goes out, acknowledgements come in, and commits are told, all on one thread.
+// The event loop, which sends WAL, receives acknowledgements and reports commits, all on one thread.
 
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -15,12 +15,12 @@ void control(const Fd& epoll, int operation, int fd, uint32_t events, void* owne
   CHECK(::epoll_ctl(epoll.get(), operation, fd, &event) == 0);
 }
 
-// Each ring is an edge, so nobody has to read it.
+// The eventfd is edge-triggered, so it never has to be read.
 void watch_bell(const Fd& epoll, int bell) { control(epoll, EPOLL_CTL_ADD, bell, EPOLLIN | EPOLLET); }
 
 }  // namespace
 
-// -- who turns it -------------------------------------------------------------------------------------------------------
+// -- the thread that runs the loop -------------------------------------------------------------------------------------
 
 void WalProposer::Impl::start_loop() {
   epoll = Fd(::epoll_create1(EPOLL_CLOEXEC));
@@ -72,7 +72,7 @@ void WalProposer::Impl::wait_for_commits(std::unique_lock<std::mutex>& lock, Tim
   --commit_waiters;
 }
 
-// -- one turn -----------------------------------------------------------------------------------------------------------
+// -- one iteration -----------------------------------------------------------------------------------------------------
 
 void WalProposer::Impl::turn(std::unique_lock<std::mutex>& lock, Timeout longest) {
   const auto now = Clock::now();
@@ -90,7 +90,8 @@ void WalProposer::Impl::turn(std::unique_lock<std::mutex>& lock, Timeout longest
     if (peer != nullptr && (events[i].events & EPOLLOUT) != 0) send_rest(*peer);
   }
   for (const auto& peer : peers) {
-    if (!peer->unsent.empty() && !peer->asked_at) peer->asked_at = now;  // no heartbeat gets past that
+    // A full socket blocks heartbeats, so start the timeout.
+    if (!peer->unsent.empty() && !peer->asked_at) peer->asked_at = now;
     if (peer->asked_at && now - *peer->asked_at > kAnswerTimeout) leave_loop(*peer, {ErrorCode::kTimeout, "no answer in time"});
   }
 }
@@ -125,13 +126,13 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
   return {};
 }
 
-// -- connections come and go --------------------------------------------------------------------------------------------
+// -- adding and removing connections -----------------------------------------------------------------------------------
 
 void WalProposer::Impl::enter_loop(Peer& peer) {
   peer.in_loop = true;
   peer.asked_at.reset();
   control(epoll, EPOLL_CTL_ADD, peer.socket->fd().get(), EPOLLIN, &peer);
-  take_answers(peer);  // what came with the last answer is not in the kernel any more
+  take_answers(peer);  // epoll does not report messages that are already in our buffer.
   wake_loop();
 }
 

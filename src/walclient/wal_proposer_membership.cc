@@ -1,5 +1,5 @@
-// Connections follow the membership that the safekeepers tell of: new members get one, those that lag are told, and who is
-// no member any more is left alone. The term and what is being written go on meanwhile.
+// Keeps the connections in line with the membership that the safekeepers report. It connects to new members, sends the
+// membership to lagging ones, and disconnects from removed ones. The term and WAL streaming continue meanwhile.
 
 #include <algorithm>
 
@@ -8,8 +8,8 @@
 
 namespace helium::walclient {
 
-// Passes the newest membership on to a safekeeper that has an older one. It may not take it: a later change is under way
-// there. Then it goes on in its own.
+// Sends the newest membership to a safekeeper that has an older one. The safekeeper may refuse it if a later change is
+// in progress there, and then continues in its own generation.
 Status WalProposer::Impl::tell_membership(Peer& peer, PgSocket& socket) {
   wire::TellMembership news;
   {
@@ -53,14 +53,14 @@ void WalProposer::Impl::follow_membership() {
     }
   }
   for (const auto& peer : peers) {
-    // Told when it connects.
+    // Make a lagging safekeeper reconnect, because the membership is sent during connection setup.
     if (!peer->streaming || !core.lags(peer->safekeeper.id) || peer->told_generation >= newest->generation) continue;
     peer->retry_now = true;
     if (peer->socket) peer->socket->shutdown();
   }
 }
 
-// Once WAL is committed in a later generation, nobody needs those who left before.
+// Drops removed members, which are no longer needed once WAL is committed in a later generation.
 void WalProposer::Impl::drop_removed() {
   const uint32_t oldest = core.oldest_generation();
   if (oldest == dropped_generation) return;

@@ -1,5 +1,6 @@
-// WAL out to safekeepers: from the buffer by the loop, at once or in pieces (pace.h), with news of commits and heartbeats; from a
-// donor by the peer's own thread, if it has left the buffer.
+// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (pace.h), along with
+// commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
+// thread.
 
 #include <algorithm>
 
@@ -12,8 +13,8 @@ namespace {
 
 constexpr Timeout kDonorRetry{100};
 constexpr size_t kSendBytes = 512 * 1024;
-constexpr size_t kPieceBytes = 256 * 1024;  // worth a sync of its own, though nobody waits for it
-constexpr int kPiecesPerTurn = 4;           // who catches up delays no commit for long
+constexpr size_t kPieceBytes = 256 * 1024;  // A batch this large is sent at once, even if no commit waits for it.
+constexpr int kPiecesPerTurn = 4;           // Keeps a member that is catching up from delaying commits for long.
 static_assert(kSendBytes <= wire::kMaxAppendBytes);
 
 Status send_append(PgSocket& socket, const wire::Append& append) {
@@ -22,13 +23,14 @@ Status send_append(PgSocket& socket, const wire::Append& append) {
 
 }  // namespace
 
-// A term that is given up has nothing to say any more.
+// Returns true if the event loop may send to this peer. Nothing is sent in a term that was given up.
 bool WalProposer::Impl::may_send(const Peer& peer) const {
   return peer.in_loop && !peer.relaying && peer.unsent.empty() && !stopping && !fenced &&
          core.election() == Proposer::Election::kWon && core.term() == peer.term;
 }
 
-// Unless a majority has been sent all, or is quicker. All are prompt while the members change: then a quorum is more than a count.
+// Returns true if this peer gets WAL at once. It does unless a majority of other members is faster or has already been
+// sent everything. During a membership change all peers are prompt, because a quorum is then not a simple count.
 bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
   const wire::Membership& membership = *core.newest();
   if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
@@ -44,12 +46,14 @@ WalProposer::Impl::Clock::time_point WalProposer::Impl::due_at(const Peer& peer,
   const bool is_awaited = has_wal && core.commit_lsn() < buffer.end() && is_prompt(peer, now);
   if (is_awaited || (has_wal && buffer.end() - peer.next >= kPieceBytes)) return now;
   if (!has_wal && core.commit_lsn() <= peer.commit_sent) return peer.heartbeat_due;
-  return peer.commit_sent.is_valid() ? peer.sent_at + kSendInterval : now;  // a start waits for the first news
+  // A starting compute waits for the first commit_lsn, so send that at once.
+  return peer.commit_sent.is_valid() ? peer.sent_at + kSendInterval : now;
 }
 
 WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_point now) {
   auto next = now + kHeartbeatInterval;
-  // All are judged before any is served: what leaves because its interval is over takes no prompt member's place.
+  // Decide for all peers before sending. Otherwise a peer served because its interval elapsed would displace a prompt
+  // one.
   for (const auto& peer : peers) peer->is_due = may_send(*peer) && due_at(*peer, now) <= now;
   for (const auto& peer : peers) {
     for (int pieces = 0; peer->is_due && pieces < kPiecesPerTurn; ++pieces) {
@@ -83,7 +87,7 @@ void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
   if (append.wants_reply && !peer.asked_at) peer.asked_at = now;
   if (append.wants_reply) peer.heartbeat_due = now + kHeartbeatInterval;
   if (!wal.empty()) peer.pace.on_sent(peer.next, now);
-  if (!unsent) return peer.socket->shutdown();  // the loop reads why
+  if (!unsent) return peer.socket->shutdown();  // The event loop then reads the reason.
   peer.unsent = std::move(*unsent);
   if (!peer.unsent.empty()) watch_for_room(peer);
 }
@@ -96,7 +100,8 @@ void WalProposer::Impl::send_rest(Peer& peer) {
   if (peer.unsent.empty()) watch_for_room(peer);
 }
 
-// Another one that has WAL up to there: one that is connected, if there is one, and not the same each time.
+// Picks another safekeeper that has WAL up to `upto`, round robin and preferring connected ones. Returns null if there
+// is none.
 const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
   std::vector<const Peer*> donors;
   for (const uint64_t id : core.members_with(upto)) {
@@ -110,7 +115,7 @@ const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
   return &donors[donor_turn++ % donors.size()]->safekeeper;
 }
 
-// WAL that has left the buffer comes from a safekeeper that has it. Returns where this one is then.
+// Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
 Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock) {
   const Lsn upto = buffer.start();
   const uint64_t term = core.term();
@@ -138,7 +143,8 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, std
     }
     return sent;
   });
-  // It has expired, perhaps. The gap makes the safekeeper look, skip that much, and end the connection.
+  // The WAL may have expired. An append with a gap makes the safekeeper check that, skip the expired WAL and end the
+  // connection.
   if (sent && !got && got.error().code == ErrorCode::kLsnTooOld) {
     sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true, .start_lsn = upto,
                                 .commit_lsn = Lsn(), .wal = {}});

@@ -1,6 +1,5 @@
-// Goal: the proposer's threads bring every safekeeper exactly what was appended, whatever the timing.
-// Method: safekeepers of the simplest kind in this process, over real sockets; each of them can
-// read slowly, or drop its connection.
+// Goal: the proposer's threads deliver exactly the appended WAL to every safekeeper, whatever the timing.
+// Method: minimal fake safekeepers run in this process, over real sockets. Each can read slowly or drop its connection.
 
 #include "walclient/wal_proposer.h"
 
@@ -35,7 +34,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-const Lsn kEnd(0x1000100);  // where the timeline ends before the test
+const Lsn kEnd(0x1000100);  // The end of the timeline's WAL before the test.
 const wire::Membership kMembership{1, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}, {}, {}};
 const TenantTimelineId kTimeline{random_id<TenantId>(), random_id<TimelineId>()};
 
@@ -48,11 +47,11 @@ bool eventually(Condition condition) {
   return false;
 }
 
-// Grants every vote of a higher term, keeps all WAL in memory, acknowledges at once.
+// Grants every vote for a higher term, keeps all WAL in memory, and acknowledges at once.
 class FakeSafekeeper {
  public:
   explicit FakeSafekeeper(uint64_t id) : id_(id), listener_(*tcp_listen({"127.0.0.1", 0})), port_(local_port(listener_)) {
-    const int small = 4096;  // sends find the socket full soon
+    const int small = 4096;  // Makes the socket fill up quickly.
     setsockopt(listener_.get(), SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
     acceptor_ = std::thread([this] { accept_loop(); });
   }
@@ -80,15 +79,15 @@ class FakeSafekeeper {
     return told_commit_;
   }
 
-  std::atomic<int> pause_us = 0;  // before each append is taken
+  std::atomic<int> pause_us = 0;  // Delay before handling each append.
   std::atomic<bool> stalls = false;
-  std::atomic<int> pieces = 0;  // of WAL
+  std::atomic<int> pieces = 0;  // Number of appends that carried WAL.
   std::atomic<int> greeting_pause_ms = 0;
   void promise(uint64_t term) {
     const std::lock_guard lock(mutex_);
     term_ = term;
   }
-  // Whoever asked for that promise has won, and comes to write.
+  // Simulates another proposer that has won `term` and sent its history.
   void adopt(uint64_t term) {
     const std::lock_guard lock(mutex_);
     term_ = term;
@@ -181,9 +180,9 @@ struct ThreeSafekeepers {
   }
 };
 
-// The other threads may be far ahead of elect()'s: they win, announce, and send news of the commit before it wakes up. (A
-// sender then found a buffer that nobody had set to X yet, and sent what happened to be in memory.)
-// Here elect() asks for votes and never wakes up.
+// The other threads may win the election, announce it and send commit_lsn before the thread in elect() wakes up. A
+// sender once found the buffer not yet positioned at X, and sent uninitialized memory. In this test, elect() requests
+// votes and never wakes up.
 TEST(WalProposer, SendersThatAreFasterThanElectSendNothingButTheNews) {
   ThreeSafekeepers safekeepers;
   WalProposer proposer(safekeepers.options());
@@ -195,7 +194,8 @@ TEST(WalProposer, SendersThatAreFasterThanElectSendNothingButTheNews) {
   EXPECT_EQ(proposer.commit_lsn(), kEnd);
 }
 
-// Votes that a killed compute asked for lie at the one that answers last: without it, too low a term would be won.
+// The safekeeper that responds last holds a vote for a killed compute. Without waiting for it, too low a term would be
+// won.
 TEST(WalProposer, WaitsAMomentForThoseWhoHaveNotToldTheirTerm) {
   ThreeSafekeepers safekeepers;
   safekeepers.one.promise(9);
@@ -229,14 +229,14 @@ TEST(WalProposer, AComputeThatComesBackEndsWhenAnotherHadTheTimeline) {
   EXPECT_TRUE(options.earlier.was_elected);
   first.stop();
   {
-    WalProposer again(options);  // nobody was there meanwhile
+    WalProposer again(options);  // No other compute ran meanwhile.
     const auto elected = again.elect(20s);
     ASSERT_TRUE(elected.has_value()) << elected.error().message;
     EXPECT_GT(elected->term, options.earlier.highest);
     options.earlier = again.terms();
   }
   const uint64_t successor = options.earlier.highest + 1;
-  safekeepers.one.adopt(successor);  // a majority: whoever answers, one of them has its WAL
+  safekeepers.one.adopt(successor);  // Two members, so that every majority includes one with the successor's WAL.
   safekeepers.two.adopt(successor);
   WalProposer third(options);
   const auto refused = third.elect(20s);
@@ -245,7 +245,7 @@ TEST(WalProposer, AComputeThatComesBackEndsWhenAnotherHadTheTimeline) {
   EXPECT_TRUE(eventually([&] { return told == successor; }));
 }
 
-// 3 votes for one that dies before it gets a second vote.
+// Member 3 votes for a compute that dies before it gets a second vote.
 TEST(WalProposer, PromisesOfALaterTermEndNobodyAndItsWinnerDoes) {
   ThreeSafekeepers safekeepers;
   std::atomic<uint64_t> told = 0;
@@ -315,7 +315,8 @@ TEST(WalProposer, WhicheverMemberStallsCommitsGoOn) {
   }
 }
 
-// Pieces of many sizes, full sockets, slow readers, lost connections: each gets every byte once and in order.
+// Each safekeeper gets every byte once and in order, despite mixed append sizes, full sockets, slow readers and lost
+// connections.
 TEST(WalProposer, WhatIsAppendedArrivesOnceAndInOrderEverywhere) {
   ThreeSafekeepers safekeepers;
   WalProposer proposer(safekeepers.options());
