@@ -13,7 +13,8 @@
 namespace helium::safekeeper {
 namespace {
 
-// A promise for ever is not given for the asking. Nobody counts on a newcomer: it may come from any term.
+// Limits how far one message may raise the promised term, because a promise cannot be taken back. A filling member may
+// jump to any term, because no quorum relies on it.
 Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
   if (term <= state.term || term - state.term <= step || state.filling) return {};
   return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: this safekeeper has promised term {}, and takes {} at a time",
@@ -69,7 +70,8 @@ Acceptor::MembershipDecision Acceptor::on_prepare(const wire::PrepareRequest& re
 Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& request) const {
   const wire::Membership& next = request.membership;
   const bool is_late = next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
-  // One generation is promised to one changer. (At a majority, that is: another one's accept of this number cannot be.)
+  // Refuses the request if this generation was promised to another changer. A majority promises a generation to only
+  // one changer, so only that changer can send an accept for it.
   const bool is_anothers = next.generation == state_.promised_generation && request.changer.is_valid() &&
                            state_.changer != request.changer;
   if (is_late || is_anothers || !wire::is_valid_membership(next)) {
@@ -80,9 +82,9 @@ Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& requ
   after.membership = next;
   if (next.generation > after.promised_generation) after.changer = request.changer;
   after.promised_generation = next.generation;
-  // A term has one winner, counted within one generation: who was voted for before does not get `term` here any more.
+  // Votes are counted within one generation and a term has one winner, so the earlier vote for `term` becomes void.
   after.voted_for = {};
-  // It may have been away for generations in which WAL was committed without it.
+  // A new member may have missed generations in which WAL was committed without it.
   if (next.is_joint() && !wire::is_in(next.members, safekeeper_id_)) {
     after.filling = !planted(Bug::kNewcomerVotesEmpty);
   }
@@ -100,7 +102,7 @@ Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request)
   MembershipDecision decision{.persist = state_, .reply = {}};
   decision.persist->filling = false;
   if (request.term > state_.term) {
-    decision.persist->term = request.term;  // promised to nobody: elections up to there are over
+    decision.persist->term = request.term;  // Promised to no proposer, which ends all elections up to this term.
     decision.persist->voted_for = {};
   }
   decision.reply = membership_reply(*decision.persist);
@@ -133,14 +135,14 @@ Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest
 
   VoteDecision decision;
   if (request.term > state_.term) {
-    decision.persist = state_;  // a promise: from here on, lower terms are refused
+    decision.persist = state_;  // This is the promise: lower terms are refused from now on.
     decision.persist->term = request.term;
     decision.persist->voted_for = request.proposer;
   }
   const AcceptorState& after = decision.persist ? *decision.persist : state_;
   decision.reply = {.generation = state_.membership.generation,
                     .term = after.term,
-                    // Asked again, the same proposer gets the same answer; another one does not get this term.
+                    // A repeated request of the same proposer is granted again. Other proposers are refused.
                     .granted = request.term == after.term &&
                                (request.proposer == after.voted_for || planted(Bug::kTermForTwo)),
                     .flush_lsn = flush_lsn_,
@@ -177,7 +179,7 @@ Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) 
                             message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
   }
   ElectedDecision decision;
-  // Nobody counts on what a newcomer holds: it keeps what every log has, and takes the rest anew.
+  // No quorum relies on a filling member. Without a fork point, it keeps the committed WAL and fetches the rest again.
   decision.truncate_to = fork.value_or(state_.commit_lsn);
   if (decision.truncate_to < state_.commit_lsn) {
     return fail(ErrorCode::kCorrupt,
@@ -204,7 +206,7 @@ Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uin
   if (log_term < state_.term && !state_.filling) {
     return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", log_term, state_.term));
   }
-  // What the peer adopted behind that term's WAL is none of this log.
+  // Drop the later terms that the peer has adopted but has no WAL of.
   TermHistory of_log = history;
   while (!of_log.empty() && of_log.back().term > log_term) of_log.pop_back();
   auto decision = adopt({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(of_log)});
@@ -234,7 +236,7 @@ std::optional<AcceptorState> Acceptor::forget_history(std::span<const MemberProg
     if (peer == peers.end() || peer->generation != state_.membership.generation || peer->filling) return std::nullopt;
     if (peer->log_term != own || peer->term != own) return std::nullopt;
   }
-  // The pageserver has WAL of the last one that begins before its position.
+  // The pageserver has WAL of the last term that starts before remote_consistent_lsn.
   auto first = state_.history.begin();
   while (first + 1 != state_.history.end() && ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kForgetsAheadOfReaders))) ++first;
   if (first == state_.history.begin()) return std::nullopt;
@@ -253,7 +255,7 @@ void Acceptor::install(AcceptorState persisted, Lsn truncated_to) {
 
 void Acceptor::install(AcceptorState persisted) {
   CHECK(persisted.term >= state_.term);
-  // Readers were told of this commit_lsn already, perhaps while `persisted` was on its way to the disk.
+  // Keep a commit_lsn that advanced while `persisted` was being written, because readers may have received it.
   persisted.commit_lsn = std::max(persisted.commit_lsn, state_.commit_lsn);
   state_ = std::move(persisted);
   check_invariants();
@@ -272,7 +274,7 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
     return fail(ErrorCode::kInvalid, fmt::format("append at {} leaves a gap behind {}", to_string(append.start_lsn),
                                                  to_string(end_of_bytes)));
   }
-  // One term has one log: what is here already is the same.
+  // A term has only one log, so the bytes already stored are identical.
   return AppendDecision{.skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
 }
 
@@ -298,7 +300,7 @@ bool Acceptor::on_commit(uint64_t term, Lsn commit_lsn) {
 
 bool Acceptor::on_peers(std::span<const MemberProgress> peers) {
   const uint64_t own = log_term();
-  if (own == 0) return false;  // nothing was ever written: the start is committed by itself
+  if (own == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
   std::map<uint64_t, Lsn> reached;
   const wire::Membership& membership = state_.membership;
   if (!state_.filling && counts_without_proposer(state_.term, own)) reached.emplace(safekeeper_id_, flush_lsn_);

@@ -1,10 +1,10 @@
-// Acceptor: one safekeeper's half of the WAL commit protocol, as pure decisions.
+// Acceptor makes the decisions of one safekeeper in the WAL commit protocol.
 //
-// No I/O, no clock, no threads. A call takes one message and answers what the host must do, and in which order,
-// before the reply may leave; the host does it and then says that it is done. The host (timeline.h) works on files,
-// the simulation (src/sim) on a disk that loses what was not synced.
-// LSNs are record ends: the host parses what it writes and tells of nothing else (rule 3).
-// Protocol, invariants and proof sketch: docs/protocols/wal_commit.md; rule numbers are its sections.
+// It does no I/O and uses no clock or threads. A call takes one message and returns what the caller (the host) must do,
+// and in which order, before it sends the reply. The host does that and then reports completion. The host is Timeline
+// (timeline.h), which works on real files or, in the simulation (src/sim), on a disk that loses unsynced data. All LSNs
+// are record ends, because the host parses what it writes and reports only complete records (rule 3).
+// docs/protocols/wal_commit.md has the protocol and a proof sketch. Rule numbers refer to docs/invariants.md.
 
 #pragma once
 
@@ -21,28 +21,29 @@
 
 namespace helium::safekeeper {
 
-// What must survive a crash besides the WAL itself.
+// The acceptor's state that must survive a crash, besides the WAL itself.
 struct AcceptorState {
-  wire::Membership membership;       // in force here; its generation is the highest that was accepted
-  uint32_t promised_generation = 0;  // membership changes of lower ones are refused
-  ChangerId changer;                 // to whom promised_generation was promised
-  bool filling = false;              // a newcomer that does not hold yet what it must: neither votes nor counts
-  uint64_t term = 0;        // highest term promised; lower ones are refused
-  // To whom `term` was promised, in this generation; unset if a log of that term arrived without a vote, or if the
-  // vote was given in a lower generation: then nobody gets this term here.
+  wire::Membership membership;       // The membership with the highest generation accepted here.
+  uint32_t promised_generation = 0;  // Membership changes with a lower generation are refused.
+  ChangerId changer;                 // The changer that promised_generation was promised to.
+  // True for a new member that still lacks required WAL. It neither votes nor counts toward a quorum.
+  bool filling = false;
+  uint64_t term = 0;        // The highest promised term. Lower terms are refused.
+  // The proposer that `term` was promised to in this generation. It is unset if WAL of that term arrived without a
+  // vote, or if the vote was given in a lower generation. In that case no proposer gets a vote for this term here.
   ProposerId voted_for;
-  TermHistory history;      // adopted; ends with the term whose appends are accepted
-  Lsn start_lsn;            // the timeline's first LSN
-  Lsn commit_lsn;           // known to be committed; may be older than what memory knows
+  TermHistory history;      // The adopted history. Only appends of its last term are accepted.
+  Lsn start_lsn;            // The timeline's first LSN.
+  Lsn commit_lsn;           // Known to be committed. The value on disk may lag the one in memory.
   friend bool operator==(const AcceptorState&, const AcceptorState&) = default;
 };
 
-// How far a member durably is, as told by itself.
+// The durable progress of a member, as reported by that member.
 struct MemberProgress {
   uint64_t safekeeper_id = 0;
-  uint32_t generation = 0;  // of the membership it had then
+  uint32_t generation = 0;  // The member's membership generation at the time of the report.
   bool filling = false;
-  uint64_t term = 0;  // promised
+  uint64_t term = 0;  // The highest promised term.
   uint64_t log_term = 0;
   Lsn flush_lsn;
   Lsn commit_lsn;
@@ -50,100 +51,109 @@ struct MemberProgress {
 
 class Acceptor {
  public:
-  // flush_lsn: the end of the last complete record on disk, as recovery found it.
-  // term_step: by how much one message may raise the promise.
+  // `flush_lsn` is the end of the last complete record that recovery found on disk. `term_step` limits how far one
+  // message may raise the promised term.
   Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn, uint64_t term_step = wire::kTermStep);
 
   const AcceptorState& state() const { return state_; }
-  Lsn flush_lsn() const { return flush_lsn_; }      // the end of the last complete record that is synced
-  Lsn written_lsn() const { return written_lsn_; }  // … that is written
+  Lsn flush_lsn() const { return flush_lsn_; }      // End of the last complete synced record.
+  Lsn written_lsn() const { return written_lsn_; }  // End of the last complete written record.
   Lsn commit_lsn() const { return state_.commit_lsn; }
   uint64_t log_term() const { return log_term_at(state_.history, flush_lsn_); }
   wire::AppendReply progress() const;
-  // What a feed announces: entries that start at or before commit_lsn.
+  // Returns the history entries that start at or before commit_lsn. A WAL feed sends these to its reader.
   TermHistory committed_history() const { return cut_history(state_.history, state_.commit_lsn); }
 
-  // -- membership (rules 8, 9; docs/protocols/membership.md) ----------------------------------------------------------
-  // `persist`, if any, is durable before `reply` leaves, then install(persist). Nothing here fails: a changer reads in
-  // the reply what came of it.
+  // -- membership (rules 8, 9; docs/protocols/membership.md) -----------------------------------------------------------
+  // If `persist` is set, the host makes it durable before sending `reply`, and calls install(persist). These calls
+  // never fail. The changer sees from the reply whether its request took effect.
   struct MembershipDecision {
     std::optional<AcceptorState> persist;
     wire::MembershipReply reply;
   };
   MembershipDecision on_prepare(const wire::PrepareRequest& request) const;
-  // In force from here on: messages of lower generations are refused, votes given in them are void. A newcomer of a
-  // joint membership starts to be filled (again).
+  // Adopts the requested membership. Afterwards, messages of lower generations are refused and votes given in them are
+  // void. If the membership is joint and this safekeeper is a new member, it enters the filling state, even if it was
+  // filled before.
   MembershipDecision on_accept(const wire::AcceptRequest& request) const;
-  // Once it holds the log that is asked for, a newcomer counts; its term is raised to the one asked for.
+  // Ends the filling state of a new member if it holds the requested WAL, and raises its term to the requested one.
   MembershipDecision on_fill(const wire::FillRequest& request) const;
   wire::MembershipReply membership_reply() const { return membership_reply(state_); }
 
-  // Rule 9: another generation than the one in force is refused (kUnavailable: the two must tell each other).
+  // Returns kUnavailable if `generation` is not the current one (rule 9). The two sides must then exchange their
+  // memberships.
   Status check_generation(uint32_t generation) const;
-  // kInvalid: not a member (any more).
+  // Returns kInvalid if this safekeeper is not a member.
   Status check_member() const;
 
-  // -- election -------------------------------------------------------------------------------------------------
-  // A newcomer that is being filled, one that is no member, and another generation are refused, and the term is not
-  // raised. Everything written must be synced first (rule 5: CHECK). `persist` is durable before `reply` leaves, then
-  // install(persist).
+  // -- election --------------------------------------------------------------------------------------------------------
+  // A vote request is refused, without raising the term, if this safekeeper is filling, is not a member, or has another
+  // generation. All written WAL must be synced before the call (rule 5, enforced by a CHECK). The host makes `persist`
+  // durable before sending `reply`, and calls install(persist).
   struct VoteDecision {
     std::optional<AcceptorState> persist;
     wire::VoteReply reply;
   };
   Result<VoteDecision> on_vote_request(const wire::VoteRequest& request) const;
 
-  // The host truncates the WAL to truncate_to (zeroing all that was ever written behind it, synced), makes `persist`
-  // durable, calls install(persist, truncate_to), then replies progress(). Rule 4: in this order.
+  // The host must take these steps in this order (rule 4): truncate the WAL to truncate_to by zeroing and syncing
+  // everything ever written after it, make `persist` durable, call install(persist, truncate_to), and reply with
+  // progress().
   struct ElectedDecision {
     Lsn truncate_to;
     AcceptorState persist;
   };
-  // Errors: kFenced: a later term was promised; kCorrupt: it would cut off committed WAL; kInvalid.
+  // Returns kFenced if a later term was promised, kCorrupt if committed WAL would be truncated, and kInvalid for an
+  // invalid message.
   Result<ElectedDecision> on_elected(const wire::Elected& message) const;
 
-  // Rule 7: WAL of `log_term` comes from a peer, with no proposer alive. As if that term's proposer had said Elected.
-  // Refused (kFenced) when a later term was promised: its proposer counted on what this member had. But for a newcomer
-  // that is being filled: nobody counts on it, and the term may have died before anybody else had WAL of it.
+  // Prepares to receive WAL of `log_term` from a peer while no proposer is running, as if that term's proposer had sent
+  // Elected (rule 7). Returns kFenced if a later term was promised, because the proposer of that term relies on the WAL
+  // that this member had when it voted. A filling member is exempt: no quorum relies on it, and the later term may have
+  // ended before any other member had WAL of it.
   Result<ElectedDecision> on_catch_up(uint32_t generation, uint64_t log_term, const TermHistory& history) const;
 
-  // Rule 7: of those who say that they have more, the one who has most; nullopt: nobody whose WAL we may take. `peers` as
-  // in on_peers. A newcomer that is being filled is told by its changer.
+  // Returns the most advanced peer that has more WAL than this member (rule 7), or nullopt if there is no peer whose
+  // WAL this member may take. `peers` is as in on_peers(). A filling member gets nullopt, because the changer chooses
+  // its donor.
   std::optional<MemberProgress> donor(std::span<const MemberProgress> peers) const;
 
-  // The term history without its beginning, once nobody can need that any more: all members have said that they hold WAL of
-  // this log's term and have promised no later one, so that each log to come has all entries of this history; and the
-  // pageserver knows the term that is first from now on, since it has WAL of it on its disk (remote_consistent_lsn).
-  // `peers` as in on_peers. nullopt: nothing can go. Made durable, then install()ed.
+  // Returns the state with the obsolete start of the term history removed, or nullopt if nothing can be removed. The
+  // host makes the result durable and then calls install(). `peers` is as in on_peers(). Two conditions must hold:
+  // - All members have reported that they hold WAL of this log's term and have promised no later term. Every future log
+  //   therefore contains all entries of this history.
+  // - The pageserver knows the term that becomes the first entry, because it has WAL of that term on its disk
+  //   (remote_consistent_lsn).
   std::optional<AcceptorState> forget_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const;
 
   void install(AcceptorState persisted);
   void install(AcceptorState persisted, Lsn truncated_to);
 
-  // -- appending ------------------------------------------------------------------------------------------------
-  // What of an append to write: `skip` bytes of it are there already. end_of_bytes: where the host's next byte goes
-  // (behind flush_lsn by the private tail of an incomplete record).
-  // Errors: kFenced: not the term whose appends are accepted (a newcomer that is being filled takes those of the log that
-  // it was given last, whatever was promised); kInvalid: a gap.
+  // -- appending -------------------------------------------------------------------------------------------------------
+  // on_append() decides which part of an append to write. The first `skip` bytes are already stored. `end_of_bytes` is
+  // the position of the host's next byte, which is after flush_lsn if an incomplete record is stored.
+  // It returns kFenced if a later term was promised, and kInvalid if the term's history was not adopted or the append
+  // leaves a gap. A filling member accepts appends of the history that it adopted last, regardless of its promise.
   struct AppendDecision {
     size_t skip = 0;
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
-  // WAL up to `lsn` is committed, and has expired (store/wal_folder.h). True: the log whose appends are accepted has it, so
-  // the member may go on as if it had been appended: with flush_lsn and commit_lsn there.
+  // Returns true if this member may skip to `lsn`, where the WAL up to `lsn` is committed and has expired
+  // (store/wal_folder.h). That requires the log whose appends are accepted to contain that WAL. The member then
+  // continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
   void on_written(Lsn record_end);
-  // All that on_written told of before the sync began, up to record_end, is synced.
+  // Records that WAL up to record_end is synced. on_written() must have reported it before the sync began.
   void on_flushed(Lsn record_end);
 
-  // -- commit (rules 6, 7); true if commit_lsn rose --------------------------------------------------------------
-  // From the proposer of `term`.
+  // -- commit (rules 6, 7); both calls return true if commit_lsn advanced ----------------------------------------------
+  // Applies a commit_lsn received from the proposer of `term`.
   bool on_commit(uint64_t term, Lsn commit_lsn);
-  // From what members say about themselves; `peers` holds the others only, at most one entry each. Those of another
-  // generation, newcomers that are being filled, and who has promised a later term than its log's in a membership that
-  // was ever changed, do not count.
+  // Computes commit_lsn from the progress that members report. `peers` holds at most one entry for each other member. A
+  // member does not count toward the quorum if it has another generation, is filling, or has promised a later term than
+  // its log term.
   bool on_peers(std::span<const MemberProgress> peers);
 
  private:

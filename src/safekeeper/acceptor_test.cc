@@ -23,7 +23,7 @@ AcceptorState fresh() {
   return state;
 }
 
-// An acceptor with a history and WAL up to flush.
+// Returns an acceptor with the given history and WAL up to `flush`.
 Acceptor with(uint64_t term, TermHistory history, Lsn flush, Lsn commit = kBase) {
   AcceptorState state = fresh();
   state.term = term;
@@ -88,7 +88,7 @@ TEST(AcceptorRule5, AVoteIsGivenOnceAndTheSameProposerGetsTheSameAnswer) {
   const auto lower = acceptor.on_vote_request({.generation = 1, .term = 2, .proposer = kB});
   EXPECT_FALSE(lower->reply.granted);
   EXPECT_EQ(lower->reply.term, 3u);
-  // After a crash it is the same.
+  // The vote survives a crash.
   const Acceptor reopened(1, acceptor.state(), kBase);
   EXPECT_FALSE(reopened.on_vote_request({.generation = 1, .term = 3, .proposer = kB})->reply.granted);
   EXPECT_TRUE(reopened.on_vote_request({.generation = 1, .term = 3, .proposer = kA})->reply.granted);
@@ -185,7 +185,7 @@ TEST(AcceptorRule7, CatchUpStaysWithinTheLogTermAndBehindAPromise) {
   EXPECT_EQ(promised.on_catch_up(1, 5, history).error().code, ErrorCode::kFenced)
       << "term 6 counted on what this member had";
   EXPECT_EQ(lagging.on_catch_up(1, 4, history).error().code, ErrorCode::kFenced) << "term 5 was promised, too";
-  // What the peer adopted without WAL of it is left out.
+  // Terms that the peer adopted but has no WAL of are left out.
   EXPECT_EQ(with(4, {{4, kBase}}, Lsn(1600)).on_catch_up(1, 4, history)->persist.history, (TermHistory{{4, kBase}}));
 }
 
@@ -255,7 +255,7 @@ TEST(AcceptorMembership, TheReplyTellsWhereItIs) {
 }
 
 TEST(AcceptorMembership, AVoteDoesNotOutliveItsGeneration) {
-  // Why: a winner of term 3 in the old generation may exist that the new one's quorum knows nothing of.
+  // Term 3 may have a winner in the old generation that the new generation's quorum does not know about.
   Acceptor acceptor(1, fresh(), kBase);
   apply(acceptor, {acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kA})->persist, {}});
   ASSERT_TRUE(accepts(acceptor, kJoint));
@@ -272,7 +272,7 @@ TEST(AcceptorRule8, ANewcomerNeitherVotesNorCountsBeforeItHoldsWhatItMust) {
   const auto vote = newcomer.on_vote_request({.generation = 4, .term = 9, .proposer = kA});
   ASSERT_FALSE(vote.has_value());
   EXPECT_EQ(newcomer.state().term, 0u);
-  // It is fed like everybody, and says that it does not count.
+  // The new member receives WAL like any other, and reports that it is still filling.
   wire::Elected term = elected(5, {{5, kBase}});
   term.generation = 4;
   const auto decision = newcomer.on_elected(term);
@@ -300,12 +300,12 @@ TEST(AcceptorRule8, WhoWasAwayForAGenerationIsFilledAgain) {
   ASSERT_TRUE(accepts(newcomer, kJoint));
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 1, .log_term = 0, .flush_lsn = kBase}));
   ASSERT_FALSE(newcomer.state().filling);
-  // The change was undone without its knowledge, and WAL committed by 1, 2 and 3; now the next attempt.
+  // The change was undone without the new member's knowledge, and 1, 2 and 3 committed WAL. This is the next attempt.
   ASSERT_TRUE(accepts(newcomer, {8, list({1, 2, 3}), list({1, 2, 4}), {}}));
   EXPECT_TRUE(newcomer.state().filling);
 }
 
-// Term 6 was adopted, and died before anybody had WAL of it: seed 1889 of the simulation stood still.
+// Term 6 was adopted but ended before any member had WAL of it. Seed 1889 of the simulation stalled in this state.
 TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
   Acceptor newcomer(4, fresh(), kBase);
   ASSERT_TRUE(accepts(newcomer, kJoint));
@@ -330,7 +330,7 @@ TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
   dead.term = 5;
   EXPECT_EQ(newcomer.on_elected(dead).error().code, ErrorCode::kFenced) << "a proposer of an earlier term is over";
 
-  // From when it counts on, it is an acceptor like any.
+  // Once it is filled, it behaves like any other acceptor.
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 5, .log_term = 5, .flush_lsn = Lsn(1600)}));
   ASSERT_FALSE(newcomer.state().filling);
   EXPECT_EQ(newcomer.state().term, 6u);
@@ -338,8 +338,9 @@ TEST(AcceptorRule8, ANewcomerTakesTheLogThatThereIsWhateverTermItAdopted) {
   EXPECT_EQ(newcomer.on_catch_up(4, 5, {{5, kBase}}).error().code, ErrorCode::kFenced);
 }
 
-// Members 2 and 3 elected term 6 without what member 1 had of term 5; 2 alone adopted it. Then 4 took 3's place, with
-// 3's promise, and all that 1 has. Two of 1, 2, 4 hold it, and the next election goes by member 2's log all the same.
+// Members 2 and 3 elected term 6 without member 1's WAL of term 5, and only 2 adopted it. Then 4 replaced 3, taking
+// over 3's promise and all of 1's WAL. Two of {1, 2, 4} now hold that WAL, but the next election may still choose
+// member 2's log.
 TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
   const auto member = [](uint64_t id, uint64_t term) {
     AcceptorState state = fresh();
@@ -360,8 +361,9 @@ TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
   EXPECT_TRUE(hears(first, {said(4, 5)})) << "nobody has promised more";
 }
 
-// Member 2 gave term 3 its vote, whose winner went by 1's shorter log of term 2; then 1 and 3 elected term 4, whose log is 3's,
-// of term 2 so far, and 1 gets more of that. Term 3 may still reach member 2, and 1 and 2 go by it.
+// Member 2 voted for term 3, whose winner chose 1's shorter log of term 2. Then 1 and 3 elected term 4 with 3's log,
+// which is still of term 2, and 1 receives more of it. Term 3 may still reach member 2, and an election by 1 and 2
+// would then choose term 3's log.
 TEST(AcceptorRule7, WalOfAnOlderTermThatALaterWinnerSendsIsNotCounted) {
   Acceptor one = with(3, {{2, kBase}}, Lsn(1400));
   AcceptorState four = one.state();
@@ -432,7 +434,7 @@ TEST_F(AcceptorForgets, ALogThatIsNotProvenToBeginAsOursIsRefused) {
   EXPECT_EQ(proven->truncate_to, Lsn(1250));
 }
 
-// Nobody counts on what it holds, so it need not prove it.
+// No quorum relies on a filling member's WAL, so its history need not match the proposer's.
 TEST_F(AcceptorForgets, ANewcomerThatIsBeingFilledBeginsAnew) {
   AcceptorState state = fresh();
   state.filling = true;
@@ -442,7 +444,7 @@ TEST_F(AcceptorForgets, ANewcomerThatIsBeingFilledBeginsAnew) {
   const auto decision = Acceptor(1, state, Lsn(1300)).on_elected(elected(7, {{5, Lsn(1400)}, {7, Lsn(1700)}}));
   ASSERT_TRUE(decision.has_value()) << decision.error().message;
   EXPECT_EQ(decision->truncate_to, Lsn(1100));
-  // From there on it holds what all share, whatever is forgotten meanwhile.
+  // From here on it holds only WAL that all logs share, however far the histories are trimmed meanwhile.
   Acceptor filling(1, state, Lsn(1300));
   filling.install(decision->persist, decision->truncate_to);
   filling.on_written(Lsn(1350));

@@ -1,5 +1,5 @@
-// Real safekeeper processes, real proposers and readers: commits go on and nothing acknowledged is lost, whatever
-// minority dies or stops.
+// Tests with real safekeeper processes, proposers and readers. Commits must continue and no acknowledged WAL may be
+// lost when any minority is killed or stopped.
 
 #ifdef HELIUM_SAFEKEEPER
 
@@ -27,7 +27,7 @@ using walclient::WalProposer;
 
 constexpr Timeout kElection = 10s;
 
-// Reads the feed of safekeeper n from `start` until `upto`; the bytes.
+// Returns the WAL from `start` to `upto`, read from the feed of safekeeper n.
 Result<Bytes> read_feed(const Cluster& cluster, int n, Lsn start, Lsn upto) {
   HELIUM_ASSIGN(auto feed, WalFeed::connect(cluster.pg(n), cluster.id(), start, 5s));
   Bytes all;
@@ -58,7 +58,7 @@ TEST(Cluster, CommittedWalIsReadBackFromEverySafekeeper) {
   EXPECT_EQ(elected->system_id, test::kSystemId);
   EXPECT_EQ(proposer.commit_lsn(), kStart);
 
-  // More than a segment, in records of all sizes.
+  // Write more than a segment, in records of many sizes.
   WalMaker maker(kStart);
   Bytes all;
   for (int i = 0; i < 200; ++i) {
@@ -82,7 +82,7 @@ TEST(Cluster, KilledSafekeepersComeBackAndCatchUp) {
   Cluster cluster(3);
   cluster.create_timeline();
   auto options = cluster.proposer_options();
-  options.buffer_bytes = 1024 * 1024;  // so that a safekeeper that was away needs a donor
+  options.buffer_bytes = 1024 * 1024;  // Small, so that a restarted safekeeper needs a donor.
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(kElection).has_value());
   WalMaker maker(kStart);
@@ -160,7 +160,7 @@ TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
   EXPECT_EQ(elected->start_lsn, second.commit_lsn());
   EXPECT_TRUE(eventually([&] { return fenced_by == 2; }, 500ms));
 
-  // What the first one still has is nobody's WAL any more: equal length, other bytes.
+  // The first proposer's late WAL must be rejected. It has the same length as the second's but different bytes.
   WalMaker late = maker.fork('x'), next = maker.fork('y');
   first.append(x, late.record(3000));
   const Bytes fresh = next.record(3000);
@@ -174,7 +174,7 @@ TEST(Cluster, ASecondProposerTakesOverAndTheFirstIsToldAtOnce) {
   }
 }
 
-// Asks one safekeeper for its vote in that term, and is never heard of again.
+// Gets one safekeeper's vote for `term` and then disconnects, like a compute that dies during its election.
 Status take_one_vote(const Cluster& cluster, int n, uint64_t term) {
   const Timeout patience = 5s;
   HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(cluster.pg(n), cluster.id(), patience, "test"));
@@ -213,7 +213,7 @@ TEST(Cluster, AVoteForAComputeThatDiesEndsNobody) {
   EXPECT_TRUE(eventually(is_left)) << first.safekeepers().at(2).error;
   EXPECT_TRUE(commits());
   EXPECT_EQ(fenced_by, 0u);
-  // Its next start gets all three, its successor ends it.
+  // The compute's next run connects to all three safekeepers and fences the previous run.
   auto again = cluster.proposer_options();
   again.earlier = first.terms();
   WalProposer second(again);
@@ -278,12 +278,12 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
   const std::string log = (cluster.folder() / "pg_receivewal.log").string();
   WalMaker maker(kStart);
   const auto run = [&](const std::string& connect) {
-    // It ends when it has more than --endpos.
+    // pg_receivewal exits once it has received WAL past --endpos.
     return std::system(fmt::format("timeout 20 {} -D {} -d \"{}\" --no-loop --endpos={} -v >{} 2>&1", tool,
                                    target.string(), connect, to_string(Lsn(maker.end().bytes() - 8)), log)
                            .c_str());
   };
-  // It begins with the segment of that moment, so it is started once in each.
+  // pg_receivewal starts at the current segment, so it is run once for each segment.
   for (const size_t bytes : {size_t{500'000}, size_t{17 * 1024 * 1024}}) {
     const Lsn at = maker.end();
     proposer.append(at, maker.records(bytes, 100'000));
@@ -299,7 +299,7 @@ TEST(Cluster, StockPgReceivewalFollowsAndItsFilesAreTheSafekeepersBytes) {
     EXPECT_TRUE(*received == *kept) << name;
   }
 
-  // Without a timeline it is told what is missing.
+  // Without a timeline in the connection string, the error names the missing option.
   EXPECT_NE(run(fmt::format("host=127.0.0.1 port={} user=x", cluster.pg(2).port)), 0);
   EXPECT_NE(read_text_file(log)->find("timeline_id"), std::string::npos) << *read_text_file(log);
 }
@@ -321,7 +321,7 @@ TEST(Cluster, DamagedSyncedWalRefusesItsTimelineAndNamesThePlace) {
     file.write("damage", 6);
   }
   cluster.start(1);
-  // It was closed cleanly, so its first use finds the damage; from then on it is known.
+  // The timeline was closed cleanly, so the damage is found on first use and remembered afterwards.
   WalProposer proposer(cluster.proposer_options());
   const auto elected = proposer.elect(3s);
   ASSERT_FALSE(elected.has_value());
@@ -331,7 +331,7 @@ TEST(Cluster, DamagedSyncedWalRefusesItsTimelineAndNamesThePlace) {
   ASSERT_TRUE(list.has_value());
   EXPECT_NE(list->find("\"broken\""), std::string::npos);
   EXPECT_NE(list->find("segment 000000010000000000000001 offset 99"), std::string::npos) << *list;
-  // Others go on.
+  // Other timelines still work.
   const std::string other = fmt::format(
       R"({{"tenant_id":"{}","timeline_id":"{}","pg_version":15,"system_id":"5","start_lsn":"0/2000028","members":[{}]}})",
       to_string(random_id<TenantId>()), to_string(random_id<TimelineId>()), cluster.members());
@@ -346,7 +346,7 @@ TEST(Cluster, TimelinesAreMadeByOrderOnlyAndDeletedForEver) {
   EXPECT_EQ(refused.error().code, ErrorCode::kNotFound) << refused.error().message;
 
   cluster.create_timeline();
-  cluster.create_timeline();  // the same again is fine
+  cluster.create_timeline();  // Creation is idempotent.
   const auto other = http::request(cluster.http(1), "POST", "/v1/tenant/timeline", cluster.create_body(Lsn(0x2000000)));
   EXPECT_EQ(other->status, 409);
   const auto leave = [&](const char* generation) {
@@ -389,11 +389,11 @@ TEST(Cluster, WithoutAComputeMembersCatchUpFromPeersAndFindTheCommitThemselves) 
   const auto answer = http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
   ASSERT_TRUE(answer.has_value()) << answer.error().message;
   EXPECT_EQ(cluster.field(3, "flush_lsn"), to_string(maker.end()));
-  // Only the peers' positions, by the broker, tell safekeeper 3 what is committed.
+  // Safekeeper 3 can learn what is committed only from its peers' positions, received through the broker.
   EXPECT_TRUE(eventually([&] { return cluster.field(3, "commit_lsn") == to_string(maker.end()); })) << cluster.status(3);
 }
 
-// All threads of it: the signal's way to the last one takes a moment.
+// Returns true if all threads of the process are stopped. The signal takes a moment to reach the last one.
 bool is_stopped(pid_t pid) {
   for (const auto& thread : std::filesystem::directory_iterator(fmt::format("/proc/{}/task", pid))) {
     std::ifstream file(thread.path() / "stat");
@@ -404,7 +404,7 @@ bool is_stopped(pid_t pid) {
   return true;
 }
 
-// What the kernel holds for a connection to `port` of this machine that has not been read by the process there.
+// Returns the number of unread bytes in the kernel's receive queues of connections to the local `port`.
 uint64_t bytes_waiting(uint16_t port) {
   std::ifstream table("/proc/net/tcp");
   const std::string local = fmt::format(":{:04X}", port);
@@ -419,8 +419,9 @@ uint64_t bytes_waiting(uint16_t port) {
   return waiting;
 }
 
-// Goal: what a compute's last breath has put on a majority is found committed with nobody alive to say so.
-// Method: safekeepers 1 and 2 are frozen while the last records are in their sockets, the proposer dies, they wake up.
+// Goal: WAL that a compute sent to a majority just before it died becomes committed without a proposer.
+// Method: safekeepers 1 and 2 are stopped while the last records are in their sockets. The proposer exits, and then the
+// safekeepers resume.
 TEST(Cluster, TheLastBreathOfAComputeIsFoundCommitted) {
   const auto broker = broker::BrokerServer::start({"127.0.0.1", 0});
   ASSERT_TRUE(broker.has_value());
@@ -451,8 +452,8 @@ TEST(Cluster, TheLastBreathOfAComputeIsFoundCommitted) {
   }
 }
 
-// Goal: a full disk stops a safekeeper's acknowledgements, with an error that the proposer hears, and no more.
-// Method: the next segment's temporary name leads to /dev/full at two of three safekeepers until the links are gone.
+// Goal: a full disk only suspends a safekeeper's acknowledgements, and the proposer receives an error.
+// Method: at two of three safekeepers, the temporary name of the next segment is a symlink to /dev/full for a while.
 TEST(Cluster, FullDisksDelayCommitsUntilThereIsRoom) {
   Cluster cluster(3);
   cluster.create_timeline();
@@ -472,7 +473,7 @@ TEST(Cluster, FullDisksDelayCommitsUntilThereIsRoom) {
   proposer.append(at, maker.records(10 << 20, 100'000));
   const auto until = std::chrono::steady_clock::now() + 700ms;
   while (std::chrono::steady_clock::now() < until) {
-    block();  // each attempt removes it
+    block();  // Each failed attempt removes the link.
     std::this_thread::sleep_for(1ms);
   }
   const bool refused = read_text_file(cluster.log(1))->find("No space left on device") != std::string::npos ||

@@ -49,7 +49,7 @@ bool get_flag(ByteReader& in, bool& valid) {
   return flag == 1;
 }
 
-// Version 1: one list of members, then their generation; nothing about a change.
+// Version 1 stores one list of members followed by the generation. It has no fields for a membership change.
 void get_membership_v1(ByteReader& in, AcceptorState& state, bool& valid) {
   const uint32_t count = in.u32();
   if (count > wire::kMaxMembers) valid = false;

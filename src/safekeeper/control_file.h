@@ -1,16 +1,18 @@
-// The safekeeper's control file: all that one timeline must remember besides its WAL.
+// The safekeeper's control file holds all persistent state of one timeline besides its WAL.
 //
-// `safekeeper.control` in the timeline's folder, little-endian, replaced atomically (io/durable_file.h):
+// The file is `safekeeper.control` in the timeline's directory. It is little-endian and replaced atomically
+// (io/durable_file.h):
 //
 //   offset  size  field
 //        0     4  magic "HLSK"
 //        4     4  format_version  2 (1 is still read)
 //        8     4  payload_size
 //       12     4  crc32c over the payload
-//       16     …  payload, in the order of the struct below; lists are u32 count, then elements; texts u32 size, bytes
+//       16     …  payload, in the order of the struct below
 //
-// Full specification with a worked hex dump: docs/formats/safekeeper_control_file.md. Pure.
-// Errors of decode: kTruncated, kCorrupt, kTooNew.
+// A list is a u32 count followed by the elements. A string is a u32 size followed by the bytes.
+// docs/formats/safekeeper_control_file.md has the full specification and an annotated hex dump. The functions here do
+// no I/O. Decoding fails with kTruncated, kCorrupt or kTooNew, or with kInvalid for an unsupported PostgreSQL version.
 
 #pragma once
 
@@ -30,30 +32,31 @@ inline constexpr uint32_t kControlFormatVersion = 2;
 inline constexpr const char* kControlFileName = "safekeeper.control";
 
 struct ControlFile {
-  // Constant for the timeline.
-  uint64_t safekeeper_id = 0;  // whose state this is; another safekeeper refuses it
+  // These fields never change after the timeline is created.
+  uint64_t safekeeper_id = 0;  // The owner of this state. Other safekeepers refuse the file.
   TenantTimelineId id;
-  uint32_t pg_version = 0;     // major
+  uint32_t pg_version = 0;     // The major version.
   uint64_t system_id = 0;
   AcceptorState acceptor;
 
-  // For recovery. The WAL was complete and synced up to flushed_lsn when this was written; a record ends at
-  // verify_lsn, from where recovery reads (near the start of the last segment).
+  // Recovery uses these two positions. WAL up to flushed_lsn was complete and synced when the file was written.
+  // verify_lsn is the record end, near the start of the last segment, at which recovery starts reading.
   Lsn flushed_lsn;
   Lsn verify_lsn;
 
-  // Where the WAL is. Version 1 files get start_lsn, and nothing in the store.
-  Lsn local_start_lsn;         // WAL before it is not on the local disk (any more)
-  Lsn backup_lsn;              // WAL up to here is in the object store; none: invalid
-  Lsn remote_consistent_lsn;   // the pageserver needs no WAL before it, as far as was heard; nothing heard: invalid
-  bool evicted = false;        // no WAL is on the local disk: it is in the store, the last part in partial_object
-  std::string partial_object;  // the name of the object that holds an unfinished segment; empty: none
-  bool clean_close = false;    // flushed_lsn is the end of all WAL that was ever written: recovery need not read
+  // These fields describe where the WAL is stored. For a version 1 file, local_start_lsn is start_lsn and nothing is in
+  // the object store.
+  Lsn local_start_lsn;         // Earlier WAL is not on the local disk.
+  Lsn backup_lsn;              // WAL up to here is in the object store. Invalid if there is none.
+  Lsn remote_consistent_lsn;   // The pageserver last reported that it needs no earlier WAL. Invalid if unknown.
+  bool evicted = false;        // All WAL is in the object store only, with the last part in partial_object.
+  std::string partial_object;  // Name of the object that holds the unfinished segment, or empty.
+  bool clean_close = false;    // No WAL was written after flushed_lsn, so recovery need not read the WAL.
 
   friend bool operator==(const ControlFile&, const ControlFile&) = default;
 };
 
-Bytes encode_control_file(const ControlFile& control);  // version 2
+Bytes encode_control_file(const ControlFile& control);  // Always writes version 2.
 Result<ControlFile> decode_control_file(ByteView file);
 
 }  // namespace helium::safekeeper

@@ -1,5 +1,5 @@
-// Any bytes as a control file; what decodes is encoded to the same bytes again, or, if it is of the first version, to
-// bytes that mean the same. The checksum is put right, so that the fuzzer gets behind it.
+// Decodes arbitrary bytes as a control file. A file that decodes must encode to the same bytes or, for version 1, to
+// bytes with the same meaning. The checksum is corrected first so that the fuzzer reaches the payload decoder.
 
 #include <algorithm>
 

@@ -35,7 +35,7 @@ ControlFile sample() {
   return control;
 }
 
-// In the middle of a change: safekeeper 2 is replaced by 4.
+// Returns a control file in the middle of a membership change that replaces safekeeper 2 with 4.
 ControlFile sample_v2() {
   ControlFile control = sample();
   wire::Membership& membership = control.acceptor.membership;

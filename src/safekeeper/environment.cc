@@ -12,7 +12,7 @@ constexpr Timeout kPeerConnect = std::chrono::seconds(3);
 }  // namespace
 
 Result<TermHistory> Environment::read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at) {
-  // A feed begins with it.
+  // The first message of a feed is the term history.
   HELIUM_ASSIGN(const auto feed, walclient::WalFeed::connect(peer, id, at, kPeerConnect));
   HELIUM_ASSIGN(const auto event, feed->next(kPeerConnect));
   if (const auto* history = std::get_if<walclient::WalFeed::History>(&event)) return history->entries;

@@ -1,5 +1,6 @@
-// Environment: what a timeline stands on besides the messages it gets: disk, time, peers. In production the operating
-// system and the network; in the simulation (src/sim) a disk that forgets, a clock that jumps, and a lossy network.
+// Environment bundles a timeline's external dependencies: disk, clock, object store and peers. Production uses the
+// operating system and the network. The simulation (src/sim) uses a disk that loses unsynced data, a clock that jumps,
+// and a lossy network.
 
 #pragma once
 
@@ -21,10 +22,11 @@ namespace helium::safekeeper {
 
 struct Environment {
   std::shared_ptr<Disk> disk = real_disk();
-  const TimeSource* time = &real_time();  // outlives the timeline
-  std::shared_ptr<ObjectStore> store;     // null: WAL stays on the disk
+  const TimeSource* time = &real_time();  // Must outlive the timeline.
+  std::shared_ptr<ObjectStore> store;     // If null, WAL stays on the local disk.
 
-  // WAL [start, end) of `term` from a peer (READ_WAL), in order, piece by piece. Blocks; gives up when `consume` does.
+  // read_peer_wal fetches WAL [start, end) of `term` from a peer with READ_WAL and passes it to `consume` in order, in
+  // chunks. It blocks, and stops when `consume` returns an error.
   struct PeerWal {
     HostPort peer;
     TenantTimelineId id;
@@ -34,11 +36,11 @@ struct Environment {
   using Consume = std::function<Status(Lsn start, ByteView bytes)>;
   std::function<Status(const PeerWal& wanted, const Consume& consume)> read_peer_wal = read_wal_over_network;
 
-  // The history of its log, as far as it is committed there. Blocks for seconds.
+  // Fetches the committed part of a peer's term history. May block for seconds.
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =
       read_history_over_network;
 
-  uint64_t term_step = wire::kTermStep;  // wire::kTermMax where tokens prove terms
+  uint64_t term_step = wire::kTermStep;  // Set to wire::kTermMax when tokens authorize terms.
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
   static Status read_wal_over_network(const PeerWal& wanted, const Consume& consume);

@@ -45,7 +45,7 @@ Status read_uncommitted(Timeline& timeline, uint64_t term, Lsn start, Lsn end,
     timeline.touch();
     chunk.resize(std::min<uint64_t>(kReadChunk, end - at));
     HELIUM_TRY(reader.read(at, chunk));
-    // Bytes may have been cut off while we read them; then the term is another one by now.
+    // The WAL may have been truncated during the read. In that case the term has changed, so check it again.
     HELIUM_TRY(timeline.check_uncommitted_read(term, end));
     HELIUM_TRY(consume(at, chunk));
   }

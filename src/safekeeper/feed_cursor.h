@@ -1,7 +1,7 @@
-// FeedCursor: what a reader of one timeline gets next: the term history, committed WAL, or nothing yet.
+// FeedCursor produces the next item for a reader of one timeline: the term history, committed WAL, or nothing yet.
 //
-// A cursor starts anywhere, also ahead of commit_lsn, and never goes back; only committed WAL comes out (rule 6).
-// Errors: the disk's and the store's. Not thread safe; it must not outlive the timeline.
+// A cursor may start anywhere, even after commit_lsn, and never moves back. It returns only committed WAL (rule 6). It
+// passes on disk and object store errors. It is not thread safe and must not outlive the timeline.
 
 #pragma once
 
@@ -13,11 +13,12 @@
 
 namespace helium::safekeeper {
 
-enum class FeedKind { kReplication, kFeed };  // kFeed announces histories
+enum class FeedKind { kReplication, kFeed };  // Only kFeed sends term histories.
 
-// Where one message of WAL from `start` on ends, when all before `end` (a record end) may be sent: there, or at a page
-// boundary. A standby replays what it has received, and takes a record's part on a page for complete once its header is
-// there: a message never ends inside a record but at a page boundary (PostgreSQL's protocol documentation, XLogData).
+// Returns the end of the next WAL message that begins at `start`, given that WAL up to the record end `end` may be
+// sent. The result is `end` or a page boundary. A standby assumes that a record's part on a page is complete once it
+// has the header, so a message may split a record only at a page boundary (see XLogData in PostgreSQL's protocol
+// documentation).
 Lsn feed_chunk_end(Lsn start, Lsn end);
 
 class FeedCursor {
@@ -26,13 +27,13 @@ class FeedCursor {
       : timeline_(timeline), kind_(kind), reader_(timeline), next_(start) {}
 
   struct Item {
-    std::optional<TermHistory> history;  // it is new: tell it before `wal`
+    std::optional<TermHistory> history;  // Set if the history changed. Send it before `wal`.
     Lsn start;
-    ByteView wal;    // committed, from `start` on; empty: there is nothing now. Valid until the next call
-    Lsn commit_lsn;  // of the moment
+    ByteView wal;    // Committed WAL from `start`, or empty if there is none yet. Valid until the next call.
+    Lsn commit_lsn;  // The timeline's commit_lsn at the time of the call.
   };
   Result<Item> next();
-  // Nothing comes for a while: lets go of buffers and files.
+  // Releases buffers and open files. Call it when the stream is idle.
   void rest() {
     chunk_ = Bytes();
     reader_.rest();
@@ -43,12 +44,12 @@ class FeedCursor {
   const FeedKind kind_;
   TimelineReader reader_;
   Lsn next_;
-  std::optional<TermHistory> history_;  // as it was told
+  std::optional<TermHistory> history_;  // The history last returned.
   Bytes chunk_;
 };
 
-// READ_WAL: WAL [start, end) that may not be committed, while `term` is the acceptor's term or log term.
-// Errors: kFenced, kLsnInFuture, the disk's, those of `consume`.
+// Implements READ_WAL: passes WAL [start, end), which may be uncommitted, to `consume` as long as `term` is the
+// acceptor's term or log term. Returns kFenced, kLsnInFuture, a disk error, or the error of `consume`.
 Status read_uncommitted(Timeline& timeline, uint64_t term, Lsn start, Lsn end,
                         const std::function<Status(Lsn start, ByteView wal)>& consume);
 

@@ -9,7 +9,7 @@
 namespace helium::safekeeper {
 namespace {
 
-// Goal: no message ends inside a page but where everything ends; each goes on, and none is long.
+// Goal: every message but the last ends at a page boundary, and each is non-empty and at most 128 kB.
 TEST(FeedCursor, MessagesEndAtPageBoundariesOrAtTheEnd) {
   std::mt19937_64 random(3);
   for (int round = 0; round < 2000; ++round) {

@@ -12,7 +12,7 @@ namespace helium::safekeeper {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr auto kRest = std::chrono::seconds(5);  // a reader that gets nothing for so long holds no buffers
+constexpr auto kRest = std::chrono::seconds(5);  // A session that is idle this long releases its buffers.
 
 class FeedSession {
  public:
@@ -38,13 +38,13 @@ class FeedSession {
   }
   ~FeedSession() { timeline_.remove_listener(listener_); }
 
-  // True: the client has ended the copy and may send another command.
+  // Returns true when the client has ended the copy and may send another command.
   Result<bool> run() {
     while (true) {
       HELIUM_ASSIGN(const bool done, read_client());
       if (done) return true;
       const bool gathers = Clock::now() < gather_until_;
-      wants_news_ = !gathers;  // before looking
+      wants_news_ = !gathers;  // Set before checking for WAL, so that no wakeup is lost.
       if (timeline_.stopping()) return fail(ErrorCode::kClosed, "the safekeeper is shutting down");
       HELIUM_ASSIGN(const bool sent, gathers ? Result<bool>(false) : send_some());
       if (!sent) HELIUM_TRY(wait(gathers ? gather_until_ : reply_timer_.next()));
@@ -70,12 +70,13 @@ class FeedSession {
       if (kind_ == FeedKind::kFeed) timeline_.note_remote_consistent(status->flushed);
       if (!status->reply_requested) continue;
       gather_until_ = {};
-      // A pageserver compares this position with the history that it was sent last, so it must not be a newer one.
+      // A pageserver compares this position with the last history that it received, so the position must not be newer
+      // than that history.
       HELIUM_TRY(send_keepalive(kind_ == FeedKind::kFeed ? commit_lsn_ : timeline_.view().commit_lsn));
     }
   }
 
-  // False: there is nothing to send now.
+  // Returns false if there is no WAL to send yet.
   Result<bool> send_some() {
     HELIUM_ASSIGN(const FeedCursor::Item item, cursor_.next());
     commit_lsn_ = item.commit_lsn;
@@ -134,7 +135,7 @@ class FeedSession {
   Timeline::Reader told_;
   Lsn commit_lsn_;
   Clock::time_point last_wal_;
-  Clock::time_point last_sent_;  // long ago: the first keepalive goes out at once
+  Clock::time_point last_sent_;  // Starts at the epoch, so the first keepalive is sent at once.
 };
 
 Status send_read(walclient::PgSocket& socket, Timeline& timeline, const wire::ReadWal& command) {
@@ -165,7 +166,7 @@ Status run_feed(walclient::PgSocket& socket, Timeline& timeline, const FeedOptio
     return fail(ended.error());
   }
   end.begin('c').end().command_complete("START_STREAMING");
-  // A walreceiver that ends the copy itself waits for PostgreSQL's second word.
+  // A walreceiver that ends the copy expects the second CommandComplete that PostgreSQL sends.
   if (options.kind == FeedKind::kReplication) end.command_complete("START_REPLICATION");
   return socket.send(end.view());
 }

@@ -1,6 +1,7 @@
-// Goal: term histories stay short however often computes start, and whoever was away is not shut out by that.
-// Method: three members on real files, and a clock that jumps. Each start is an election, a record, what members tell each
-// other, and a pageserver that has all of it on its disk.
+// Goal: term histories stay short however often computes start, and trimming them does not lock out a member that was
+// offline.
+// Method: three members run on real files with a manually advanced clock. Each compute start consists of an election,
+// one record, an exchange of progress between members, and a report that the pageserver has flushed all WAL.
 
 #include <gtest/gtest.h>
 
@@ -38,7 +39,7 @@ class Forgetting : public testing::Test {
     }
   }
 
-  // A compute comes, writes one record, and goes; `here` is a majority.
+  // Simulates a compute that is elected, writes one record and exits. `here` must be a majority.
   void start_compute(const Ids& here) {
     ++term_;
     const ProposerId proposer = random_id<ProposerId>();
@@ -62,7 +63,7 @@ class Forgetting : public testing::Test {
     }
   }
 
-  // Time for what members do by themselves.
+  // Exchanges progress between the members, advances the clock and runs their background maintenance.
   void rest(const Ids& here) {
     for (const uint64_t from : here) {
       const Timeline::View view = members_[from]->view();

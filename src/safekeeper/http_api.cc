@@ -81,7 +81,7 @@ json to_json(const Timeline& timeline) {
           {"readers", readers}};
 }
 
-// Fields of a request's body; the first that is missing or malformed is remembered, with its name.
+// Reads the fields of a request body. Remembers the first missing or malformed field as an error that names it.
 class Fields {
  public:
   explicit Fields(const json& object) : object_(object) {}
@@ -173,7 +173,8 @@ Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id
   control.pg_version = fields.get<uint32_t>("pg_version");
   control.system_id = fields.parsed<uint64_t>("system_id", parse_u64);
   control.acceptor.start_lsn = fields.parsed<Lsn>("start_lsn", parse_lsn);
-  // A newcomer is made in the middle of a change: with the joint membership, to be filled (rule 8).
+  // A new member's timeline is created during a membership change, with the joint membership and in the filling state
+  // (rule 8).
   if (object.contains("membership")) {
     HELIUM_ASSIGN(const wire::AcceptRequest order, wire::decode_accept_json(body));
     if (!order.membership.is_joint() || wire::is_in(order.membership.members, safekeeper_id)) {
@@ -242,7 +243,7 @@ Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_TRY(safekeeper.create_timeline(control));
   HELIUM_ASSIGN(const auto timeline, safekeeper.timeline(control.id));
   if (control.acceptor.filling) {
-    // It may have been here from an earlier attempt.
+    // The timeline may remain from an earlier attempt, with an older membership.
     HELIUM_ASSIGN(const wire::MembershipReply reply, timeline->accept({.membership = control.acceptor.membership,
                                                                        .changer = control.acceptor.changer}));
     return json::parse(wire::encode_json(reply));

@@ -1,6 +1,6 @@
-// The safekeeper's HTTP API: timelines made, looked at, deleted. Bodies are JSON; errors {"msg":…}.
+// The safekeeper's HTTP API creates, shows and deletes timelines. Bodies are JSON, and an error is {"msg":…}.
 //
-//   GET    /v1/timeline                          all of them: [{tenant_id, timeline_id, state, …}]
+//   GET    /v1/timeline                          lists all timelines: [{tenant_id, timeline_id, state, …}]
 //   POST   /v1/tenant/timeline                   {tenant_id, timeline_id, pg_version, system_id, start_lsn,
 //                                                 members:[{id,host,pg_port,http_port}], generation}; idempotent
 //   GET    /v1/tenant/:tenant/timeline/:timeline {term, log_term, flush_lsn, commit_lsn, term_history, …,
@@ -9,7 +9,8 @@
 //   DELETE /v1/tenant/:tenant/timeline/:timeline leaves a tombstone
 //   POST   …/catch_up                            {peer, log_term, term_history, upto_lsn[, generation]} (rule 7)
 //
-// 404: not here; 409: it exists with other facts, was deleted, or a later term was promised (catch_up).
+// Status 404 means that the timeline does not exist here. Status 409 means that it exists with other parameters, that
+// it was deleted, or, for catch_up, that a later term was promised.
 
 #pragma once
 

@@ -17,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr int kRounds = 5;  // a running daemon may change files under our eyes
+constexpr int kRounds = 5;  // Maximum attempts, since a running daemon may change files during the check.
 
 std::optional<uint64_t> segment_number(const std::string& name) {
   if (name.size() != 24 || !name.starts_with("00000001")) return std::nullopt;
@@ -143,7 +143,8 @@ TimelineReport inspect_timeline(const fs::path& datadir, const TenantTimelineId&
     report.wal = {};
     if (!report.control || report.control->evicted) break;
     check(disk, report, inspection);
-    if (!report.wal.damage || report.wal.damage == before) break;  // twice the same: it is not a daemon at work
+    // The same damage twice in a row is not caused by a concurrent write.
+    if (!report.wal.damage || report.wal.damage == before) break;
   }
   read_segments(*disk, report, inspection.with_sums);
   return report;

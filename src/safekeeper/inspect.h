@@ -1,8 +1,8 @@
-// What a safekeeper's folder holds, read from its files alone: for `safekeeper dump` and `safekeeper verify`.
+// Reads a safekeeper's data directory from its files alone, for `safekeeper dump` and `safekeeper verify`.
 //
-// Works beside a running daemon as well: what looks damaged is looked at again, since WAL may be written or cut off
-// meanwhile. Nothing is written, no lock is taken.
-// Errors: kNotFound: no such folder or timeline, the text names what there is.
+// It writes nothing and takes no lock, so it also works while the daemon runs. Apparent damage is checked again,
+// because the daemon may be writing or truncating WAL. If the directory or timeline does not exist, the error is
+// kNotFound.
 
 #pragma once
 
@@ -23,9 +23,9 @@ struct SegmentReport {
   std::string name;
   uint64_t segno = 0;
   uint64_t size = 0;
-  uint32_t crc32c = 0;            // over the whole file
-  std::string header;             // its long page header in words, or what is wrong with it
-  Lsn first_record, last_record;  // starts of the first and last record that begin in it; invalid: none does
+  uint32_t crc32c = 0;            // Checksum of the whole file.
+  std::string header;             // A description of the long page header, or of what is wrong with it.
+  Lsn first_record, last_record;  // Starts of the first and last record that begin in the segment. Invalid if none.
   uint64_t records = 0;
 };
 
@@ -35,33 +35,33 @@ struct TimelineReport {
   uint64_t control_size = 0;
   uint32_t control_version = 0;
   std::optional<ControlFile> control;
-  std::string refused;  // why the control file cannot be read
-  WalCheckResult wal;   // not looked at without a control file, or when evicted
+  std::string refused;  // The error if the control file cannot be read.
+  WalCheckResult wal;   // Not filled in if there is no control file or the timeline is evicted.
   std::vector<SegmentReport> segments;
   std::vector<std::string> other_files;
 
   bool is_good() const { return control && !wal.damage; }
 };
 
-// Timelines of the data folder, those of deleted ones left out.
+// Lists the timelines in the data directory, except deleted ones.
 Result<std::vector<TenantTimelineId>> list_timelines(const std::filesystem::path& datadir);
 
 struct Inspection {
-  bool with_sums = false;  // reads every segment twice
-  // Called now and then: how many segments are done, and of how many.
+  bool with_sums = false;  // Computes segment checksums, which reads every segment a second time.
+  // Called periodically with the number of finished segments and the total number.
   std::function<void(size_t done, size_t all)> progress;
 };
 TimelineReport inspect_timeline(const std::filesystem::path& datadir, const TenantTimelineId& id,
                                 const Inspection& inspection);
 
-// Output, ended by a newline.
-std::string to_text(const TimelineReport& report);          // all of it, with words for each field
-std::string to_json(const TimelineReport& report);          // the same, for programs
-std::string to_verdict(const TimelineReport& report);       // one line: good, or the first bad record
+// These functions format reports. Each result ends with a newline.
+std::string to_text(const TimelineReport& report);          // The full report, with each field explained.
+std::string to_json(const TimelineReport& report);          // The full report as JSON.
+std::string to_verdict(const TimelineReport& report);       // One line: "good", or the first bad record.
 std::string verdicts_json(const std::vector<TimelineReport>& reports);
 
-// `safekeeper dump …` and `safekeeper verify …`: nullopt when the arguments are neither; else the exit status: 0 good,
-// 1 damaged or not found, 2 wrong usage.
+// Runs `safekeeper dump …` or `safekeeper verify …`. Returns nullopt if the arguments name neither command. Otherwise
+// returns the exit status: 0 if good, 1 if damaged or not found, 2 for wrong usage.
 std::optional<int> run_inspection(int argc, char** argv);
 
 }  // namespace helium::safekeeper

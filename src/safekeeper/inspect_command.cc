@@ -1,4 +1,4 @@
-// `safekeeper dump` and `safekeeper verify`: the command line of inspect.h.
+// Implements the commands `safekeeper dump` and `safekeeper verify` on top of inspect.h.
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -23,7 +23,7 @@ struct Arguments {
   bool as_json = false;
 };
 
-// Those that the arguments name; all if they name none.
+// Returns the timelines that the arguments select, or all timelines if they select none.
 Result<std::vector<TenantTimelineId>> choose(const Arguments& arguments) {
   HELIUM_ASSIGN(std::vector<TenantTimelineId> all, list_timelines(arguments.datadir));
   std::erase_if(all, [&](const TenantTimelineId& id) {
@@ -35,7 +35,7 @@ Result<std::vector<TenantTimelineId>> choose(const Arguments& arguments) {
   return all;
 }
 
-// A line on stderr each second of a long run.
+// Prints a progress line to stderr once per second.
 class Progress {
  public:
   explicit Progress(const TenantTimelineId& id) : id_(id) {}

@@ -1,4 +1,4 @@
-// Reports of inspect.h as text and as JSON.
+// Formats the reports of inspect.h as text and as JSON.
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-// safekeeper: one acceptor of the WAL service.
+// The safekeeper daemon, which is one acceptor of the WAL service.
 
 #include <sys/stat.h>
 
@@ -104,7 +104,7 @@ Status run(const Arguments& arguments) {
                                   .evict_idle_after = std::chrono::seconds(arguments.evict_idle_after)}));
   PgServer pg(*safekeeper);
   HELIUM_TRY(pg.start(arguments.pg));
-  // Last, so that both ports are open when /v1/status answers.
+  // The HTTP server starts last, so that both ports are open once /v1/status responds.
   http::Server http(safekeeper->metrics().registry());
   add_routes(http, *safekeeper);
   http.set_status([&] {
@@ -137,7 +137,7 @@ int main(int argc, char** argv) {
   if (const auto inspected = safekeeper::run_inspection(argc, argv)) return *inspected;
   block_stop_signals();
   raise_descriptor_limit();
-  ::umask(0077);  // what lies here is nobody else's to read
+  ::umask(0077);  // Other users must not read the safekeeper's files.
   int help_exit = -1;
   const auto arguments = safekeeper::parse(argc, argv, help_exit);
   if (help_exit >= 0) return help_exit;

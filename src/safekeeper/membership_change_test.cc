@@ -1,5 +1,6 @@
-// The changer against production acceptors, in one thread: directed cases, and seeded schedules of lost, late and doubled
-// messages, dead changers and competing ones, judged by who sees everything.
+// Tests MembershipChange against production acceptors in one thread. There are directed cases, and seeded schedules
+// with lost, delayed and duplicated messages and with changers that die or compete. A checker with a global view
+// verifies the result.
 
 #include "walclient/membership_change.h"
 
@@ -27,7 +28,7 @@ std::vector<wire::Member> member_list(const std::vector<uint64_t>& ids) {
   return members;
 }
 
-// Acceptors by id; what is not there has lost its disk, or never had the timeline.
+// Holds the acceptors by id. A missing acceptor has lost its disk or never had the timeline.
 class World {
  public:
   World() {
@@ -44,7 +45,7 @@ class World {
   void lose_disk(uint64_t id) { acceptors_.erase(id); }
   std::set<uint64_t> down;
 
-  // A log of `term` up to lsn, as its proposer would have made it.
+  // Gives the acceptor a log of `term` up to `lsn`, as that term's proposer would.
   void write(uint64_t id, uint64_t term, Lsn lsn) {
     Acceptor& acceptor = at(id);
     AcceptorState state = acceptor.state();
@@ -55,7 +56,7 @@ class World {
     acceptor.on_flushed(lsn);
   }
 
-  // Nothing: no answer comes.
+  // Delivers one request. Returns nullopt if there is no membership reply.
   std::optional<wire::MembershipReply> deliver(const MembershipChange::Request& request, bool& missing, bool& deleted) {
     const uint64_t id = request.to.id;
     missing = deleted = false;
@@ -105,7 +106,7 @@ class World {
     return decision.reply;
   }
 
-  // One round in which everything arrives.
+  // Runs one round in which no message is lost.
   void round(MembershipChange& change) {
     for (const auto& request : change.requests()) {
       bool missing = false, deleted = false;
@@ -125,7 +126,7 @@ class World {
     return change.state();
   }
 
-  // What was ever in force, by generation: the next one always shares a half with the one before.
+  // Checks that each membership that was ever in force shares a member list with its predecessor.
   void judge() const {
     const wire::Membership* before = nullptr;
     for (const auto& [generation, now] : in_force_) {
@@ -208,7 +209,8 @@ TEST(MembershipChange, ReplacesADeadMemberWhoseDiskIsLost) {
   world.judge();
 }
 
-// 3 has promised a term to a compute that was not elected, and gets no WAL since: that of term 5 goes on with 1 and 2.
+// Member 3 has promised a term to a compute that was not elected, and has received no WAL since. The compute of term 5
+// continues with 1 and 2.
 TEST(MembershipChange, APromiseThatAMajorityDoesWithoutIsNotAskedOfTheRest) {
   World world;
   for (const uint64_t id : {1, 2}) world.write(id, 5, Lsn(2000 + 8 * id));
@@ -249,8 +251,8 @@ TEST(MembershipChange, AnotherOneGoesOnFromEveryPoint) {
   }
 }
 
-// Found by the simulation: an answer of another change's newcomer, which alone had a joint membership, and the accepts went
-// out with nobody made.
+// Regression test from the simulation. A response came from another change's new member, the only one with a joint
+// membership. The changer then sent its accepts without creating its own new member.
 TEST(MembershipChange, MakesItsNewcomerThoughAnotherChangesOneIsHeardOf) {
   World world;
   MembershipChange rival(replace(1, 1, 5)), change(replace(2, 3, 4));
@@ -284,13 +286,14 @@ TEST(MembershipChange, WhoLeavesIsDeletedOnlyWhenAllMembersKnow) {
   world.judge();
 }
 
-// A changer that died made the newcomer promise more than the joint membership's number: it must get a higher one.
+// A changer that died made the new member promise a generation above the joint membership's. The next changer must
+// propose a higher one.
 TEST(MembershipChange, ANewcomerThatPromisedMoreIsStillFilled) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
   ASSERT_EQ(world.run_until(first, State::kFilling), State::kFilling);
-  // The joint membership becomes a fact again, which 4 does not hear of.
+  // The joint membership is accepted again under a new generation, without reaching member 4.
   wire::Membership again = world.at(1).state().membership;
   ++again.generation;
   for (const uint64_t id : {1, 2, 3}) {
@@ -306,7 +309,7 @@ TEST(MembershipChange, ANewcomerThatPromisedMoreIsStillFilled) {
   world.judge();
 }
 
-// Two commands at once: the second one's promise overtakes the first one's last step, at one member.
+// Two commands run at once. At one member, the second one's prepare arrives before the first one's final accept.
 TEST(MembershipChange, AMemberThatPromisedMoreStillHearsOfTheEnd) {
   World world;
   MembershipChange change(replace(1, 3, 4));
@@ -347,7 +350,7 @@ TEST(MembershipChange, GoesBackWhenAskedTo) {
   for (int died_after = 0; died_after < 7; ++died_after) {
     SCOPED_TRACE(died_after);
     World world;
-    world.down = {4};  // it comes up after it was created, and is lost
+    world.down = {4};  // Member 4 comes up only to be created, and is then lost.
     MembershipChange first(replace(1, 3, 4));
     for (int i = 0; i < died_after; ++i) {
       if (i > 3) world.down = {};
@@ -416,7 +419,7 @@ TEST(MembershipChange, SaysWhatIsWrongWithAnOrder) {
 }
 
 TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythingElse) {
-  // 4 alone has heard that the change is complete; who comes next must neither miss nor contradict it.
+  // Only member 4 has accepted the final membership. The next changer must neither miss nor contradict it.
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -434,7 +437,7 @@ TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythin
   auto config = replace(2, 0, 0);
   config.add = {};
   config.abort = true;
-  MembershipChange back(config);  // does not hear of it, and goes back: both cannot come true
+  MembershipChange back(config);  // Does not reach member 4 and aborts. Only one of the two outcomes may take effect.
   EXPECT_EQ(world.run(back), State::kDone);
   world.down = {};
   MembershipChange third(replace(3, 1, 5));
@@ -443,8 +446,9 @@ TEST(MembershipChange, AStableMembershipThatAMinorityHasIsMadeAFactBeforeAnythin
 }
 
 TEST(MembershipChange, TwoHalfAcceptedEndsOfOneJointMembershipCannotBothBecomeFacts) {
-  // One changer went forward and was outbid by one that went back; each got one acceptor, and died. Who finds one of the
-  // two, and a majority of its members, has to ask the half that it has left as well.
+  // One changer tried to complete the change and was outbid by one that aborted it. Each reached one acceptor and died.
+  // A changer that finds one of the two memberships, and a majority of its members, must also query its `previous`
+  // members.
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -472,9 +476,9 @@ TEST(MembershipChange, TwoHalfAcceptedEndsOfOneJointMembershipCannotBothBecomeFa
   world.judge();
 }
 
-// Goal: whatever is lost, late or doubled, and however many changers run and die, the memberships in force form one
-//   chain, each sharing a half with the next; and when the faults stop, a change comes to its end.
-// Method: up to three changers with orders that collide; each message arrives now, later, twice or never.
+// Goal: the memberships in force form one chain in which neighbours share a member list, whatever messages are lost,
+// delayed or duplicated and however many changers run and die. When the faults stop, a change completes.
+// Method: up to three changers run with conflicting requests. Each message arrives now, later, twice or never.
 TEST(MembershipChange, CompetingChangersFormOneChain) {
   for (uint32_t seed = 1; seed <= 400; ++seed) {
     SCOPED_TRACE(testing::Message() << "seed " << seed);
@@ -503,7 +507,7 @@ TEST(MembershipChange, CompetingChangersFormOneChain) {
     const auto deliver = [&](const Late& one) {
       bool missing = false, deleted = false;
       const auto reply = world.deliver(one.request, missing, deleted);
-      if (below(5) == 0) return;  // the answer is lost
+      if (below(5) == 0) return;  // The response is lost.
       for (Running& each : running) {
         if (each.id != one.changer) continue;
         if (reply) each.change->on_reply(one.request.to.id, *reply);

@@ -1,7 +1,9 @@
-// MembershipInquiry: a compute says that there is a later membership. That is a rumour: this member asks other safekeepers, and
-// takes what they have. It asks again each second, until it has come to that generation or the object ends.
+// MembershipInquiry verifies a compute's claim that a newer membership exists. The claim is not trusted. Instead, this
+// member queries other safekeepers and accepts a newer membership that one of them has. It retries every second until
+// it has reached the claimed generation or the object is destroyed.
 //
-// The constructor waits a moment for the answer, the destructor for a request that is under way. The timeline outlives it.
+// The constructor waits up to a second for the first round of responses. The destructor waits for a request in
+// progress. The timeline must outlive this object.
 
 #pragma once
 

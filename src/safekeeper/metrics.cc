@@ -15,7 +15,7 @@ namespace {
 
 using Positions = Metrics::TimelinePositions;
 
-// Positions at a scrape become metrics of their own: nothing is left behind by a timeline that has gone.
+// Builds the per-timeline metrics at each scrape, so that a deleted timeline leaves no stale series.
 class PositionsRegistry : public prometheus::Registry {
  public:
   void set_source(std::function<std::vector<Positions>()> source) {
@@ -55,7 +55,7 @@ class PositionsRegistry : public prometheus::Registry {
   }
 
  private:
-  // Keeps those that moved last.
+  // Keeps the timelines whose flush_lsn changed most recently.
   void choose(std::vector<Positions>& timelines) const {
     ++scrape_;
     std::map<TenantTimelineId, Seen> now;
@@ -71,7 +71,7 @@ class PositionsRegistry : public prometheus::Registry {
 
   struct Seen {
     Lsn flush_lsn;
-    uint64_t moved_at;  // number of the scrape
+    uint64_t moved_at;  // Number of the scrape at which flush_lsn last changed.
   };
   mutable std::mutex mutex_;
   std::function<std::vector<Positions>()> source_;

@@ -1,4 +1,5 @@
-// Metrics of the WAL service, in one Prometheus registry. Thread safe; prometheus-cpp stays out of this header.
+// Metrics of the WAL service, in one Prometheus registry. The class is thread safe and keeps prometheus-cpp out of this
+// header.
 
 #pragma once
 
@@ -22,20 +23,20 @@ class Metrics {
   ~Metrics();
 
   using Duration = std::chrono::steady_clock::duration;
-  void observe_append(Duration took, size_t bytes);  // write of one append, without the sync
-  void observe_fsync(Duration took);                 // of one batch
-  void observe_commit(Duration took);                // from a batch's sync until its end is known to be committed
+  void observe_append(Duration took, size_t bytes);  // Time to write one append, excluding the sync.
+  void observe_fsync(Duration took);                 // Time to sync one batch.
+  void observe_commit(Duration took);                // Time from a batch's sync until its end is known to be committed.
   void count_vote();
   void count_truncation();
   void count_refused_append();
   void add_connection(int delta);
   void set_timelines(size_t count);
   void count_catch_up();
-  void count_recovery();                                     // WAL was read to find its end
-  void count_restore();                                      // a timeline woke up
-  void count_eviction();                                     // a timeline fell asleep
+  void count_recovery();                                     // WAL was read to find its end.
+  void count_restore();                                      // An evicted timeline was restored.
+  void count_eviction();                                     // A timeline was evicted from the local disk.
   void count_trimmed(size_t segments);
-  void observe_offload(Duration took, size_t bytes);         // of one segment
+  void observe_offload(Duration took, size_t bytes);         // Time to upload one segment.
   void count_offload_error();
   struct Residencies {
     size_t recovering = 0, open = 0, closed = 0, evicted = 0, broken = 0;
@@ -44,8 +45,9 @@ class Metrics {
   };
   void set_residencies(const Residencies& now);
 
-  // Positions of each timeline, asked for at each scrape. No more than kTimelinesShown are shown, those that moved last
-  // first; the source is not called any more once this has returned.
+  // The positions of one timeline, fetched from the source at each scrape. At most kTimelinesShown timelines are
+  // exported, preferring those that advanced most recently. Once set_positions_source() returns, the previous source is
+  // not called again.
   struct TimelinePositions {
     TenantTimelineId id;
     uint64_t term = 0;

@@ -10,7 +10,7 @@
 namespace helium::safekeeper {
 namespace {
 
-// Series by name: how many, and the value of the last one.
+// The number of series of one metric, and the value of the last one.
 struct Series {
   size_t count = 0;
   double last = 0;
@@ -38,7 +38,7 @@ TEST(Metrics, ThePositionsOfManyTimelinesAreThoseThatMovedLast) {
   EXPECT_EQ(scrape(metrics)["safekeeper_flush_lsn"].count, Metrics::kTimelinesShown);
   EXPECT_EQ(scrape(metrics)["safekeeper_timelines_not_shown"].last, 50);
 
-  all.back().flush_lsn = Lsn(7'000'000);  // it was not shown
+  all.back().flush_lsn = Lsn(7'000'000);  // This timeline was not exported so far.
   bool shown = false;
   for (const prometheus::MetricFamily& family : metrics.registry()->Collect()) {
     if (family.name != "safekeeper_flush_lsn") continue;

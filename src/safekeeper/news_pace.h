@@ -1,8 +1,9 @@
-// NewsPace: which of the timelines that changed are told to the broker in this round. Pure.
+// NewsPace decides which changed timelines are published to the broker in each round. It does no I/O.
 //
-// A change is told at once. A timeline that changes round after round has a compute that writes: its pageserver streams and its
-// members hear from the compute, so nobody waits for its news. They are held back until it is quiet for a round; meanwhile it is
-// told once a second, as all open timelines are.
+// A change is normally published at once. A timeline that changes in every round has a compute writing to it. Its
+// pageserver is streaming and its members get updates from the compute, so neither waits for the broker. Its updates
+// are therefore held back until it is unchanged for one round. Meanwhile it is still published once per second, like
+// every open timeline.
 
 #pragma once
 
@@ -15,7 +16,7 @@ namespace helium::safekeeper {
 
 class NewsPace {
  public:
-  static constexpr uint64_t kRoundsTold = 4;  // a start, or a change of members, is over by then
+  static constexpr uint64_t kRoundsTold = 4;  // Enough rounds to cover a compute start or a membership change.
 
   std::set<TenantTimelineId> round(const std::set<TenantTimelineId>& changed) {
     std::set<TenantTimelineId> due;
@@ -30,7 +31,7 @@ class NewsPace {
     return due;
   }
 
-  // False: the next round is due even if nothing changes.
+  // If this returns false, another round is due even if nothing changes.
   bool is_idle() const { return rounds_in_a_row_.empty(); }
 
  private:

@@ -12,8 +12,9 @@ namespace {
 
 constexpr Age kFirstPause{1000};
 constexpr Age kLongestPause{60'000};
-constexpr Age kCheckKept{60'000};      // it may hold the beginning of a long record
-constexpr int kSegmentsPerRound = 8;  // then the other timelines have their turn
+// An unused SegmentCheck is freed after this time, since it may buffer part of a long record.
+constexpr Age kCheckKept{60'000};
+constexpr int kSegmentsPerRound = 8;  // Limits one timeline's uploads so that others are not starved.
 
 }  // namespace
 
@@ -68,12 +69,12 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
   WalReader local(timeline.environment().disk, timeline.folder());
   segment_.resize(pg::kWalSegmentSize);
   const MutableByteView segment = segment_;
-  // A member that was away does not bring back what has expired.
+  // A member that was offline must not upload expired WAL again.
   HELIUM_ASSIGN(const WalHorizon horizon, archive.horizon());
   timeline.note_backup(horizon.kept_from_lsn());
   Lsn backup = std::max(known.backup_lsn, horizon.kept_from_lsn());
   if (backup > std::max(backup_start(known.start_lsn), horizon.kept_from_lsn()) && !check.stands_before(pg::wal_segment_number(backup))) {
-    // The segment before, so that a record which crosses over is checked as a whole.
+    // Feed the previous segment first, so that a record that spans the boundary is checked as a whole.
     const uint64_t before = pg::wal_segment_number(backup) - 1;
     Status got = local.read(pg::wal_segment_start(before), segment);
     if (!got && got.error().code == ErrorCode::kLsnTooOld) got = archive.read(pg::wal_segment_start(before), segment);
@@ -85,7 +86,7 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
     if (timeline.stopping()) return fail(ErrorCode::kCanceled, "stopping");
     const Lsn start = pg::wal_segment_start(*segno);
     if (start < pg::wal_segment_start(pg::wal_segment_number(known.local_start_lsn))) {
-      // It has left already, so it is there; we have forgotten how far.
+      // The segment was already removed locally, so it was uploaded. Recover backup_lsn from the object store.
       HELIUM_ASSIGN(backup, archive.end_of_segments(start));
       if (backup == start) {
         return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} is neither here nor in the object store ({})",
@@ -97,7 +98,8 @@ Status Offloader::offload_segments(Timeline& timeline, const Timeline::Retention
     const TimePoint begin = time_.now();
     HELIUM_TRY(local.read(start, segment));
     HELIUM_TRY(check.check(*segno, segment));
-    // No link to a newcomer's file: after a crash it may have to cut committed WAL off, which would go from the object too.
+    // Do not hard-link a filling member's file. After a crash that member may have to truncate committed WAL, which
+    // would also change the object.
     HELIUM_TRY(archive.put_segment(*segno, segment, known.is_filling ? "" : segment_path(timeline.folder(), *segno).string()));
     metrics_.observe_offload(time_.now() - begin, segment.size());
     backup = pg::wal_segment_start(*segno + 1);

@@ -1,10 +1,9 @@
-// Offloader: brings finished WAL to the object store, takes local WAL away that is there, and puts idle timelines to
-// sleep. The decisions are retention.h's; the steps that a crash cannot harm are the timeline's.
+// Offloader uploads finished WAL to the object store, removes local WAL that is already there, and unloads or evicts
+// idle timelines. retention.h makes the decisions, and Timeline carries out the crash-safe steps.
 //
-// A store that fails is tried again with a growing pause, up to a minute; nothing is trimmed meanwhile. What the store
-// refuses for its content (other bytes under a segment's name, damage in ours) is logged as an error and tried again
-// every minute.
-// Threads: one calls round(); Safekeeper has it.
+// After an object store error it retries with a backoff of up to a minute, and trims nothing meanwhile. A content error
+// (other bytes under a segment's name, or damage in the local segment) is logged as an error and retried every minute.
+// Only one thread, owned by Safekeeper, calls round().
 
 #pragma once
 
@@ -24,28 +23,28 @@ class Offloader {
  public:
   struct Options {
     uint64_t safekeeper_id = 0;
-    uint64_t keep_bytes = 1024ull * 1024 * 1024;  // of local WAL, at most, for those who may read it soon
+    uint64_t keep_bytes = 1024ull * 1024 * 1024;  // Maximum local WAL kept for readers that may need it soon.
     Age idle_after{15 * 60 * 1000};
   };
   Offloader(Options options, const TimeSource& time, Metrics& metrics)
       : options_(options), time_(time), metrics_(metrics) {}
 
-  // How long each of the other safekeepers has been silent; one that was never heard is not there.
+  // Time since the last message from each other safekeeper. A safekeeper that never sent one has no entry.
   using Silence = std::map<uint64_t, Age>;
-  // One round for one timeline. True: there is more to do at once.
+  // Runs one round for one timeline. Returns true if more work is ready.
   bool round(Timeline& timeline, const Silence& silence);
-  // For what was deleted.
+  // Drops the state of a deleted timeline.
   void forget(const TenantTimelineId& id) { states_.erase(id); }
 
  private:
   using TimePoint = TimeSource::TimePoint;
   struct State {
-    TimePoint waiting_since{};  // there was something to offload, and backup_lsn stood still; zero: nothing to do
-    Lsn backup_lsn;             // at that time
+    TimePoint waiting_since{};  // Since when an upload has been due without backup_lsn advancing. Zero if none is due.
+    Lsn backup_lsn;             // The value at waiting_since.
     TimePoint retry_at{};
     Age pause{0};
-    std::string last_error;     // logged already
-    std::optional<SegmentCheck> check;  // goes on from round to round
+    std::string last_error;     // The error that was last logged.
+    std::optional<SegmentCheck> check;  // Carried over between rounds.
     TimePoint checked_at{};
   };
   bool offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state);
@@ -59,7 +58,7 @@ class Offloader {
   const TimeSource& time_;
   Metrics& metrics_;
   std::map<TenantTimelineId, State> states_;
-  Bytes segment_;  // from the first offload on
+  Bytes segment_;  // Segment buffer, allocated at the first upload.
 };
 
 }  // namespace helium::safekeeper

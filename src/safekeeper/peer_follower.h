@@ -1,9 +1,10 @@
-// PeerFollower: a member that missed WAL fetches it from a peer, with no compute alive.
+// PeerFollower lets a member that missed WAL fetch it from a peer while no compute is running.
 //
-// Who is behind a peer, has no proposer that writes, and has not moved for a while, takes the rest of the log from the peer
-// that has most (rule 7; whom it may take it from: Acceptor::donor). A peer that cannot be read is tried again with a
-// growing pause, up to a minute; meanwhile the next best one is taken: who has most may have died with it.
-// Threads: one calls round(); Safekeeper has it.
+// It acts when the member lags a peer, has no connected proposer, and has not advanced for a while. It then fetches the
+// rest of the log from the most advanced peer that Acceptor::donor() allows (rule 7). A peer that cannot be read is
+// retried with a backoff of up to a minute. Meanwhile the next best peer is used, because the most advanced one may be
+// gone for good.
+// Only one thread, owned by Safekeeper, calls round().
 
 #pragma once
 
@@ -21,13 +22,14 @@ namespace helium::safekeeper {
 
 class PeerFollower {
  public:
-  static constexpr Age kPatience{3000};  // a proposer that has just gone, or comes, is quicker
+  // Wait before fetching. A proposer that is just leaving or starting acts sooner.
+  static constexpr Age kPatience{3000};
 
-  // Where a member is; nullopt: nobody knows.
+  // Returns a member's address, or nullopt if it is unknown.
   using AddressOf = std::function<std::optional<HostPort>(uint64_t safekeeper_id)>;
   PeerFollower(AddressOf address_of, const TimeSource& time) : address_of_(std::move(address_of)), time_(time) {}
 
-  // Blocks as long as WAL comes. True if something was fetched.
+  // Blocks while WAL is being fetched. Returns true if it fetched any.
   bool round(Timeline& timeline);
   void forget(const TenantTimelineId& id) { states_.erase(id); }
 
@@ -40,13 +42,13 @@ class PeerFollower {
   };
   struct State {
     Lsn flush_lsn;
-    TimePoint since;  // it has stood there, behind a peer
-    std::map<uint64_t, Failure> failures;  // by safekeeper
+    TimePoint since;  // Since when the member has lagged a peer at this flush_lsn.
+    std::map<uint64_t, Failure> failures;  // By safekeeper id.
   };
 
   const AddressOf address_of_;
   const TimeSource& time_;
-  std::map<TenantTimelineId, State> states_;  // of those that are behind
+  std::map<TenantTimelineId, State> states_;  // Only for timelines that lag a peer.
 };
 
 }  // namespace helium::safekeeper

@@ -1,5 +1,5 @@
-// Goal: a member that missed WAL gets what any living peer has, whoever else had more. Method: one timeline, peers that are a
-// function, and a clock that jumps.
+// Goal: a member that missed WAL gets the WAL of a running peer, even if a dead peer had more.
+// Method: one timeline, peers faked by functions, and a manually advanced clock.
 
 #include "safekeeper/peer_follower.h"
 
@@ -12,7 +12,8 @@ namespace {
 
 using test::kStart;
 
-// Member 3 of 1, 2, 3. The two others wrote in term 5; 1 has all of it, 2 the first record.
+// Tests member 3 of {1, 2, 3}. The other two have WAL of term 5: member 1 has all of it, member 2 only the first
+// record.
 class PeerFollowerTest : public testing::Test {
  protected:
   void SetUp() override {
@@ -78,7 +79,7 @@ TEST_F(PeerFollowerTest, WhoHasMostMayBeDead) {
   dead_ = {"one"};
   rounds(6);
   EXPECT_EQ(timeline_->view().flush_lsn, kStart + first_.size());
-  // It is not forgotten.
+  // The failed peer is retried later.
   dead_.clear();
   rounds(130);
   EXPECT_EQ(timeline_->view().flush_lsn, maker_.end());

@@ -16,13 +16,13 @@ namespace {
 
 constexpr size_t kConnectionsMax = 5000;
 constexpr Timeout kStartupTimeout = std::chrono::seconds(10);
-constexpr Timeout kSendTimeout = std::chrono::seconds(60);  // a client that takes nothing for so long is given up
+constexpr Timeout kSendTimeout = std::chrono::seconds(60);  // A client that reads nothing this long is disconnected.
 
 constexpr std::string_view kNoSlotNeeded =
     "WAL of a branch is kept without slots, for its window of history: leave the slot's name out (primary_slot_name, --slot). "
     "Temporary slots work.";
 
-// One connection before and between its streams.
+// Handles one connection's startup and commands. Streams are handled by sessions.h.
 class Connection {
  public:
   Connection(Safekeeper& safekeeper, std::shared_ptr<walclient::PgSocket> socket)
@@ -35,7 +35,7 @@ class Connection {
       switch (message->type) {
         case 'Q': HELIUM_TRY(on_query(message->payload)); break;
         case 'X': return {};
-        case 'd':  // the rest of a copy that has ended
+        case 'd':  // Leftover data of a finished copy.
         case 'c': break;
         default:
           return send_error("FATAL", "08P01", "the WAL service speaks the simple query protocol only");
@@ -61,7 +61,7 @@ class Connection {
     }
   }
 
-  // The token is the password.
+  // Requests a cleartext password, which is the client's token.
   Result<std::string> ask_for_token() {
     constexpr uint32_t kCleartextPassword = 3;
     if (!auth::is_on()) return "";
@@ -94,7 +94,8 @@ class Connection {
     return allowed ? Status() : send_error("FATAL", "42501", allowed.error().message);
   }
 
-  // A compute's token ends with the promise to a later start: it reads nothing of its successor's.
+  // Runs `read`, and closes the connection once a term of a later compute start is promised. That revokes this
+  // compute's token, so it cannot read its successor's WAL.
   Status while_token_lasts(Timeline& timeline, const std::function<Status()>& read) {
     if (owned_.is_all()) return read();
     const auto has_ended = [&] { return timeline.current_term() >= owned_.end; };
@@ -208,7 +209,7 @@ class Connection {
     return socket_->send(out.row_description({{show.name, 25}}).data_row({value}).command_complete("SHOW").view());
   }
 
-  // Timeline 1 has no history file at a stock server either; nobody asks for it.
+  // A stock server has no history file for timeline 1 either, and clients do not request it.
   Status execute(const wire::TimelineHistoryCommand& command) {
     return send_error("ERROR", "58P01",
                       fmt::format("could not open file \"pg_wal/{:08X}.history\": No such file or directory",
@@ -238,7 +239,7 @@ class Connection {
     out.row_description({{"slot_type", 25}, {"restart_lsn", 25}, {"restart_tli", 20}});
     const auto slot = slots_.find(command.slot);
     if (slot == slots_.end()) {
-      out.data_row({std::nullopt, std::nullopt, std::nullopt});  // how PostgreSQL says that there is none
+      out.data_row({std::nullopt, std::nullopt, std::nullopt});  // PostgreSQL's response for a missing slot.
     } else if (!slot->second.is_valid()) {
       out.data_row({"physical", std::nullopt, std::nullopt});
     } else {
@@ -282,7 +283,8 @@ class Connection {
   Status feed(Lsn start, FeedKind kind) {
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
-    // Tools begin at the start of the timeline's first segment: what it has before the first LSN are headers and zeros.
+    // Stock tools begin at the start of the timeline's first segment, which holds only headers and zeros before the
+    // first LSN.
     const Lsn first = (*found)->view().start_lsn;
     const Lsn lowest = kind == FeedKind::kFeed ? first : pg::wal_segment_start(pg::wal_segment_number(first));
     if (start < lowest) {
@@ -331,7 +333,7 @@ class Connection {
     wire::MessageWriter out;
     HELIUM_TRY(socket_->send(out.error_response(severity, sqlstate, message, hint).view()));
     if (severity != "FATAL") {
-      slots_.clear();  // an error ends temporary slots at a stock server too
+      slots_.clear();  // A stock server also drops temporary slots on an error.
       return {};
     }
     socket_->close_gently();
@@ -346,7 +348,7 @@ class Connection {
   std::string name_ = "unnamed";
   std::optional<TenantTimelineId> id_;
   ReplyTimer::Milliseconds sender_timeout_ = ReplyTimer::kDefault;
-  std::map<std::string, Lsn> slots_;  // temporary ones, of this connection; where they were made, if reserved
+  std::map<std::string, Lsn> slots_;  // This connection's temporary slots, with their restart LSN if WAL was reserved.
 };
 
 }  // namespace

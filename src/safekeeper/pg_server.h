@@ -1,9 +1,10 @@
-// PgServer: the safekeeper's PostgreSQL protocol port: one thread per connection.
+// PgServer serves the safekeeper's PostgreSQL protocol port, with one thread per connection.
 //
-// A connection names its timeline in the startup packet's options (`-c tenant_id=… -c timeline_id=…`); without one every
-// command that needs WAL fails with an error that says so (rule 10). The password is a token (auth/identity.h).
-// Commands: docs/protocols/wal_commit.md (push, feed, read) and PostgreSQL's streaming replication protocol.
-// Threads: start() and stop() from one thread.
+// A connection names its timeline in the startup packet's options (`-c tenant_id=… -c timeline_id=…`). Without them,
+// every command that needs WAL fails with an error that explains this (rule 10). The password is a token
+// (auth/identity.h).
+// The commands are those of docs/protocols/wal_commit.md (push, feed, read) and of PostgreSQL's streaming replication
+// protocol. Call start() and stop() from the same thread.
 
 #pragma once
 
@@ -23,12 +24,12 @@ namespace helium::safekeeper {
 class PgServer {
  public:
   explicit PgServer(Safekeeper& safekeeper) : safekeeper_(safekeeper) {}
-  ~PgServer();  // stops
+  ~PgServer();  // Calls stop().
 
-  // Returns when connections are accepted. Errors: as tcp_listen.
+  // Returns once the port accepts connections. Errors are those of tcp_listen().
   Status start(const HostPort& address);
   uint16_t port() const { return port_; }
-  // Ends all connections; returns when their threads are done.
+  // Closes all connections and waits for their threads to finish.
   void stop();
 
  private:

@@ -12,17 +12,18 @@
 namespace helium::safekeeper {
 namespace {
 
-// So much WAL is synced by a thread of its own, while more of it is received and written; syncing less costs no more
-// than waking that thread up.
+// A batch of at least this size is synced by a second thread while more WAL is received and written. Syncing a smaller
+// batch costs no more than waking that thread.
 constexpr size_t kSyncAsideBytes = 64 * 1024;
 
-// One proposer's connection. Appends are written as they come; one sync and one answer cover all that came since the
-// last ones. A sync begins when the socket has nothing more or kSyncAsideBytes were written, unless one is running.
+// Serves one proposer's connection. Appends are written as they arrive. One sync and one response cover all appends
+// since the previous sync. A sync starts when the socket is drained or kSyncAsideBytes were written, unless one is
+// already running.
 class PushSession {
  public:
   PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned)
       : socket_(std::move(socket)), timeline_(timeline), writer_(timeline), owned_(owned) {
-    // A later term must reach the proposer at once, also while it is silent: its connection's thread wakes up.
+    // Wake the connection's thread, so that even an idle proposer learns of a later term at once.
     listener_ = timeline_.add_listener([this] {
       if (fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
     });
@@ -35,7 +36,7 @@ class PushSession {
       wake_.notify_all();
     }
     if (answerer_.joinable()) answerer_.join();
-    // A compute's last words count as well: written WAL becomes durable, and others hear of it.
+    // The compute's last appends must count too, so sync them and publish the new position.
     timeline_.flush();
   }
 
@@ -67,7 +68,7 @@ class PushSession {
 
  private:
   bool fenced() const { return term_ != 0 && timeline_.current_term() > term_; }
-  // A membership of a later generation is in force than the one that this proposer speaks of.
+  // Returns true if the timeline's membership generation is newer than the one that this proposer uses.
   bool is_stale() const { return generation_ != 0 && timeline_.current_generation() > generation_; }
 
   Status on(const wire::Greeting& greeting) {
@@ -78,8 +79,8 @@ class PushSession {
   }
   Status on(const wire::TellMembership& told) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "a membership before the greeting"});
-    generation_ = 0;  // it may change under our hands
-    const bool is_believed = owned_.is_all();  // without authentication
+    generation_ = 0;  // The generation is about to change, which must not end this session as stale.
+    const bool is_believed = owned_.is_all();  // True if authentication is off.
     if (!is_believed) inquiry_.emplace(timeline_, told.membership);
     const auto reply = is_believed ? timeline_.accept({.membership = told.membership, .changer = {}}) : timeline_.membership();
     if (!reply) return refuse(reply.error());
@@ -114,19 +115,19 @@ class PushSession {
     if (unanswered_bytes_ < kSyncAsideBytes) return {};
     if (!answerer_.joinable()) {
       auto thread = start_thread([this] { answer_aside(); });
-      if (!thread) return fail(std::move(thread).error());  // the proposer comes again
+      if (!thread) return fail(std::move(thread).error());  // The proposer will reconnect.
       answerer_ = std::move(*thread);
     }
     wake_.notify_all();
     return {};
   }
 
-  // True if an answer is due that this thread should give.
+  // Returns true if a response is due and the receiving thread should send it.
   bool may_answer() {
     const std::lock_guard lock(mutex_);
     return answer_due_ && !answering_ && unanswered_bytes_ < kSyncAsideBytes;
   }
-  // Syncs and answers, unless that happens already.
+  // Syncs and responds, unless the other thread is already doing so.
   Status answer() {
     std::unique_lock lock(mutex_);
     if (!answer_due_ || answering_) return {};
@@ -142,7 +143,7 @@ class PushSession {
     answering_ = false;
     return sent;
   }
-  // The other thread: also answers what came while it was busy.
+  // Runs in the sync thread. It also responds to appends that arrived while it was busy.
   void answer_aside() {
     std::unique_lock lock(mutex_);
     bool busy = false;
@@ -152,7 +153,7 @@ class PushSession {
       });
       if (ending_) return;
       if (!answer(lock)) {
-        socket_->shutdown();  // the receiving thread hears of it
+        socket_->shutdown();  // Makes the receiving thread notice the failure.
         return;
       }
       busy = answer_due_;
@@ -191,16 +192,16 @@ class PushSession {
   uint64_t listener_ = 0;
   bool greeted_ = false;
   bool elected_ = false;
-  std::atomic<uint64_t> term_ = 0;        // that this proposer has; the listener reads both
-  std::atomic<uint32_t> generation_ = 0;  // that it speaks of
+  std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
+  std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
 
-  std::mutex mutex_;  // guards what follows
+  std::mutex mutex_;  // Guards the fields below.
   std::condition_variable wake_;
   bool answer_due_ = false;
   size_t unanswered_bytes_ = 0;
   bool answering_ = false;
   bool ending_ = false;
-  std::thread answerer_;  // started when WAL comes fast for the first time
+  std::thread answerer_;  // The sync thread, started for the first large batch.
 
   std::mutex send_mutex_;
 };

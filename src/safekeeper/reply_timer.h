@@ -1,7 +1,8 @@
-// ReplyTimer: when a sender of WAL asks its silent client for a sign of life, and when it gives the client up.
+// ReplyTimer decides when a WAL sender requests a reply from a silent client, and when it disconnects that client.
 //
-// As PostgreSQL's wal_sender_timeout: asked after half of it, given up after all of it, counted from the last message
-// of the client; zero never gives up. Pure: the caller brings the time. Source: PostgreSQL 15 walsender.c.
+// It works like PostgreSQL's wal_sender_timeout, counted from the client's last message. A reply is requested after
+// half the timeout, and the client is disconnected after all of it. Zero disables the timeout. The caller supplies the
+// time. Source: PostgreSQL 15 walsender.c.
 
 #pragma once
 
@@ -26,7 +27,7 @@ class ReplyTimer {
   }
 
   enum class Due { kNothing, kAsk, kGiveUp };
-  // kAsk once in a silence: the caller sends the question.
+  // Returns kAsk only once per period of silence. The caller then sends the reply request.
   Due check(Clock::time_point now) {
     if (timeout_ == Milliseconds::zero()) return Due::kNothing;
     if (now >= last_reply_ + timeout_) return Due::kGiveUp;
@@ -35,7 +36,7 @@ class ReplyTimer {
     return Due::kAsk;
   }
 
-  // When check() has something to say next, if the client stays silent.
+  // Returns when check() will next require an action if the client stays silent.
   Clock::time_point next() const {
     if (timeout_ == Milliseconds::zero()) return Clock::time_point::max();
     return last_reply_ + (asked_ ? timeout_ : timeout_ / 2);
@@ -47,7 +48,8 @@ class ReplyTimer {
   bool asked_ = false;
 };
 
-// A setting's value as PostgreSQL reads it: "5000" (milliseconds), "500ms", "60s", "1min", "1h", "1d". kInvalid.
+// Parses a duration setting as PostgreSQL does: "5000" (milliseconds), "500ms", "60s", "1min", "1h", "1d". Returns
+// kInvalid for anything else.
 Result<ReplyTimer::Milliseconds> parse_duration(std::string_view text);
 
 }  // namespace helium::safekeeper

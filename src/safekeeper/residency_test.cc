@@ -1,7 +1,7 @@
-// Goal: WAL that leaves memory and disk is there when it is needed, and nothing that was answered is forgotten, whatever
-// step a crash or a failing store comes at.
-// Method: real files in a folder, a store in memory; disk and store that give up at the n-th operation, for every n.
-// (Loss of unsynced bytes at these steps: the simulation, src/sim.)
+// Goal: WAL that is removed from memory and disk is available when needed, and nothing acknowledged is lost, at
+// whichever step a crash or an object store failure occurs.
+// Method: real files in a directory and an in-memory object store. The disk or the store fails at the n-th operation,
+// for every n. The simulation (src/sim) covers the loss of unsynced bytes at these steps.
 
 #include <gtest/gtest-spi.h>
 #include <gtest/gtest.h>
@@ -27,7 +27,7 @@ using Residency = Timeline::Residency;
 constexpr uint64_t kSegment = pg::kWalSegmentSize;
 constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
 
-// The real disk, until the power goes before the n-th change: from then on nothing works.
+// Wraps the real disk and simulates a power failure before the n-th change. All later changes fail.
 class CutDisk : public Disk {
  public:
   explicit CutDisk(uint64_t changes = kNever) : left_(changes) {}
@@ -68,7 +68,7 @@ class CutDisk : public Disk {
   bool cut_ = false;
 };
 
-// One timeline at one safekeeper, what was written to it, and what it promised.
+// One timeline at one safekeeper, with a record of the WAL written to it and the terms it promised.
 class Box {
  public:
   explicit Box(bool is_newcomer = false, bool has_peer = false) {
@@ -91,7 +91,7 @@ class Box {
     HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, folder(), 1, metrics));
     return {};
   }
-  // As after a crash: what a destructor would write is not written.
+  // Reopens the timeline as after a crash, discarding what its destructor writes.
   Status reopen_after_crash() {
     const fs::path copy = temp_.path() / "copy";
     fs::remove_all(copy);
@@ -102,7 +102,7 @@ class Box {
     return open();
   }
 
-  // A new term, as a proposer would begin it.
+  // Starts a new term as a proposer would.
   Status elect() {
     const uint64_t term = promised_term + 1;
     HELIUM_ASSIGN(const wire::VoteReply vote, timeline->vote({.generation = 1, .term = term, .proposer = proposer_}));
@@ -113,15 +113,15 @@ class Box {
     HELIUM_ASSIGN(const wire::AppendReply adopted,
                   timeline->elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
     EXPECT_EQ(adopted.flush_lsn, acknowledged);
-    // The only member is the majority: where its term starts is committed.
+    // The only member is a majority, so the start of the term is committed.
     HELIUM_TRY(timeline->append({.generation = 1, .term = term, .wants_reply = true, .start_lsn = acknowledged,
                                  .commit_lsn = acknowledged, .wal = {}}));
-    // What was not acknowledged is gone.
+    // Discard the WAL that was not acknowledged.
     wal.resize(acknowledged - kStart);
     maker = acknowledged_maker;
     return {};
   }
-  // Writes and commits WAL; acknowledged counts what the timeline said is durable.
+  // Writes and commits WAL, and advances `acknowledged` to what the timeline reports as durable.
   Status write(uint64_t bytes) {
     const Lsn start = maker.end();
     const Bytes made = maker.records(bytes, 40'000);
@@ -140,7 +140,7 @@ class Box {
     return {};
   }
 
-  // Until nothing more happens.
+  // Runs the offloader until it has no more work.
   void rounds(Age idle_after = Age(1'000'000), uint64_t keep_bytes = 0) {
     Offloader offloader({.safekeeper_id = 1, .keep_bytes = keep_bytes, .idle_after = idle_after}, real_time(), metrics);
     while (offloader.round(*timeline, {})) {
@@ -151,7 +151,7 @@ class Box {
     for (const auto& file : fs::directory_iterator(folder())) count += parse_segment_name(file.path().filename().string()).has_value();
     return count;
   }
-  // Everything from the first LSN on, by a reader.
+  // Reads all WAL from the first LSN through a TimelineReader.
   Bytes read_all(uint64_t piece = 300'000) {
     TimelineReader reader(*timeline);
     Bytes all(acknowledged - kStart);
@@ -176,7 +176,7 @@ class Box {
   TermHistory history;
   Lsn acknowledged = kStart;
   WalMaker maker{kStart}, acknowledged_maker{kStart};
-  Bytes wal;  // from kStart on
+  Bytes wal;  // Starts at kStart.
 
  private:
   test::TempFolder temp_;
@@ -190,7 +190,7 @@ TEST(TimelineResidency, ANewTimelineIsAControlFileUntilSomebodyNeedsItsWal) {
   EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
   EXPECT_EQ(box.timeline->view().flush_lsn, kStart);
   EXPECT_EQ(box.segments_on_disk(), 0u);
-  // A tool that begins at the first segment's start gets its headers.
+  // A tool that reads from the start of the first segment gets the page headers.
   TimelineReader reader(*box.timeline);
   Bytes head(pg::wal_segment_offset(kStart));
   ASSERT_TRUE(reader.read(Lsn(kStart.bytes() - head.size()), head));
@@ -210,10 +210,10 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   const Timeline::View view = box.timeline->view();
   EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(box.acknowledged)));
   EXPECT_EQ(box.store->list("")->size(), pg::wal_segment_number(box.acknowledged) - pg::wal_segment_number(kStart));
-  // Recovery's own segment stays; on the disk's word of the last control file that is perhaps not the last one.
+  // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
   EXPECT_LT(box.segments_on_disk(), 5u);
   box.check_all_is_there();
-  // Restart, clean and after a crash; the newest control file lets trimming go on.
+  // Restart cleanly and then after a crash. The updated control file lets trimming continue.
   ASSERT_TRUE(box.open());
   EXPECT_TRUE(box.timeline->view().backup_lsn == view.backup_lsn);
   box.rounds();
@@ -226,7 +226,7 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   box.check_all_is_there();
 }
 
-// Or under a bulk load each member would offload every segment.
+// Otherwise every member would upload every segment during a bulk load.
 TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
   JumpingTime time;
   Box box(false, true);
@@ -258,7 +258,7 @@ TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) 
   ASSERT_TRUE(file->write_at(0, head));
   offloader.round(*box.timeline, {});
   EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
-  box.rounds();  // another one, which has to read the segment before
+  box.rounds();  // A new offloader, which has to read the previous segment.
   EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
 }
 
@@ -326,11 +326,11 @@ TEST(TimelineResidency, AnIdleTimelineLeavesTheDiskAndComesBackByItself) {
     EXPECT_EQ(box.segments_on_disk(), 0u);
     EXPECT_EQ(box.timeline->view().flush_lsn, box.acknowledged);
     if (life == 1) {
-      ASSERT_TRUE(box.open());  // a restart does not wake it
+      ASSERT_TRUE(box.open());  // A restart does not restore the timeline.
       EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
     }
     if (life == 2) {
-      box.check_all_is_there();  // a reader does
+      box.check_all_is_there();  // A reader restores it.
       EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
     }
     size_t partials = 0;
@@ -360,7 +360,7 @@ TEST(TimelineResidency, WhatWasClosedCleanlyIsNotReadBeforeItsFirstUse) {
   ASSERT_TRUE(box.open());
   ASSERT_TRUE(box.elect());
   ASSERT_TRUE(box.write(100'000));
-  ASSERT_TRUE(box.open());  // the destructor closed it
+  ASSERT_TRUE(box.open());  // The destructor closed it cleanly.
   EXPECT_EQ(box.timeline->view().residency, Residency::kClosed);
   box.check_all_is_there();
   ASSERT_TRUE(box.elect());
@@ -387,7 +387,7 @@ TEST(TimelineResidency, DamageUnderACleanCloseIsFoundAtTheFirstUse) {
   EXPECT_FALSE(box.timeline->recovered()) << "nobody hears of it any more";
 }
 
-// Goal: a member whose files vanished refuses; it does not begin anew.
+// Goal: a member whose files have vanished refuses the timeline instead of starting it from scratch.
 TEST(TimelineResidency, AMissingFirstSegmentIsDamage) {
   Box box;
   ASSERT_TRUE(box.open());
@@ -456,7 +456,7 @@ TEST(TimelineResidency, AnAcceptorWhosePartIsDamagedInTheStoreDoesNotAnswer) {
   box.check_all_is_there();
 }
 
-// Goal: a reader gets every byte while segments leave under it.
+// Goal: a reader gets every byte while segments are removed concurrently.
 TEST(TimelineResidency, AReaderGoesOnWhileWalIsTrimmedUnderIt) {
   Box box;
   ASSERT_TRUE(box.open());
@@ -481,7 +481,7 @@ TEST(TimelineResidency, AReaderGoesOnWhileWalIsTrimmedUnderIt) {
   box.check_all_is_there();
 }
 
-// All that can happen to a timeline, in one life. Ends early at the first error.
+// Takes a timeline through all residency transitions. Returns at the first error.
 void live(Box& box, const std::shared_ptr<Disk>& disk) {
   if (!box.open(disk)) return;
   if (!box.elect()) return;
@@ -501,7 +501,7 @@ TEST(TimelineResidency, ACrashAtAnyStepLosesNothingAndForgetsNoPromise) {
     Box box;
     const auto disk = std::make_shared<CutDisk>(steps);
     {
-      // Expectations inside this life are void once the power is out.
+      // Ignore failed expectations in this run, since they do not hold after the power failure.
       testing::TestPartResultArray ignored;
       const testing::ScopedFakeTestPartResultReporter reporter(
           testing::ScopedFakeTestPartResultReporter::INTERCEPT_ONLY_CURRENT_THREAD, &ignored);
@@ -514,7 +514,7 @@ TEST(TimelineResidency, ACrashAtAnyStepLosesNothingAndForgetsNoPromise) {
     box.acknowledged = box.timeline->view().flush_lsn;
     box.acknowledged_maker = box.maker;
     box.check_all_is_there();
-    // And it goes on to live.
+    // The timeline still works afterwards.
     box.promised_term = box.timeline->view().term;
     box.wal.resize(box.acknowledged - kStart);
     ASSERT_TRUE(box.elect());
@@ -542,7 +542,7 @@ TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
       --left;
       return {};
     };
-    // An answer is lost every third time, though the object is there.
+    // Every third response is lost, although the object was stored.
     box.store->after_put = [&](std::string_view) -> Status {
       if (left % 3 == 1) return fail(ErrorCode::kTimeout, "the answer was lost");
       return {};

@@ -11,7 +11,7 @@ namespace {
 
 Lsn segment_floor(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
-// Members in an order that is another one for each timeline (highest random weight): a mix of both ids.
+// Hashes both ids, which ranks the members differently for each timeline (highest random weight hashing).
 uint64_t weight(uint64_t safekeeper_id, const TimelineId& timeline) {
   uint64_t mixed = load<uint64_t>(timeline.bytes.data()) ^ (safekeeper_id * 0x9E3779B97F4A7C15ull);
   for (int i = 0; i < 2; ++i) {
@@ -41,7 +41,7 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
   for (const UploaderCandidate& member : members) {
     if (member.silent_for <= kPeerIsGone) newest = std::max(newest, member.commit_lsn);
   }
-  int before_us = 0;  // able members that come first
+  int before_us = 0;  // Number of eligible members that rank before this one.
   bool able = false;
   for (const UploaderCandidate& member : members) {
     const bool is_able = member.safekeeper_id == self || (member.silent_for <= kPeerIsGone &&
@@ -53,26 +53,26 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
       ++before_us;
     }
   }
-  if (!able) ++before_us;  // somebody is further; but if nobody gets it done, we do
+  if (!able) ++before_us;  // A lagging member waits longer, but uploads if no other member does.
   return stuck_for >= before_us * kUploaderIsStuck;
 }
 
 Lsn trim_to(const LocalWal& wal) {
-  // What must stay.
+  // WAL from here on must stay.
   const Lsn bound = segment_floor(std::min({wal.backup_lsn, wal.commit_lsn, wal.verify_lsn}));
-  // What is good to have here, up to keep_bytes.
+  // WAL that readers may need also stays, up to keep_bytes.
   Lsn wanted = bound;
   for (const Lsn lsn : wal.wanted_from) wanted = std::min(wanted, segment_floor(lsn));
   const Lsn furthest = wal.commit_lsn.bytes() > wal.keep_bytes ? segment_floor(Lsn(wal.commit_lsn.bytes() - wal.keep_bytes)) : Lsn();
   return std::max(wal.local_start_lsn, std::min(bound, std::max(wanted, furthest)));
 }
 
-// Rows are tried in order:
-//   1 somebody writes or reads, or it was a moment ago   nothing
-//   2 evicted already                                    nothing
-//   3 all finished segments are in the store             evict
-//   4 open                                               unload
-//   5 else                                               nothing
+// The first matching row applies:
+//   1 in use now or recently                   nothing
+//   2 already evicted                          nothing
+//   3 all finished segments are in the store   evict
+//   4 open                                     unload
+//   5 otherwise                                nothing
 IdleAction idle_action(const Idleness& idleness) {
   const bool in_use = idleness.has_writers || idleness.has_readers || idleness.idle_for < idleness.idle_after;
   if (in_use) return IdleAction::kNone;               // 1

@@ -1,13 +1,15 @@
-// Retention: which WAL goes to the object store, by whom, and which leaves the local disk. Pure decisions.
+// Decides which WAL is uploaded to the object store, by which member, and which WAL is removed from the local disk. The
+// functions do no I/O.
 //
-// The three rules that nothing is lost by:
-//   1. Only finished segments that are committed to their ends are offloaded: no term will ever rewrite them.
-//   2. Only WAL that is in the store leaves a disk, and never what this member needs to start again by itself: the
-//      segment in which recovery begins, and everything behind commit_lsn.
-//   3. Without a store nothing leaves.
-// Everything else here is about speed: WAL that somebody is about to read stays for a while, up to a bound.
-// Positions are LSNs of one timeline at one member; `now`-like values are ages, so there is no clock here.
-// Why it is safe, in words: docs/offload.md.
+// Three rules prevent data loss:
+//   1. Only finished, fully committed segments are offloaded, because no term will ever rewrite them.
+//   2. Only WAL that is in the store is removed locally. WAL that this member needs to restart by itself always stays:
+//      the segment in which recovery begins, and everything after commit_lsn.
+//   3. Without a store, nothing is removed.
+//
+// Everything else here is an optimization: a bounded amount of WAL that is likely to be read soon stays on disk.
+// Positions are LSNs of one timeline at one member. Times are passed as ages, so no clock is needed. docs/offload.md
+// explains why this is safe.
 
 #pragma once
 
@@ -26,66 +28,70 @@ using Age = std::chrono::milliseconds;
 
 // -- offload ----------------------------------------------------------------------------------------------------------
 
-// The next segment to put into the store: the first one behind backup_lsn, if all of it is committed. backup_lsn is a
-// segment's start, or zero: nothing is there yet. start_lsn: the timeline's.
+// Returns the next segment to upload, which is the first one after backup_lsn, if it is fully committed. backup_lsn is
+// a segment start, or zero if nothing was uploaded yet. start_lsn is the timeline's first LSN.
 std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn commit_lsn);
 
-// The first position that is not in the store when nothing is: the start of the segment that holds start_lsn.
+// Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
 Lsn backup_start(Lsn start_lsn);
 
-// Where a peer is by now that told of its commit_lsn so long ago, when ours was `own_then`. News come once a second: under a bulk load
-// every member would take all others for laggards. Older news are of one that has left the timeline, or cannot open it.
+// presumed_commit_lsn() estimates a peer's current commit_lsn. The peer reported `told` `news_age` ago, when ours was
+// `own_then`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
+// every member would consider the others lagging during a bulk load. A report older than kNewsAreFresh is not
+// extrapolated, because that peer has left the timeline or cannot open it.
 inline constexpr Age kNewsAreFresh{3000};
 Lsn presumed_commit_lsn(Lsn told, Age news_age, Lsn own_then, Lsn own_now);
 
-// What this member knows of one member, itself included.
+// What this member knows about one member, which may be itself.
 struct UploaderCandidate {
   uint64_t safekeeper_id = 0;
   Lsn commit_lsn;
-  Age silent_for{0};  // since it was last heard of
+  Age silent_for{0};  // Time since its last message.
 };
 
-inline constexpr Age kPeerIsGone{10'000};        // members that are silent for longer do not offload
-inline constexpr Age kUploaderIsStuck{20'000};   // nothing was offloaded for so long: the next one helps
-inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // members that are further behind do not offload
+inline constexpr Age kPeerIsGone{10'000};        // Members that are silent for longer do not offload.
+inline constexpr Age kUploaderIsStuck{20'000};   // After this long without progress, the next member also uploads.
+inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // Members that lag by more bytes do not offload.
 
-// True if `self` should offload now. All members that know the same agree on one of them, another one for another
-// timeline. When that one is silent, lags behind the others, or gets nothing done (stuck_for: since backup_lsn rose
-// or there was nothing to do), the next one in the same order joins in; uploading twice is harmless.
+// Returns true if `self` should offload now. Members with the same information choose the same uploader, and the choice
+// varies by timeline. If the uploader is silent, lags the others, or makes no progress, the next member in the ranking
+// also uploads. Duplicate uploads are harmless. `stuck_for` is the time since backup_lsn last advanced or there was
+// last nothing to upload.
 bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline, Age stuck_for);
 
 // -- local disk -------------------------------------------------------------------------------------------------------
 
 struct LocalWal {
-  Lsn local_start_lsn;  // the first segment on disk begins here
+  Lsn local_start_lsn;  // Start of the first segment on disk.
   Lsn backup_lsn;
   Lsn commit_lsn;
-  Lsn verify_lsn;       // as the control file on disk says: recovery begins here
-  // Who may read soon: feeds and replicas that are connected, members that lag, the pageserver's disk.
+  Lsn verify_lsn;       // Where recovery begins, according to the control file on disk.
+  // Positions that may be read soon: those of connected feeds and replicas, of lagging members, and of the pageserver's
+  // durable state.
   std::vector<Lsn> wanted_from;
-  uint64_t keep_bytes = 0;  // at most so much is kept for them
+  uint64_t keep_bytes = 0;  // At most this much WAL is kept for wanted_from.
 };
 
-// Where the local WAL may begin: a segment's start, at least local_start_lsn.
+// Returns the LSN before which local WAL may be removed. It is a segment start, but never below local_start_lsn.
 Lsn trim_to(const LocalWal& wal);
 
 // -- idle timelines ---------------------------------------------------------------------------------------------------
 
 enum class IdleAction {
   kNone,
-  kUnload,  // leave memory; WAL stays on the disk
-  kEvict,   // leave memory and disk
+  kUnload,  // Free the memory, but keep the WAL on disk.
+  kEvict,   // Free the memory and remove the local WAL.
 };
 
 struct Idleness {
   bool has_store = false;
-  bool is_open = false;      // WAL files are open for writing
+  bool is_open = false;      // WAL files are open for writing.
   bool is_evicted = false;
-  bool has_writers = false;  // a proposer is connected, or a catch-up runs
-  bool has_readers = false;  // feeds that have something to send
-  Age idle_for{0};           // since the last write, vote or read of WAL
+  bool has_writers = false;  // A proposer is connected, or a catch-up is running.
+  bool has_readers = false;  // A feed has WAL to send.
+  Age idle_for{0};           // Time since the last write, vote or read of WAL.
   Age idle_after{0};
-  Lsn start_lsn;             // the timeline's
+  Lsn start_lsn;             // The timeline's first LSN.
   Lsn backup_lsn;
   Lsn flush_lsn;
 };

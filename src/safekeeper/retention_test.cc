@@ -24,7 +24,8 @@ TEST(Retention, OnlyWholeCommittedSegmentsAreOffloaded) {
   EXPECT_EQ(segment_to_offload(seg(1), Lsn(), seg(2, 100)), 1u) << "a timeline that starts at a segment's start";
 }
 
-// Goal: one member offloads, all agree which, and timelines are spread. Method: every member's own view of the same.
+// Goal: all members agree on one uploader, and timelines are spread over the members.
+// Method: each member decides from the same information.
 TEST(Retention, AllMembersAgreeOnOneWhoOffloads) {
   std::map<uint64_t, int> chosen;
   for (int i = 0; i < 300; ++i) {
@@ -82,14 +83,14 @@ TEST(Retention, WhenNothingGetsDoneTheOthersHelpOneAfterAnother) {
   EXPECT_EQ(helpers(Age(0)), 1);
   EXPECT_EQ(helpers(kUploaderIsStuck), 2);
   EXPECT_EQ(helpers(2 * kUploaderIsStuck), 3);
-  // Also one that knows of nobody, and one that is behind all others.
+  // A member that knows no peers also uploads, and so does, eventually, one that lags all others.
   EXPECT_TRUE(should_offload(1, std::vector<UploaderCandidate>{{1, seg(1), Age(0)}}, timeline, Age(0)));
   members[0].commit_lsn = seg(1);
   EXPECT_FALSE(should_offload(1, members, timeline, Age(0)));
   EXPECT_TRUE(should_offload(1, members, timeline, 3 * kUploaderIsStuck));
 }
 
-// Rule 2 and 3, over many combinations: what must stay, stays, whatever else is wished for.
+// Checks over many combinations that WAL required by rules 2 and 3 of retention.h is never trimmed.
 TEST(Retention, WhatMustStayStays) {
   for (uint64_t seed = 0; seed < 20000; ++seed) {
     uint64_t state = seed * 0x9E3779B97F4A7C15ull + 1;

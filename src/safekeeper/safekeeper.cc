@@ -12,9 +12,9 @@
 namespace helium::safekeeper {
 namespace {
 
-constexpr auto kPublishInterval = std::chrono::milliseconds(50);  // at most so often
-constexpr auto kPublishAllInterval = std::chrono::seconds(1);     // at least so often: open timelines,
-constexpr size_t kPublishClosedParts = 60;                        // and each time so much of the others
+constexpr auto kPublishInterval = std::chrono::milliseconds(50);  // Minimum time between publishing rounds.
+constexpr auto kPublishAllInterval = std::chrono::seconds(1);     // Every open timeline is published this often.
+constexpr size_t kPublishClosedParts = 60;  // Each such round also publishes one in this many closed timelines.
 constexpr auto kHousekeepInterval = std::chrono::seconds(1);
 constexpr auto kOffloadInterval = std::chrono::seconds(1);
 constexpr auto kFollowInterval = std::chrono::seconds(1);
@@ -48,7 +48,7 @@ Result<std::unique_ptr<Safekeeper>> Safekeeper::open(Options options) {
 
 Safekeeper::~Safekeeper() {
   stop();
-  // They write down how far they are, and say so to us: before anything of ours is gone.
+  // Destroy the timelines before our other members, because they save their positions and call our hooks.
   timelines_.clear();
 }
 
@@ -82,7 +82,7 @@ Status Safekeeper::recover() {
   }
   if (!lock) return fail(std::move(lock).error());
   lock_ = std::move(*lock);
-  // A process that was killed may have left names that are not durable yet.
+  // A killed process may have left directory entries that are not durable yet.
   HELIUM_TRY(disk.sync_folder(options_.datadir));
   HELIUM_ASSIGN(const std::vector<std::string> folders, disk.list_folders(options_.datadir));
   for (const std::string& name : folders) {
@@ -102,7 +102,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
     const Result<TimelineId> timeline_id = parse_timeline_id(name);
     if (!timeline_id) continue;
     const TenantTimelineId id{tenant, *timeline_id};
-    if (disk.exists(tombstone_of(id))) {  // deletion was interrupted
+    if (disk.exists(tombstone_of(id))) {  // The deletion was interrupted.
       remove_files(id);
       continue;
     }
@@ -113,7 +113,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
       continue;
     }
     Error error = std::move(opened).error();
-    // It should be there (rule 8): never made anew, and nothing beside it is touched.
+    // The control file was lost. Never recreate it (rule 8), and leave the other files untouched.
     if (error.code == ErrorCode::kNotFound) {
       error = {ErrorCode::kCorrupt, fmt::format("'{}' is missing: delete the timeline here and replace this "
                                                 "member (docs/operations.md)",
@@ -125,7 +125,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
   return {};
 }
 
-// Nobody was told of what was being created when the process ended, unless it was complete.
+// Cleans up creations that were interrupted. One without a control file was never acknowledged, so it is undone.
 Status Safekeeper::end_creations(const std::filesystem::path& folder, TenantId tenant) {
   Disk& disk = *options_.environment.disk;
   HELIUM_ASSIGN(const std::vector<Disk::Entry> files, disk.list_folder(folder));
@@ -141,7 +141,7 @@ Status Safekeeper::end_creations(const std::filesystem::path& folder, TenantId t
   return {};
 }
 
-// The mark is durable before there is anything else, and goes when all is durable.
+// The marker is durable before any other file is created, and is removed once they are all durable.
 Status Safekeeper::create_files(const ControlFile& initial) {
   Disk& disk = *options_.environment.disk;
   HELIUM_TRY(disk.make_folders(folder_of(initial.id).parent_path()));
@@ -153,7 +153,7 @@ Status Safekeeper::create_files(const ControlFile& initial) {
 Status Safekeeper::undo_creation(const TenantTimelineId& id) {
   Disk& disk = *options_.environment.disk;
   remove_files(id);
-  if (disk.exists(folder_of(id))) return {};  // it stays marked
+  if (disk.exists(folder_of(id))) return {};  // Keep the marker, so that the next start retries.
   HELIUM_TRY(disk.sync_folder(folder_of(id).parent_path()));
   return remove_creation_mark(id);
 }
@@ -167,7 +167,7 @@ Status Safekeeper::remove_creation_mark(const TenantTimelineId& id) {
 
 void Safekeeper::remove_files(const TenantTimelineId& id) {
   Disk& disk = *options_.environment.disk;
-  // The control file first: what is left without it is no timeline.
+  // Remove the control file first, so that the remaining files cannot be loaded as a timeline.
   (void)disk.remove_file(folder_of(id) / kControlFileName);
   if (const Status removed = disk.remove_tree(folder_of(id)); !removed) {
     log::warn("cannot remove a timeline's files; the next start will",
@@ -213,7 +213,8 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
     if (const auto found = timelines_.find(id); found != timelines_.end()) {
       if (!found->second.timeline) return fail(found->second.broken);
       if (same_facts(found->second.timeline->constants(), initial)) {
-        return options_.environment.disk->sync_folder(folder_of(id));  // perhaps a killed process made it
+        // A killed process may have created it without a sync.
+        return options_.environment.disk->sync_folder(folder_of(id));
       }
       return fail(ErrorCode::kExists, fmt::format("timeline {} is there already, with another start_lsn, version or "
                                                   "system identifier",
@@ -230,7 +231,7 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   const std::lock_guard lock(mutex_);
   being_created_.erase(id);
   if (!created) {
-    (void)undo_creation(id);  // what stays is marked
+    (void)undo_creation(id);  // If this fails, the marker remains.
     return fail(Error(created.error()).context(fmt::format("create timeline {}", to_string(id))));
   }
   if (!opened) return fail(opened.error());
@@ -257,14 +258,15 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
       return fail(ErrorCode::kNotFound, fmt::format("timeline {} is not here", to_string(id)));
     }
     timeline = found->second.timeline;
-    // First the tombstone: from here on it is deleted, whatever happens (rule 8).
+    // Write the tombstone first. From then on the timeline counts as deleted, even after a crash (rule 8).
     HELIUM_TRY(options_.environment.disk->replace_file(tombstone_of(id), as_bytes("deleted\n")));
     timelines_.erase(found);
     metrics_.set_timelines(timelines_.size());
   }
   if (timeline) {
     timeline->stop();
-    // What is ours alone in the store. Finished segments are not: other members may need them.
+    // Remove this safekeeper's partial segments from the store. Finished segments stay, since other members may need
+    // them.
     const Status removed = timeline->archive() ? timeline->archive()->remove_partials(options_.id, "") : Status();
     if (!removed) {
       log::warn("cannot remove a deleted timeline's partial segment from the object store",
@@ -423,7 +425,8 @@ void Safekeeper::publish_loop() {
     for (const Listed& listed : all || !changed.empty() ? timelines() : std::vector<Listed>()) {
       ++number;
       if (!listed.timeline || !listed.timeline->recovered()) continue;
-      // What is closed has not changed; the broker's client says it again by itself when the broker was away.
+      // Closed timelines do not change, so they are published less often. The broker client resends them by itself
+      // after a reconnect.
       const bool due = all && (listed.timeline->is_open() || number % kPublishClosedParts == part || number == 1);
       if (due || changed.contains(listed.id)) publish(listed.id, *listed.timeline);
     }

@@ -1,13 +1,18 @@
-// Safekeeper: all timelines of one safekeeper, and what runs beside them: broker, housekeeping, offload.
+// Safekeeper owns all timelines of one safekeeper and the background threads for the broker, maintenance and
+// offloading.
 //
-// Folder: <datadir>/<tenant>/<timeline>/, a tombstone <datadir>/<tenant>/<timeline>.deleted for what was deleted, a mark
-// <timeline>.creating as long as a creation is not finished, and <datadir>/safekeeper.id, which keeps another id from using
-// this state. A start removes the files of what is marked, and nothing else.
-// A timeline whose files are damaged or missing refuses (with what is wrong); the others go on.
-// Opening reads control files only. Timelines that a crash left open are recovered by their first user, or in the
-// background, one after another; they are published, and answer, only then.
-// Errors: kNotFound: no such timeline here; kExists: deleted, or there with other facts.
-// Threads: all calls are safe from any thread.
+// The data directory contains:
+// - <tenant>/<timeline>/, the files of a timeline.
+// - <tenant>/<timeline>.deleted, the tombstone of a deleted timeline.
+// - <tenant>/<timeline>.creating, a marker that exists while a creation is unfinished.
+// - safekeeper.id, which stops a safekeeper with another id from using this state.
+//
+// Startup removes only the files of unfinished creations and deletions. A timeline with damaged or missing files fails
+// its requests with the reason, and the other timelines keep working.
+// Opening reads only the control files. A timeline that was open during a crash is recovered on first use, or in the
+// background, one at a time. It is not published and serves no requests until then.
+// Calls return kNotFound if the timeline does not exist here, and kExists if it was deleted or exists with other
+// parameters. All calls are thread safe.
 
 #pragma once
 
@@ -36,29 +41,31 @@ class Safekeeper {
   struct Options {
     uint64_t id = 0;
     std::filesystem::path datadir;
-    std::optional<HostPort> broker;  // without one, commit_lsn comes from proposers only
-    Environment environment = {};  // with an object store, WAL is offloaded and trimmed
+    std::optional<HostPort> broker;  // Without a broker, commit_lsn comes only from proposers.
+    Environment environment = {};  // If it has an object store, WAL is offloaded and trimmed.
     uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;
     Age evict_idle_after{15 * 60 * 1000};
   };
-  // Finds all timelines. Errors: kInvalid: the folder belongs to another safekeeper; kIo.
+  // Loads all timelines. Returns kInvalid if the directory belongs to another safekeeper, or kIo.
   static Result<std::unique_ptr<Safekeeper>> open(Options options);
-  ~Safekeeper();  // stops
-  // Names this safekeeper to others and begins to publish and listen.
+  ~Safekeeper();  // Calls stop().
+  // Starts the background threads. With a broker, it subscribes and publishes this safekeeper under the given
+  // addresses.
   void start(const HostPort& wal_address, const HostPort& http_address);
   void stop();
 
-  // Idempotent: the same facts again are fine.
+  // Creates a timeline. Succeeds if it already exists with the same parameters.
   Status create_timeline(const ControlFile& initial);
   Status delete_timeline(const TenantTimelineId& id);
-  // Deletes it because this safekeeper is no member of that generation. kFenced: it knows a later one.
+  // Deletes the timeline because this safekeeper is not a member in `generation`. Returns kFenced if it has accepted a
+  // later generation.
   Status leave_timeline(const TenantTimelineId& id, uint64_t generation);
-  // Recovered. Errors: also what recovery says.
+  // Returns the timeline, recovering it first if necessary. Recovery errors are passed on.
   Result<std::shared_ptr<Timeline>> timeline(const TenantTimelineId& id);
   struct Listed {
     TenantTimelineId id;
-    std::shared_ptr<Timeline> timeline;  // null if it is broken; perhaps not yet recovered
-    std::string broken;                  // why
+    std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken. It may not be recovered yet.
+    std::string broken;                  // The reason if it is broken.
   };
   std::vector<Listed> timelines() const;
 
@@ -77,9 +84,9 @@ class Safekeeper {
   Status undo_creation(const TenantTimelineId& id);
   Status remove_creation_mark(const TenantTimelineId& id);
   void remove_files(const TenantTimelineId& id);
-  void adopt(const std::shared_ptr<Timeline>& timeline);  // with mutex_
+  void adopt(const std::shared_ptr<Timeline>& timeline);  // Requires mutex_.
   void note_change(const TenantTimelineId& id);
-  std::shared_ptr<Timeline> find(const TenantTimelineId& id) const;  // null: not here, or broken
+  std::shared_ptr<Timeline> find(const TenantTimelineId& id) const;  // Null if missing or broken.
   void on_progress(const broker::TimelineProgress& progress);
   void publish_loop();
   void publish(const TenantTimelineId& id, const Timeline& timeline);
@@ -91,7 +98,7 @@ class Safekeeper {
   Offloader::Silence silence() const;
 
   const Options options_;
-  std::shared_ptr<void> lock_;  // on safekeeper.id: one process per folder
+  std::shared_ptr<void> lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
   Metrics metrics_;
   HostPort wal_address_, http_address_;
 
@@ -105,10 +112,10 @@ class Safekeeper {
 
   std::mutex work_mutex_;
   std::condition_variable work_;
-  std::condition_variable news_;  // for the publisher, while it has none
+  std::condition_variable news_;  // Wakes the idle publisher thread.
   bool stopping_ = false;
   bool housekeep_soon_ = false;
-  std::set<TenantTimelineId> changed_;  // to be published
+  std::set<TenantTimelineId> changed_;  // Timelines waiting to be published.
   std::unique_ptr<broker::BrokerClient> broker_;
   std::thread publisher_, housekeeper_, recoverer_, offloader_thread_, follower_;
 
@@ -117,7 +124,7 @@ class Safekeeper {
     TimeSource::TimePoint at;
     std::string wal_address;
   };
-  std::map<uint64_t, Heard> heard_;  // what each of the other safekeepers said last
+  std::map<uint64_t, Heard> heard_;  // The last broker message from each other safekeeper.
 };
 
 }  // namespace helium::safekeeper

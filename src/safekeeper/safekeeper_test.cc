@@ -1,6 +1,6 @@
-// Goal: a start of a safekeeper removes nothing but what a creation or a deletion did not finish; what should be there and
-// is not is named, and is never made anew.
-// Method: files are moved away between two lives, and back; the disk gives up at each step of a creation.
+// Goal: startup removes only the files of unfinished creations and deletions. A missing file is reported by name and is
+// never recreated.
+// Method: files are moved away and back between runs, and the disk fails at each step of a creation.
 
 #include "safekeeper/safekeeper.h"
 
@@ -17,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The real disk, which gives up before the n-th change and never works again.
+// Wraps the real disk and fails permanently from the n-th change on.
 class EndingDisk : public Disk {
  public:
   explicit EndingDisk(int changes) : left_(changes) {}
@@ -95,7 +95,7 @@ TEST_F(Starting, AMissingControlFileIsNamedAndTheWalStays) {
     auto safekeeper = *open();
     ASSERT_TRUE(safekeeper->create_timeline(control_));
     auto timeline = *safekeeper->timeline(control_.id);
-    ASSERT_TRUE(timeline->wake());  // makes the first segment
+    ASSERT_TRUE(timeline->wake());  // Creates the first segment.
   }
   const fs::path control = folder() / kControlFileName, away = temp_.path() / "away";
   fs::rename(control, away);
@@ -129,7 +129,7 @@ TEST_F(Starting, ACreationThatEndsAnywhereIsUndoneOrWhole) {
   bool was_whole = false;
   for (int changes = 0; !was_whole; ++changes) {
     ASSERT_LT(changes, 100);
-    ASSERT_TRUE(open());  // the id file
+    ASSERT_TRUE(open());  // Creates the id file.
     const auto disk = std::make_shared<EndingDisk>(changes);
     bool was_told = false;
     if (auto safekeeper = open(disk)) was_told = (*safekeeper)->create_timeline(control_).has_value();

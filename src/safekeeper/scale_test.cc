@@ -1,6 +1,6 @@
-// Goal: a thousand idle timelines cost a safekeeper little memory, and nothing is read of their WAL when it starts.
-// Method: make them in a folder, start the real process on it, look at its memory, its metrics and its files. Times are
-// printed, not asserted: bench/timelines measures them.
+// Goal: a thousand idle timelines need little memory, and startup reads none of their WAL.
+// Method: create them in a directory, start the real process on it, and check its memory, metrics and files. Times are
+// printed but not asserted. bench/timelines measures them.
 
 #ifdef HELIUM_SAFEKEEPER
 
@@ -50,7 +50,7 @@ class Process {
     const auto body = http::expect_ok(http::request(http_, "GET", path, "", Timeout(10000)));
     return body ? *body : "";
   }
-  // A metric without labels, or with those that `name` brings.
+  // Returns the value of a metric, or -1 if it is missing. `name` includes the labels, if any.
   double metric(const std::string& name) const {
     const std::string all = get("/metrics");
     const size_t at = all.find("\n" + name + " ");
@@ -97,7 +97,7 @@ TEST(Scale, AThousandIdleTimelinesCostLittleMemoryAndNoReading) {
     const fs::path folder = datadir / to_string(control.id.tenant) / to_string(control.id.timeline);
     ASSERT_TRUE(Timeline::create({}, folder, control));
     if (i >= kUsed) continue;
-    // Some have WAL, and were put to sleep or closed.
+    // Some timelines have WAL and are evicted or closed.
     Metrics metrics;
     auto opened = DirectoryStore::open(store);
     ASSERT_TRUE(opened);

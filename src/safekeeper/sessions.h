@@ -1,5 +1,5 @@
-// What a connection turns into after its command: a push, a feed, or one read. Each runs in the connection's thread
-// and returns when it is over; the Status says whether the connection can go on with another command.
+// The streaming sessions of a connection: push, feed and read. Each runs in the connection's thread and returns when
+// the stream ends. If the Status is OK, the connection can accept another command.
 
 #pragma once
 
@@ -17,22 +17,22 @@
 
 namespace helium::safekeeper {
 
-// The SQLSTATE that tells a client of the WAL service which ErrorCode was meant (walclient/pg_socket.h, to_error).
+// Maps an ErrorCode to the SQLSTATE sent to clients. to_error() in walclient/pg_socket.h maps it back.
 const char* sqlstate(ErrorCode code);
 
-// START_WAL_PUSH: a proposer's messages, until it leaves, is refused or fenced.
+// Serves START_WAL_PUSH. Handles a proposer's messages until it disconnects, is refused or is fenced.
 Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned);
 
 struct FeedOptions {
   Lsn start;
   FeedKind kind = FeedKind::kReplication;
-  std::string reader_name;  // application_name
-  ReplyTimer::Milliseconds sender_timeout = ReplyTimer::kDefault;  // of a replication: silent clients are given up
+  std::string reader_name;  // The client's application_name.
+  ReplyTimer::Milliseconds sender_timeout = ReplyTimer::kDefault;  // Disconnects a silent kReplication client.
 };
-// START_REPLICATION and START_WAL_FEED: committed WAL from `start` on, until the client ends the copy.
+// Serves START_REPLICATION and START_WAL_FEED. Streams committed WAL from `start` until the client ends the copy.
 Status run_feed(walclient::PgSocket& socket, Timeline& timeline, const FeedOptions& options);
 
-// READ_WAL: WAL that may not be committed yet, for a proposer or a peer of that term.
+// Serves READ_WAL. Sends WAL that may be uncommitted to a proposer or peer of the given term.
 Status run_read(walclient::PgSocket& socket, Timeline& timeline, const wire::ReadWal& command);
 
 }  // namespace helium::safekeeper

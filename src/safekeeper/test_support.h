@@ -1,4 +1,4 @@
-// For tests: WAL to append, and a cluster of real safekeeper processes in a temporary folder.
+// Test helpers that generate WAL and run a cluster of real safekeeper processes in a temporary directory.
 
 #pragma once
 
@@ -33,7 +33,7 @@ inline constexpr uint64_t kSystemId = 7'000'000'000'000'000'001;
 inline constexpr int kPgVersion = 15;
 inline const Lsn kStart(0x1000028 + 0x100);
 
-// A folder that goes away with the object.
+// A temporary directory that the destructor removes.
 class TempFolder {
  public:
   TempFolder() {
@@ -51,12 +51,12 @@ class TempFolder {
   std::filesystem::path path_;
 };
 
-// Builds WAL as a compute would: each call gives the bytes of one more record.
+// Generates WAL as a compute would. Each call returns the bytes of the next records.
 class WalMaker {
  public:
   explicit WalMaker(Lsn start, uint8_t filler = 'a') : end_(start), filler_(filler) {}
   Lsn end() const { return end_; }
-  // The same position, but what follows has other bytes of equal length.
+  // Returns a copy at the same position whose records have the same lengths but different content.
   WalMaker fork(uint8_t filler) const {
     WalMaker other = *this;
     other.filler_ = filler;
@@ -71,7 +71,7 @@ class WalMaker {
     prev_ = start;
     return laid;
   }
-  // Records until at least `bytes` are there.
+  // Returns records that total at least `bytes`.
   Bytes records(size_t bytes, size_t data_size) {
     Bytes all;
     while (all.size() < bytes) {
@@ -87,7 +87,8 @@ class WalMaker {
   uint8_t filler_;
 };
 
-// Below the ports that the kernel gives to outgoing connections, so that none of those takes it before the daemon does.
+// Returns a free port below the kernel's ephemeral range, so that no outgoing connection takes it before the daemon
+// does.
 inline uint16_t free_port() {
   while (true) {
     const auto port = static_cast<uint16_t>(12000 + random_u64() % 20000);
@@ -155,12 +156,12 @@ class Cluster {
     }));
   }
   pid_t pid(int n) const { return nodes_.at(n - 1).pid; }
-  // Sends the signal; waits for the end unless it is SIGSTOP or SIGCONT. Returns the exit status.
+  // Sends the signal. Unless it is SIGSTOP or SIGCONT, waits for the process to exit and returns its wait status.
   int kill(int n, int signal) {
     Node& node = nodes_.at(n - 1);
     ::kill(node.pid, signal);
     int status = 0;
-    if (signal == SIGSTOP) waitpid(node.pid, &status, WUNTRACED);  // threads run on until the first has noticed
+    if (signal == SIGSTOP) waitpid(node.pid, &status, WUNTRACED);  // The signal does not stop the threads at once.
     if (signal == SIGSTOP || signal == SIGCONT) return 0;
     waitpid(node.pid, &status, 0);
     node.pid = -1;
@@ -190,12 +191,12 @@ class Cluster {
   std::string timeline_path() const {
     return fmt::format("/v1/tenant/{}/timeline/{}", to_string(id_.tenant), to_string(id_.timeline));
   }
-  // The body of GET timeline; empty if it cannot be had.
+  // Returns the body of the timeline's GET response, or an empty string on failure.
   std::string status(int n) const {
     const auto body = http::expect_ok(http::request(http(n), "GET", timeline_path(), "", Timeout(2000)));
     return body ? *body : "";
   }
-  // A text field of it.
+  // Returns a string field of status().
   std::string field(int n, const std::string& name) const {
     const std::string body = status(n);
     const size_t at = body.find("\"" + name + "\":\"");

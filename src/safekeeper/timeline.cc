@@ -22,7 +22,7 @@ Status Timeline::create(const Environment& environment, const std::filesystem::p
   HELIUM_TRY(disk.make_folders(folder));
   ControlFile first = initial;
   if (first.flushed_lsn == first.acceptor.start_lsn) {
-    // Nothing is written yet, so it sleeps: its first segment is made when somebody needs it.
+    // An empty timeline starts as evicted. Its first segment is created on first use.
     first.evicted = true;
     first.clean_close = true;
     first.local_start_lsn = first.acceptor.start_lsn;
@@ -41,7 +41,7 @@ Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment,
                             "another one's place",
                             folder.string(), control->safekeeper_id, safekeeper_id));
   }
-  // A process that was killed while it skipped WAL: the control file's name may not be durable yet.
+  // If the process was killed while skipping expired WAL, the rename of the control file may not be durable yet.
   if (!control->partial_object.empty() && environment.disk->exists(folder / control->partial_object)) {
     HELIUM_TRY(environment.disk->sync_folder(folder));
   }
@@ -66,7 +66,7 @@ Timeline::Timeline(const Environment& environment, std::filesystem::path folder,
       last_used_(environment.time->now()),
       control_(std::move(control)),
       control_written_(now()),
-      // Until it is recovered, the least that it has.
+      // This is a lower bound for flush_lsn until recovery has run.
       acceptor_(control_.safekeeper_id, control_.acceptor, std::max(control_.flushed_lsn, control_.acceptor.commit_lsn),
                 environment_.term_step),
       keeping_{.residency = control_.evicted       ? Residency::kEvicted
@@ -78,7 +78,7 @@ Timeline::Timeline(const Environment& environment, std::filesystem::path folder,
                .remote_consistent_lsn = control_.remote_consistent_lsn} {}
 
 Timeline::~Timeline() {
-  if (!storage_ || !environment_.disk->exists(folder() / kControlFileName)) return;  // closed, or deleted
+  if (!storage_ || !environment_.disk->exists(folder() / kControlFileName)) return;  // Already closed, or deleted.
   if (const Status closed = close_locked(); !closed) {
     log::warn("timeline closed without writing its positions down", {{"error", closed.error()}});
   }
@@ -124,7 +124,7 @@ Result<wire::GreetingReply> Timeline::greet(const wire::Greeting& greeting) {
                                                  greeting.system_id, to_string(id()), control_.system_id));
   }
   const std::lock_guard lock(state_mutex_);
-  // Whatever generation the proposer knows: it learns ours.
+  // Reply with our membership, whatever generation the proposer has.
   return wire::GreetingReply{.version = wire::kWalCommitVersion,
                              .generation = acceptor_.state().membership.generation,
                              .safekeeper_id = control_.safekeeper_id,
@@ -188,18 +188,18 @@ Result<wire::AppendReply> Timeline::elected(const wire::Elected& message) {
 
 Result<wire::AppendReply> Timeline::adopt(const Acceptor::ElectedDecision& decision) {
   const std::lock_guard control_lock(control_mutex_);
-  // Only writers change these, and we are the one.
+  // Only the holder of write_mutex_ changes these, and we hold it.
   const AcceptorState before = acceptor_.state();
   const Lsn flush_before = acceptor_.flush_lsn();
   const Lsn to = decision.truncate_to;
   const Lsn verify = std::min(storage_->verify_lsn(), to);
   if (planted(Bug::kHistoryFirst)) HELIUM_TRY(write_control(decision.persist, to, verify));
   if (to < control_.flushed_lsn && !planted(Bug::kFlushedStays)) {
-    // Or recovery would take the truncation for damage.
+    // Lower flushed_lsn first, or recovery would mistake the truncation for damage.
     HELIUM_TRY(write_control(before, to, verify));
   }
   if (Status truncated = storage_->truncate(to); !truncated) {
-    // Some of it may be gone already: from here on nobody hears of it.
+    // Some WAL after `to` may already be gone, so stop reporting it.
     const std::lock_guard lock(state_mutex_);
     acceptor_.install(before, to);
     return fail(std::move(truncated).error());
@@ -237,7 +237,7 @@ Status Timeline::write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn 
   }
   if (also) also(next);
   HELIUM_TRY(environment_.disk->replace_file(folder() / kControlFileName, encode_control_file(next)));
-  // Ids and versions are read without a lock: they stay untouched.
+  // Do not assign the ids and versions, because other threads read them without a lock.
   control_.acceptor = state;
   control_.flushed_lsn = flushed_lsn;
   control_.verify_lsn = verify_lsn;
@@ -279,7 +279,7 @@ Status Timeline::write(const wire::Append& append) {
     if (storage_->unsynced_bytes() + fresh.size() > kMaxUnsyncedBytes) rose = flush_locked();
     const Status written = storage_->write(fresh);
     {
-      // Whole records in front of an error are good.
+      // Complete records written before an error are valid.
       const std::lock_guard lock(state_mutex_);
       acceptor_.on_written(storage_->record_end());
     }
@@ -309,14 +309,14 @@ wire::AppendReply Timeline::flush() {
     storage = storage_;
     if (storage) pending = storage->begin_sync();
   }
-  // Others write on meanwhile.
+  // Sync without the lock, so that other threads can keep writing.
   if (storage) sync(*storage, pending);
   wire::AppendReply reply;
   bool rose = false, progressed = false;
   {
     const std::lock_guard write_lock(write_mutex_);
     std::optional<Lsn> durable;
-    if (storage && storage == storage_) durable = storage->finish_sync(pending);  // closing syncs by itself
+    if (storage && storage == storage_) durable = storage->finish_sync(pending);  // A close does its own sync.
     const std::lock_guard lock(state_mutex_);
     const Lsn flush_before = acceptor_.flush_lsn();
     rose = note_durable(durable.value_or(flush_before));
@@ -421,9 +421,10 @@ Status Timeline::follow(const MemberProgress& donor, const HostPort& peer) {
     history = acceptor_.state().history;
     same_log = donor.log_term == acceptor_.log_term();
   }
-  // One term has one history.
+  // A term has only one history, so the peer's is needed only if the log terms differ.
   if (!same_log) {
-    HELIUM_ASSIGN(history, environment_.read_peer_history(peer, id(), donor.flush_lsn));  // WAL at ours may have expired
+    // WAL at our LSN may have expired.
+    HELIUM_ASSIGN(history, environment_.read_peer_history(peer, id(), donor.flush_lsn));
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
       return fail(ErrorCode::kUnavailable, fmt::format("{} does not know yet that log term {} has a beginning that counts",
                                                        to_string(peer), donor.log_term));
@@ -455,7 +456,7 @@ Result<wire::MembershipReply> Timeline::change_membership(Decide decide) {
     const std::lock_guard write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
-    flush_locked();  // what was written counts in what is answered
+    flush_locked();  // The reply must cover all written WAL.
     const std::lock_guard control_lock(control_mutex_);
     {
       const std::lock_guard lock(state_mutex_);
@@ -566,11 +567,11 @@ void Timeline::housekeep() {
   }
   if (storage) {
     if (Status prepared = storage->prepare_next_segment(); !prepared) {
-      // The writer will try again when it gets there, and tell the proposer.
+      // The writer retries when it reaches that segment, and reports a failure to the proposer.
       log::warn("cannot prepare the next WAL segment", {{"timeline", to_string(id())}, {"error", prepared.error()}});
     }
   }
-  // Nobody waits for the control file but elections.
+  // Only elections wait for this lock. Appends do not.
   const std::lock_guard control_lock(control_mutex_);
   if (now() - control_written_ < kControlInterval || openings_ != opening) return;
   AcceptorState state;
@@ -585,7 +586,8 @@ void Timeline::housekeep() {
             keeping_.remote_consistent_lsn != control_.remote_consistent_lsn;
   }
   if (!moved) return;
-  // WAL first: verify_lsn and flushed_lsn of one moment. A closed timeline's do not move.
+  // Cap verify_lsn at `flushed`, which was read earlier, so that the two are consistent. They do not change for a
+  // closed timeline.
   const Lsn verify = control_.clean_close || !storage ? control_.verify_lsn : std::min(storage->verify_lsn(), flushed);
   if (Status written = write_control(state, flushed, verify); !written) {
     log::warn("cannot write positions down", {{"timeline", to_string(id())}, {"error", written.error()}});
@@ -593,12 +595,12 @@ void Timeline::housekeep() {
     return;
   }
   const std::lock_guard lock(state_mutex_);
-  acceptor_.install(std::move(state));  // what has changed meanwhile is commit_lsn alone
+  acceptor_.install(std::move(state));  // Only commit_lsn can have changed meanwhile.
 }
 
 Status Timeline::stop_unless_later_than(uint64_t generation) {
   {
-    const std::lock_guard write_lock(write_mutex_);  // no accept comes in between
+    const std::lock_guard write_lock(write_mutex_);  // Excludes a concurrent accept().
     if (const uint32_t own = current_generation_; own > generation)
       return fail(ErrorCode::kFenced, fmt::format("timeline {} is at generation {}, later than {}", to_string(id()), own, generation));
     stopping_ = true;

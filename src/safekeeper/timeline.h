@@ -1,14 +1,17 @@
-// Timeline: one timeline at one safekeeper: the acceptor's decisions, carried out on files.
+// Timeline is one timeline at one safekeeper. It carries out the Acceptor's decisions on files.
 //
-// Folder: the control file and WAL segments. Everything that a reply promises is durable before the call returns;
-// append() is the exception: it writes, and flush() makes it durable and gives the reply.
-// Errors: as the acceptor's (kFenced, kInvalid, kCorrupt) and the disk's (kNoSpace: nothing changed, try again later).
-//   A timeline whose files are damaged is kept as "broken": every call fails with what is wrong.
-// Residency: a timeline that nobody writes to needs neither open files nor buffers, and with an object store no local
-//   WAL either. It opens itself on the first call that needs WAL files; until it has, no call answers. What it says of
-//   itself (view) is exact all the time. Why nothing is lost on these ways: docs/offload.md.
-// Threads: all calls are safe from any thread. write_mutex_ orders what writes WAL, control_mutex_ the control file,
-//   state_mutex_ is held only for moments; they are taken in this order.
+// Its directory holds the control file and the WAL segments. Everything that a reply promises is durable before the
+// call returns. append() is the exception: it only writes, and flush() syncs and returns the reply.
+//
+// Errors are the acceptor's (kFenced, kInvalid, kCorrupt) and the disk's. After kNoSpace nothing has changed, and the
+// caller may retry later. A timeline with damaged files is kept as "broken", and every call fails with the reason.
+//
+// An idle timeline needs no open files or buffers, and with an object store no local WAL either. The first call that
+// needs WAL files reopens them, and returns only after that. view() is accurate in all of these states. docs/offload.md
+// explains why no data is lost in the transitions.
+//
+// All calls are thread safe. write_mutex_ serializes WAL writes, control_mutex_ serializes control file writes, and
+// state_mutex_ is held only briefly. They are locked in this order.
 
 #pragma once
 
@@ -38,126 +41,134 @@ namespace helium::safekeeper {
 class Timeline {
  public:
   enum class Residency {
-    kRecovering,  // a crash left it open: where its WAL ends must be found first
+    kRecovering,  // It was open during a crash, so the end of its WAL must be found first.
     kOpen,
-    kClosed,      // WAL on the disk, nothing open
-    kEvicted,     // no WAL on the disk
+    kClosed,      // WAL is on the local disk, and no files are open.
+    kEvicted,     // No WAL is on the local disk.
   };
   static std::string_view name_of(Residency residency);
-  // What others may know, at one moment.
+  // A consistent snapshot of the timeline's public state.
   struct View {
     wire::Membership membership;
-    bool filling = false;  // a newcomer that does not count yet
+    bool filling = false;  // True for a new member that does not count toward a quorum yet.
     uint64_t term = 0;
     uint64_t log_term = 0;
     Lsn start_lsn, flush_lsn, commit_lsn;
-    TermHistory history;            // all that was adopted
-    TermHistory committed_history;  // entries that start at or before commit_lsn
+    TermHistory history;            // The whole adopted history.
+    TermHistory committed_history;  // The entries that start at or before commit_lsn.
     Residency residency = Residency::kOpen;
-    Lsn local_start_lsn;        // WAL before it is not on the local disk
-    Lsn backup_lsn;             // WAL up to here is in the object store; invalid: none
-    Lsn remote_consistent_lsn;  // a pageserver has it safe up to here, as far as heard; invalid: nothing heard
+    Lsn local_start_lsn;        // Earlier WAL is not on the local disk.
+    Lsn backup_lsn;             // WAL up to here is in the object store. Invalid if there is none.
+    Lsn remote_consistent_lsn;  // A pageserver has reported WAL up to here as durable. Invalid if unknown.
   };
 
-  // Makes folder, first segment and control file; durable on return.
+  // Durably creates the directory and the control file. The first segment is created on first use.
   static Status create(const Environment& environment, const std::filesystem::path& folder, const ControlFile& initial);
-  // Reads the control file only. Errors: kNotFound without one; kCorrupt; kInvalid: the state of another safekeeper.
-  // Unless it is recovered(), ensure_recovered() comes before any other call.
+  // Loads a timeline by reading only its control file. Returns kNotFound if the file is missing, kCorrupt if it is
+  // damaged, and kInvalid if it belongs to another safekeeper. Unless recovered() is true, call ensure_recovered()
+  // before anything else.
   static Result<std::shared_ptr<Timeline>> load(const Environment& environment, const std::filesystem::path& folder,
                                                 uint64_t safekeeper_id, Metrics& metrics);
   bool recovered() const { return recovered_; }
   bool is_open() const { return openings_ > closings_; }
-  // Finds the end of WAL, if a crash left it unknown. Errors: kCorrupt; the disk's.
+  // Finds the end of WAL if a crash left it unknown. Returns kCorrupt or a disk error on failure.
   Status ensure_recovered();
-  // Both.
+  // Calls load() and then ensure_recovered().
   static Result<std::shared_ptr<Timeline>> open(const Environment& environment, const std::filesystem::path& folder,
                                                 uint64_t safekeeper_id, Metrics& metrics);
-  // Writes down how far it is.
+  // Saves the current positions in the control file.
   ~Timeline();
 
   const TenantTimelineId& id() const { return control_.id; }
-  const ControlFile& constants() const { return control_; }  // use only what is constant: ids, version
+  const ControlFile& constants() const { return control_; }  // Read only the constant fields (ids, version).
   const std::filesystem::path& folder() const { return folder_; }
   const Environment& environment() const { return environment_; }
   View view() const;
-  uint64_t current_term() const { return current_term_; }  // the acceptor's, cheaply
+  uint64_t current_term() const { return current_term_; }  // The acceptor's term, read without a lock.
   uint32_t current_generation() const { return current_generation_; }
 
   // -- the proposer's messages ------------------------------------------------------------------------------------
   Result<wire::GreetingReply> greet(const wire::Greeting& greeting);
   Result<wire::VoteReply> vote(const wire::VoteRequest& request);
   Result<wire::AppendReply> elected(const wire::Elected& message);
-  // kUnavailable: it leaves a gap up to a later segment. What has expired of that was skipped: ask again where the log ends.
+  // Writes WAL without syncing it. Returns kUnavailable if the append leaves a gap that reaches into a later segment.
+  // Any expired WAL in the gap has then been skipped, and the proposer must query the end of the log again.
   Status append(const wire::Append& append);
   wire::AppendReply flush();
 
-  // Rule 7: pulls WAL of log_term up to upto_lsn from a peer (its pg protocol address), but for what has expired.
+  // Fetches WAL of log_term up to upto_lsn from a peer, skipping expired WAL (rule 7). `peer` is its PostgreSQL
+  // protocol address.
   Status catch_up(const HostPort& peer, uint32_t generation, uint64_t log_term, const TermHistory& history,
                   Lsn upto_lsn);
 
-  // Rule 7, with nobody asking for it (peer_follower.h): who has more that we may take; nullopt: nobody, as far as heard.
+  // Returns the best peer for an automatic catch-up (rule 7, peer_follower.h), ignoring the ids in `without`. Returns
+  // nullopt if no peer has reported more WAL that this member may take.
   std::optional<MemberProgress> donor(const std::set<uint64_t>& without = {}) const;
-  // Takes it from there. Errors: as catch_up; kUnavailable: the peer cannot be asked, or does not know its log yet.
+  // Catches up from `donor`. Errors are those of catch_up(). Returns kUnavailable if the peer is unreachable or does
+  // not know yet that the start of its log term is committed.
   Status follow(const MemberProgress& donor, const HostPort& peer);
 
-  // Rule 7: what a member says of itself; may raise commit_lsn.
+  // Records the progress that another member reported, which may advance commit_lsn (rule 7).
   void on_peer(const MemberProgress& progress);
-  // What the others said last, and how long ago.
+  // The last report of another member, and its age.
   struct Peer {
     MemberProgress progress;
     std::chrono::milliseconds age;
   };
   std::vector<Peer> peers() const;
 
-  // -- membership changes: from a changer, or passed on by a proposer -----------------------------------------------
-  // What came of it is in the reply; an error means that nothing is known (disk full: try again).
+  // -- membership changes, sent by a changer or forwarded by a proposer ------------------------------------------------
+  // The reply shows whether the request took effect. After an error, such as a full disk, the outcome is unknown and
+  // the caller should retry.
   Result<wire::MembershipReply> prepare(const wire::PrepareRequest& request);
   Result<wire::MembershipReply> accept(const wire::AcceptRequest& request);
   Result<wire::MembershipReply> fill(const wire::FillRequest& request);
   wire::MembershipReply membership() const;
 
-  // -- readers ----------------------------------------------------------------------------------------------------
-  // kFenced unless term is the acceptor's term or its log term; kLsnInFuture behind flush_lsn.
+  // -- readers ---------------------------------------------------------------------------------------------------------
+  // Returns kFenced unless `term` is the acceptor's term or log term, and kLsnInFuture if `end` is after flush_lsn.
   Status check_uncommitted_read(uint64_t term, Lsn end) const;
 
-  // `changed` is called after each change of commit_lsn, term, history or membership and at the end, from the thread that made it;
-  // it must be quick and must not call back. Remove before what it captures goes.
+  // Registers `changed` to be called after each change of commit_lsn, term, history or membership, and when the
+  // timeline stops. It runs in the thread that made the change, so it must be quick and must not call back into the
+  // timeline. Remove the listener before destroying anything that it captures.
   uint64_t add_listener(std::function<void()> changed);
   void remove_listener(uint64_t number);
   bool stopping() const { return stopping_; }
 
-  // A reader's name and how far it says it is, for the status page.
+  // A reader's name and reported positions, for the status API.
   struct Reader {
     std::string name;
-    std::string kind;  // "feed": a pageserver; "replication": PostgreSQL's protocol
+    std::string kind;  // "feed" for a pageserver, "replication" for PostgreSQL's protocol.
     Lsn sent, received, flushed, applied;
   };
   void note_reader(uint64_t number, Reader reader);
   std::vector<Reader> readers() const;
 
-  // -- housekeeping, from one thread --------------------------------------------------------------------------------
-  // Prepares the next segment if wanted; writes positions down when they have moved for a while.
+  // -- background maintenance, from one thread -------------------------------------------------------------------------
+  // Prepares the next segment if needed, and periodically saves changed positions in the control file.
   void housekeep();
-  // Set before anybody else uses the timeline; both are called from writers and must be quick.
+  // Set the hooks before another thread uses the timeline. Writers call them, so they must be quick.
   struct Hooks {
     std::function<void()> wants_housekeeping;
-    std::function<void()> progressed;  // flush_lsn, commit_lsn, term or history moved
+    std::function<void()> progressed;  // Called when flush_lsn, commit_lsn, the term or the history changes.
   };
   void set_hooks(Hooks hooks) { hooks_ = std::move(hooks); }
 
-  // Ends readers and writers: every later call fails (kCanceled).
+  // Stops readers and writers. Every later call fails with kCanceled.
   void stop();
-  Status stop_unless_later_than(uint64_t generation);  // kFenced: it has accepted a later one, and goes on
+  // Returns kFenced, without stopping, if it has accepted a later one.
+  Status stop_unless_later_than(uint64_t generation);
 
-  // -- where its WAL is (timeline_residency.cc) ---------------------------------------------------------------------
-  // All that retention.h decides on, at one moment.
+  // -- WAL residency (timeline_residency.cc) ---------------------------------------------------------------------------
+  // A snapshot of the inputs for the decisions in retention.h.
   struct Retention {
     Residency residency = Residency::kOpen;
     Lsn start_lsn, local_start_lsn, backup_lsn, remote_consistent_lsn;
-    Lsn verify_lsn;  // as on disk
+    Lsn verify_lsn;  // The value in the control file.
     Lsn flush_lsn, commit_lsn;
-    std::vector<UploaderCandidate> peers;  // without their silence
-    std::vector<Lsn> wanted_from;          // positions of readers, members, the pageserver's disk
+    std::vector<UploaderCandidate> peers;  // silent_for is not filled in.
+    std::vector<Lsn> wanted_from;          // Positions of readers, other members and the pageserver's durable state.
     bool has_writers = false;
     bool is_filling = false;
     Age idle_for{0};
@@ -165,17 +176,18 @@ class Timeline {
   Retention retention() const;
   // Null without an object store.
   WalArchive* archive() const { return archive_.get(); }
-  // Its segment's file counts. A crash may leave others, which need not be whole.
+  // Returns true if the segment that contains `lsn` may be read from the local disk. A crash may leave files of other
+  // segments, which can be incomplete.
   bool is_local(Lsn lsn) const;
-  // Rises each time when local files leave that may come back.
+  // A counter that increases whenever local segment files are removed that may later be recreated.
   uint64_t files_epoch() const { return files_epoch_; }
 
-  // What is in the store, or safe at a pageserver: only ever rises, never above what is committed here. Written down
-  // soon. True if it rose.
+  // These calls record how much WAL is in the object store or durable at a pageserver. The values only increase, are
+  // capped at the local commit_lsn, and are saved soon. note_backup() returns true if the value increased.
   bool note_backup(Lsn backup_lsn);
   void note_remote_consistent(Lsn lsn);
 
-  // Somebody writes as long as a Writer lives: the timeline stays open.
+  // Keeps the timeline open for writing while the Writer exists.
   class Writer {
    public:
     explicit Writer(Timeline& timeline) : timeline_(timeline) { ++timeline_.writers_; }
@@ -189,17 +201,18 @@ class Timeline {
    private:
     Timeline& timeline_;
   };
-  // It is used now: not idle.
+  // Resets the idle timer.
   void touch() { last_used_ = now(); }
 
-  // Opens the WAL files, from the store if need be; fine if they are open. Errors: kUnavailable: the store cannot be
-  // reached; kNoSpace; kCorrupt.
+  // Opens the WAL files unless they are open, restoring them from the object store if necessary. Returns kUnavailable
+  // if the store is unreachable, kNoSpace, or kCorrupt.
   Status wake();
-  // Closes the WAL files; nothing happens while there is a Writer.
+  // Closes the WAL files. Does nothing while a Writer exists.
   Status unload();
-  // And takes the local WAL away, once the store has all of it; nothing happens while there is a Writer.
+  // Closes the WAL files and removes them once the object store has all WAL. Does nothing while a Writer exists.
   Status evict();
-  // Takes local WAL before `to` away (retention.h, trim_to); kInvalid if the store does not have it.
+  // Removes local WAL before `to` (see trim_to() in retention.h). Returns kInvalid if the object store does not have
+  // it.
   Status trim(Lsn to);
 
  private:
@@ -209,30 +222,30 @@ class Timeline {
   TimePoint now() const { return environment_.time->now(); }
   Status check_running() const;
   Status write(const wire::Append& append);
-  Result<bool> skip_expired();  // timeline_skip.cc; true: it stands at the horizon now
-  bool flush_locked();  // with write_mutex_; true if commit_lsn rose
+  Result<bool> skip_expired();  // In timeline_skip.cc. Returns true if the log skipped to the horizon.
+  bool flush_locked();  // Requires write_mutex_. Returns true if commit_lsn advanced.
   void sync(WalStorage& storage, const WalStorage::PendingSync& pending);
-  bool note_durable(Lsn record_end);  // with write_mutex_ and state_mutex_; true if commit_lsn rose
-  Result<wire::AppendReply> adopt(const Acceptor::ElectedDecision& decision);  // with write_mutex_
+  bool note_durable(Lsn record_end);  // Requires write_mutex_ and state_mutex_. True if commit_lsn advanced.
+  Result<wire::AppendReply> adopt(const Acceptor::ElectedDecision& decision);  // Requires write_mutex_.
   template <typename Decide>
   Result<wire::MembershipReply> change_membership(Decide decide);
-  // With control_mutex_. `also` changes further fields.
+  // Writes the control file. Requires control_mutex_. `also` may change further fields.
   Status write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn verify_lsn,
                        const std::function<void(ControlFile& next)>& also = {});
   AcceptorState state_now() const;
   Age age_of(TimePoint then) const { return std::chrono::duration_cast<Age>(now() - then); }
-  std::vector<MemberProgress> heard_of_peers() const;  // with state_mutex_
-  void measure_commit();  // with state_mutex_
+  std::vector<MemberProgress> heard_of_peers() const;  // Requires state_mutex_.
+  void measure_commit();  // Requires state_mutex_.
   void notify();
 
-  // With write_mutex_:
+  // The functions below require write_mutex_.
   Status open_locked();
   Status restore(const ControlFile& control);
   Result<Bytes> read_partial(const ControlFile& control) const;
   Status close_locked();
   Status fall_asleep_at(const WalHorizon& horizon, ByteView head);
   Status leave_disk(const std::string& partial_object);
-  // Whole segments, but for those that have expired.
+  // Checks that the object store has all whole segments in the range, except expired ones.
   Status check_in_store(Lsn from, Lsn to) const;
   void set_residency(Residency residency);
 
@@ -248,34 +261,35 @@ class Timeline {
   std::atomic<int> writers_ = 0;
   std::atomic<TimePoint> last_used_;
   std::atomic<uint64_t> files_epoch_ = 0;
-  std::atomic<uint64_t> openings_ = 0;  // changes under write_mutex_ and control_mutex_
+  std::atomic<uint64_t> openings_ = 0;  // Changed under write_mutex_ and control_mutex_.
   std::atomic<uint64_t> closings_ = 0;
 
   std::mutex write_mutex_;
-  std::shared_ptr<WalStorage> storage_;  // null: closed; changes under write_mutex_
+  std::shared_ptr<WalStorage> storage_;  // Null while closed. Changed under write_mutex_.
 
   std::mutex control_mutex_;
-  ControlFile control_;  // as it is on disk; ids and versions are constant
+  ControlFile control_;  // The content of the file on disk. Ids and versions are constant.
   TimePoint control_written_;
 
   mutable std::mutex state_mutex_;
   Acceptor acceptor_;
-  uint64_t told_commit_term_ = 0;  // the newest commit_lsn that the proposer told of, perhaps ahead of our flush_lsn
+  // The term and value of the latest commit_lsn received from a proposer, which may be after our flush_lsn.
+  uint64_t told_commit_term_ = 0;
   Lsn told_commit_lsn_;
   struct Heard {
     MemberProgress progress;
     TimePoint at;
-    Lsn own_commit_lsn;  // then
+    Lsn own_commit_lsn;  // Our commit_lsn at the time of the report.
   };
   std::map<uint64_t, Heard> peers_;
   struct Flushed {
     Lsn lsn;
     TimePoint at;
   };
-  std::deque<Flushed> waiting_for_commit_;  // bounded
+  std::deque<Flushed> waiting_for_commit_;  // Synced batches, for the commit latency metric. The size is bounded.
   struct Keeping {
     Residency residency = Residency::kOpen;
-    Lsn local_start_lsn, verify_lsn;  // as on disk
+    Lsn local_start_lsn, verify_lsn;  // The values in the control file.
     Lsn backup_lsn, remote_consistent_lsn;
   } keeping_;
 

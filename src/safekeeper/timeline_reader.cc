@@ -7,7 +7,7 @@
 namespace helium::safekeeper {
 namespace {
 
-constexpr uint64_t kWindow = 1024 * 1024;  // requests to the store are of this size
+constexpr uint64_t kWindow = 1024 * 1024;  // Size of a request to the object store.
 
 }  // namespace
 
@@ -22,7 +22,7 @@ void TimelineReader::rest() {
 }
 
 Status TimelineReader::read(Lsn start, MutableByteView bytes) {
-  // Files that left and came back are other files: the old ones end where the timeline fell asleep.
+  // After an eviction and restore, reopen the files. The old ones lack the WAL written since the eviction.
   if (const uint64_t now = timeline_.files_epoch(); now != epoch_) {
     local_.close();
     epoch_ = now;
@@ -47,7 +47,7 @@ Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
   if (got || got.error().code != ErrorCode::kLsnTooOld) return got;
   const Lsn segment_end = pg::wal_segment_start(pg::wal_segment_number(start) + 1);
   if (segment_end <= timeline_.retention().backup_lsn) return read_from_store(start, bytes);
-  // It sleeps, or it left between our look at the disk and the one at backup_lsn.
+  // The timeline is evicted, or the segment was removed between the local read and the check of backup_lsn.
   HELIUM_TRY(timeline_.wake());
   got = read_local(start, bytes);
   if (got || got.error().code != ErrorCode::kLsnTooOld) return got;
@@ -63,7 +63,7 @@ Status TimelineReader::read_from_store(Lsn start, MutableByteView bytes) {
   while (!bytes.empty()) {
     if (start < window_start_ || start >= window_start_ + window_.size()) {
       const uint64_t segment_left = pg::kWalSegmentSize - pg::wal_segment_offset(start);
-      window_.clear();  // nothing is there if the read fails
+      window_.clear();  // Leaves the buffer empty if the read fails.
       Bytes piece(std::min(kWindow, segment_left));
       HELIUM_TRY(archive->read(start, piece));
       window_ = std::move(piece);

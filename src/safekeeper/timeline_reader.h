@@ -1,9 +1,10 @@
-// TimelineReader: bytes of a timeline's WAL, wherever they are: on the local disk, in the object store, or, when the
-// timeline sleeps, first brought back.
+// TimelineReader reads a timeline's WAL from the local disk or the object store. It restores an evicted timeline first
+// if necessary.
 //
-// A segment may leave the disk while it is being read; the reader goes on in the store. What may be read (committed
-// WAL, or a term's) is the caller's business.
-// Errors: kLsnTooOld: it is nowhere; the disk's and the store's. Not thread safe; each reader has its own.
+// If a segment is removed from the disk during a read, the reader continues in the store. The caller decides which WAL
+// may be read (committed WAL, or that of a given term).
+// Calls return kLsnTooOld if the WAL is in neither place, or a disk or store error. The class is not thread safe, so
+// each reader needs its own instance.
 
 #pragma once
 
@@ -18,10 +19,10 @@ namespace helium::safekeeper {
 class TimelineReader {
  public:
   explicit TimelineReader(Timeline& timeline);
-  // All bytes [start, start + bytes.size()). What the caller knows to be written (by view(), say) it must have learned
-  // before the call.
+  // Fills `bytes` with WAL from `start`. The caller must have learned before the call, for example from view(), that
+  // this range is written.
   Status read(Lsn start, MutableByteView bytes);
-  // Gives buffers and files back; the next read opens them again.
+  // Releases buffers and open files. The next read reopens them.
   void rest();
 
  private:
@@ -31,8 +32,8 @@ class TimelineReader {
 
   Timeline& timeline_;
   WalReader local_;
-  uint64_t epoch_;  // of the local files
-  // A piece of a segment in the store, read ahead.
+  uint64_t epoch_;  // The timeline's files_epoch() that local_ belongs to.
+  // Read-ahead buffer for a segment in the store.
   Lsn window_start_;
   Bytes window_;
 };

@@ -1,5 +1,5 @@
-// Where a timeline's WAL is: open, closed, or gone to the store and back. The order of steps is what a crash cannot
-// harm; each is named in docs/offload.md, "Steps".
+// Opens, closes, evicts, restores and trims a timeline's WAL. The order of the steps makes each transition crash safe.
+// The steps are listed in docs/offload.md, "Steps".
 
 #include <fmt/format.h>
 
@@ -16,13 +16,15 @@ namespace {
 
 Lsn segment_begin(Lsn lsn) { return pg::wal_segment_start(pg::wal_segment_number(lsn)); }
 
-// The WAL of a segment from its start on ends with a whole record at `end`. Errors: kCorrupt.
+// Checks that `content`, the beginning of a segment, holds valid records that end exactly at `end`. Returns kCorrupt
+// otherwise.
 Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
   const Lsn start = segment_begin(end);
   Lsn first = timeline_start;
   if (timeline_start < start) {
     const auto found = pg::find_first_record(content, start);
-    if (!found && found.error().code == ErrorCode::kTruncated) return {};  // only the rest of an earlier record
+    // It holds only the end of an earlier record.
+    if (!found && found.error().code == ErrorCode::kTruncated) return {};
     HELIUM_ASSIGN(first, found);
   }
   if (first >= end) return {};
@@ -37,10 +39,10 @@ Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
                                                to_string(decoder.record_end_lsn()), to_string(end)));
 }
 
-// Where local WAL begins that consists of the last segment only.
+// Returns the local_start_lsn of a timeline that has only its last segment on disk.
 Lsn local_start_of(Lsn flush_lsn, Lsn start_lsn) { return std::max(start_lsn, segment_begin(flush_lsn)); }
 
-// Removes segment files for whose number `gone` is true. Returns how many.
+// Removes the segment files for which `gone` returns true, and returns their number.
 Result<size_t> remove_segments(Disk& disk, const std::filesystem::path& folder,
                                const std::function<bool(uint64_t segno)>& gone) {
   HELIUM_ASSIGN(const auto files, disk.list_folder(folder));
@@ -55,7 +57,8 @@ Result<size_t> remove_segments(Disk& disk, const std::filesystem::path& folder,
   return removed;
 }
 
-// Of skips (timeline_skip.cc), once the control file names none. What stays goes the next time.
+// Removes the partial segment files left by skips (timeline_skip.cc). Call it once the control file names none. A file
+// that cannot be removed is retried on the next call.
 void remove_local_partials(Disk& disk, const std::filesystem::path& folder) {
   for (const Disk::Entry& file : disk.list_folder(folder).value_or(std::vector<Disk::Entry>())) {
     if (file.name.contains(".partial")) (void)disk.remove_file(folder / file.name);
@@ -110,7 +113,7 @@ bool Timeline::is_local(Lsn lsn) const {
 bool Timeline::note_backup(Lsn backup_lsn) {
   {
     const std::lock_guard lock(state_mutex_);
-    // What is not committed here cannot be in the store: a peer that says so is ahead of us, or wrong.
+    // Cap the value at our commit_lsn. A peer that reports more is ahead of us, or wrong.
     backup_lsn = std::min(backup_lsn, segment_begin(acceptor_.commit_lsn()));
     if (backup_lsn <= keeping_.backup_lsn) return false;
     keeping_.backup_lsn = backup_lsn;
@@ -150,16 +153,17 @@ Status Timeline::open_locked() {
     const std::lock_guard control_lock(control_mutex_);
     control = control_;
   }
-  // Step 1: the last segment is on the disk, durably.
+  // Step 1: put the last segment on the disk, durably.
   if (control.evicted) HELIUM_TRY(restore(control));
-  // What comes from the store is checked already; what lay on the disk is read, though a clean close told where it ends.
+  // WAL from the store was already verified. WAL that stayed on the disk is read again, even if a clean close recorded
+  // its end.
   auto opened = WalStorage::open(environment_.disk, folder_, {.verify_lsn = control.verify_lsn,
                                                               .flushed_lsn = control.flushed_lsn,
                                                               .is_exact = control.evicted,
                                                               .pg_version = static_cast<int>(control.pg_version)});
   if (!control.evicted) metrics_.count_recovery();
   if (!opened) {
-    if (opened.error().code == ErrorCode::kCorrupt) {  // from here on it does not say that it has this WAL
+    if (opened.error().code == ErrorCode::kCorrupt) {  // Stop reporting that this member has the WAL.
       recovered_ = false;
       set_residency(Residency::kRecovering);
     }
@@ -171,7 +175,8 @@ Status Timeline::open_locked() {
                                                  folder_.string(), to_string(storage->record_end()),
                                                  to_string(control.acceptor.commit_lsn)));
   }
-  // Step 2: the control file says so. Only then may anything be written, or the exact position would be wrong.
+  // Step 2: mark the timeline as open in the control file. Writing WAL before that would invalidate the recorded exact
+  // end.
   const std::lock_guard control_lock(control_mutex_);
   AcceptorState state;
   {
@@ -179,8 +184,8 @@ Status Timeline::open_locked() {
     if (!recovered_) acceptor_ = Acceptor(control_.safekeeper_id, control_.acceptor, storage->record_end(), environment_.term_step);
     state = acceptor_.state();
   }
-  // A write that failed may have left a whole record behind what was closed. It is of this log, and counts once the control file
-  // no longer says where WAL ends: or the next start would take that back.
+  // A failed write may have left a complete record after the recorded end. It belongs to this log, but may be reported
+  // only once the control file no longer records an exact end. Otherwise the next start would lose it again.
   const Lsn flush_lsn = std::max(storage->record_end(), acceptor_.flush_lsn());
   if (control.evicted || control.clean_close) {
     HELIUM_TRY(write_control(state, flush_lsn, storage->verify_lsn(), [&](ControlFile& next) {
@@ -204,7 +209,7 @@ Status Timeline::open_locked() {
   return {};
 }
 
-// From the store; from the folder after a skip.
+// Reads the partial segment from the object store or, after a skip, from the timeline's directory.
 Result<Bytes> Timeline::read_partial(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
@@ -225,7 +230,8 @@ Result<Bytes> Timeline::read_partial(const ControlFile& control) const {
   Result<Bytes> got = archive_->get_partial(control.partial_object);
   if (got) return got;
   Error error = std::move(got).error();
-  if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;  // the timeline is here; its WAL is not
+  // The timeline exists, only its WAL is missing.
+  if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;
   return fail(std::move(error).context(fmt::format("wake timeline {} up", to_string(id()))));
 }
 
@@ -236,21 +242,21 @@ Status Timeline::restore(const ControlFile& control) {
   if (!control.partial_object.empty()) {
     HELIUM_ASSIGN(content, read_partial(control));
   } else if (flush == control.acceptor.start_lsn) {
-    // Nothing was ever written: its first segment is made of what it starts with.
+    // No WAL was ever written, so create the first segment from the timeline's parameters.
     HELIUM_TRY(WalStorage::create(*environment_.disk, folder_, flush, control.system_id, static_cast<int>(control.pg_version)));
   } else if (pg::wal_segment_offset(flush) != 0) {
     return fail(ErrorCode::kCorrupt, fmt::format("timeline {} sleeps at {}, but no partial object holds its last segment",
                                                  to_string(id()), to_string(flush)));
   }
   if (!content.empty()) {
-    // Between the first page and where the timeline begins there was no WAL, and there need be no room.
+    // The range between the first page and the timeline's start holds no WAL, so it can be a hole.
     const ByteView first = ByteView(content).first(std::min<size_t>(content.size(), pg::kWalPageSize));
     const auto wal = std::find_if(content.begin() + static_cast<ptrdiff_t>(first.size()), content.end(),
                                   [](std::byte byte) { return byte != std::byte{}; });
     const Disk::Piece pieces[] = {{0, first}, {static_cast<uint64_t>(wal - content.begin()), {wal, content.end()}}};
     HELIUM_TRY(WalStorage::create_segment(*environment_.disk, folder_, segno, pieces));
   }
-  // What an interrupted eviction or an earlier life left.
+  // Remove segments left by an interrupted eviction or an earlier run.
   HELIUM_ASSIGN([[maybe_unused]] const size_t removed,
                 remove_segments(*environment_.disk, folder_, [&](uint64_t other) { return other != segno; }));
   return {};
@@ -295,14 +301,15 @@ Status Timeline::evict() {
     if (writers_ > 0 || !recovered_) return {};
     HELIUM_TRY(close_locked());
     const std::lock_guard lock(state_mutex_);
-    if (keeping_.residency != Residency::kClosed) return {};  // it sleeps already
+    if (keeping_.residency != Residency::kClosed) return {};  // Already evicted.
     flush = acceptor_.flush_lsn();
     start = acceptor_.state().start_lsn;
     local_start = keeping_.local_start_lsn;
     name = {.segno = pg::wal_segment_number(flush), .log_term = acceptor_.log_term(), .flush_lsn = flush,
             .commit_lsn = acceptor_.commit_lsn(), .safekeeper_id = control_.safekeeper_id};
   }
-  // Step 1: all of it is in the store. Without write_mutex_: who comes now need not wait for the store.
+  // Step 1: make sure that all WAL is in the store. write_mutex_ is not held, so a new writer need not wait for the
+  // store.
   HELIUM_TRY(check_in_store(segment_begin(local_start), segment_begin(flush)));
   std::string object;
   if (flush != start && pg::wal_segment_offset(flush) != 0) {
@@ -314,19 +321,19 @@ Status Timeline::evict() {
   {
     const std::lock_guard write_lock(write_mutex_);
     HELIUM_TRY(check_running());
-    // A closed timeline does not change: if it is where it was, what we stored is what it has.
+    // A closed timeline does not change. If its position is the same, the uploaded object matches its WAL.
     if (!storage_ && acceptor_.flush_lsn() == flush && acceptor_.log_term() == name.log_term) {
       HELIUM_TRY(leave_disk(object));
     }
   }
-  // If somebody came meanwhile the object is of no use, but stays: the next eviction may put it under the same name, and
-  // a removal that a network has held up would take that one.
+  // If the timeline was used meanwhile, the new object is useless, but it is kept. The next eviction may upload the
+  // same name, and a delete request delayed in the network would remove that object.
   return archive_->remove_partials(control_.safekeeper_id, object);
 }
 
 Status Timeline::leave_disk(const std::string& partial_object) {
   const Lsn flush = acceptor_.flush_lsn();
-  // Step 2: the control file says where the WAL is. Recovery would begin in the last segment, if at all.
+  // Step 2: record in the control file where the WAL is. Any later recovery starts in the last segment.
   {
     const std::lock_guard control_lock(control_mutex_);
     const Lsn verify = control_.verify_lsn < segment_begin(flush) ? flush : std::min(control_.verify_lsn, flush);
@@ -341,7 +348,7 @@ Status Timeline::leave_disk(const std::string& partial_object) {
   ++files_epoch_;
   metrics_.count_eviction();
   log::info("timeline fell asleep", {{"timeline", to_string(id())}, {"flush_lsn", flush}, {"object", partial_object}});
-  // Step 3: the files go.
+  // Step 3: remove the files.
   HELIUM_ASSIGN([[maybe_unused]] const size_t removed,
                 remove_segments(*environment_.disk, folder_, [](uint64_t) { return true; }));
   return {};
@@ -371,10 +378,10 @@ Status Timeline::trim(Lsn to) {
     from = keeping_.local_start_lsn;
   }
   if (segment_begin(to) <= segment_begin(from)) return {};
-  // Step 1: not what somebody said, but what is there.
+  // Step 1: check the store itself instead of trusting the reported backup_lsn.
   HELIUM_TRY(check_in_store(from, to));
   {
-    // Step 2: the control file says that the WAL before `to` is not here.
+    // Step 2: record in the control file that WAL before `to` is no longer local.
     const std::lock_guard control_lock(control_mutex_);
     Lsn flushed;
     AcceptorState state;
@@ -385,12 +392,12 @@ Status Timeline::trim(Lsn to) {
       flushed = acceptor_.flush_lsn();
     }
     CHECK(to <= state.commit_lsn);
-    if (control_.verify_lsn < to) return {};  // cut off meanwhile; the next round decides anew
-    if (control_.local_start_lsn >= to) return {};  // skipped meanwhile
+    if (control_.verify_lsn < to) return {};  // WAL was truncated meanwhile. The next round decides again.
+    if (control_.local_start_lsn >= to) return {};  // The timeline skipped ahead meanwhile.
     HELIUM_TRY(write_control(state, flushed, control_.verify_lsn,
                              [&](ControlFile& next) { next.local_start_lsn = to; }));
   }
-  // Step 3: the files go; what a crash leaves of them, the next trim takes along.
+  // Step 3: remove the files. If a crash leaves some, the next trim removes them.
   HELIUM_ASSIGN(const size_t removed, remove_segments(*environment_.disk, folder_, [&](uint64_t segno) {
                   return segno < pg::wal_segment_number(to);
                 }));

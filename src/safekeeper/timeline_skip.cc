@@ -1,5 +1,6 @@
-// A member that lacks WAL which has expired goes on at the horizon. In one durable step it becomes a timeline that fell asleep
-// there, and wakes up as those do. Why that is safe: docs/wal_expiry.md.
+// Lets a member that lacks expired WAL continue at the horizon, a record end in the first unexpired segment. One
+// durable step turns it into a timeline that was evicted at that position, and it is then restored like any evicted
+// timeline. docs/wal_expiry.md explains why this is safe.
 
 #include <fmt/format.h>
 
@@ -12,7 +13,7 @@ namespace helium::safekeeper {
 
 Result<bool> Timeline::skip_expired() {
   if (!archive_) return false;
-  // Without write_mutex_: a vote does not wait for the store.
+  // write_mutex_ is not held here, so that a vote need not wait for the store.
   HELIUM_ASSIGN(const WalHorizon horizon, archive_->horizon());
   if (view().flush_lsn >= horizon.kept_from_lsn()) return false;
   Bytes head(pg::wal_segment_offset(horizon.lsn));
@@ -26,7 +27,7 @@ Result<bool> Timeline::skip_expired() {
       const std::lock_guard lock(state_mutex_);
       if (acceptor_.flush_lsn() >= horizon.kept_from_lsn() || !acceptor_.may_skip_to(horizon.lsn, horizon.term)) return false;
     }
-    // Also: no segment is being prepared any more, which could take the place of the horizon's.
+    // This also cancels the preparation of the next segment, which could overwrite the horizon's segment.
     HELIUM_TRY(storage_->truncate(storage_->record_end()));
     HELIUM_TRY(close_locked());
     HELIUM_TRY(fall_asleep_at(horizon, head));
@@ -41,12 +42,12 @@ Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
   AcceptorState state = state_now();
   state.commit_lsn = horizon.lsn;
   const Acceptor skipped(control_.safekeeper_id, state, horizon.lsn, environment_.term_step);
-  // Step 1: the partial segment is in the timeline's folder.
+  // Step 1: write the partial segment to the timeline's directory.
   const std::string partial = to_string(PartialName{.segno = pg::wal_segment_number(horizon.lsn), .log_term = skipped.log_term(),
                                                     .flush_lsn = horizon.lsn, .commit_lsn = horizon.lsn, .crc = crc32c(head),
                                                     .safekeeper_id = control_.safekeeper_id});
   HELIUM_TRY(environment_.disk->replace_file(folder_ / partial, head));
-  // Step 2: the control file names it.
+  // Step 2: record its name in the control file.
   HELIUM_TRY(write_control(state, horizon.lsn, horizon.lsn, [&](ControlFile& next) {
     next.evicted = true;
     next.partial_object = partial;
@@ -64,7 +65,7 @@ Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
 
 Status Timeline::append(const wire::Append& append) {
   Status written = write(append);
-  // By a gap a proposer says that it finds the WAL nowhere.
+  // A proposer sends an append with a gap to signal that it cannot find the missing WAL anywhere.
   if (written || written.error().code != ErrorCode::kInvalid || append.start_lsn <= view().flush_lsn) return written;
   const bool is_small = pg::wal_segment_number(append.start_lsn) == pg::wal_segment_number(view().flush_lsn);
   const Result<bool> skipped = skip_expired();

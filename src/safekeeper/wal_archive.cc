@@ -166,7 +166,7 @@ Status SegmentCheck::check(uint64_t segno, ByteView segment) {
     Lsn first = timeline_start_;
     if (pg::wal_segment_number(timeline_start_) != segno) {
       const auto found = pg::find_first_record(segment, start);
-      if (!found && found.error().code == ErrorCode::kTruncated) return {};  // all of it belongs to one long record
+      if (!found && found.error().code == ErrorCode::kTruncated) return {};  // One long record fills the whole segment.
       if (!found) return fail(found.error());
       first = *found;
     }

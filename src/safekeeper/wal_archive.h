@@ -1,8 +1,9 @@
-// WalArchive: one timeline's WAL in the object store: finished segments, and the last part of sleeping members.
+// WalArchive accesses one timeline's WAL in the object store. That consists of finished segments, and of the partial
+// last segments of members that evicted the timeline.
 //
-// Names and contents: docs/formats/object_store.md. What may go there: retention.h.
-// Errors: the store's; kCorrupt: an object is not what its name says, or a finished segment is there with other bytes;
-//   kLsnTooOld from read(): not in the store. Blocking; safe from any thread.
+// docs/formats/object_store.md defines the names and contents, and retention.h decides what is uploaded.
+// Besides store errors, calls return kCorrupt if an object does not match its name or a finished segment already exists
+// with other bytes. read() returns kLsnTooOld if the WAL is not in the store. All calls block and are thread safe.
 
 #pragma once
 
@@ -18,43 +19,45 @@
 
 namespace helium::safekeeper {
 
-// What a safekeeper had of its last segment when it went to sleep: the segment's bytes up to flush_lsn.
+// Identifies a partial segment, which holds a safekeeper's last segment up to flush_lsn at the time of eviction.
 struct PartialName {
   uint64_t segno = 0;
   uint64_t log_term = 0;
   Lsn flush_lsn;
   Lsn commit_lsn;
-  uint32_t crc = 0;  // CRC-32C of the content
+  uint32_t crc = 0;  // CRC-32C of the content.
   uint64_t safekeeper_id = 0;
   friend bool operator==(const PartialName&, const PartialName&) = default;
 };
-// The object's name, without its folder.
+// Returns the object's name without the key prefix.
 std::string to_string(const PartialName& name);
 Result<PartialName> parse_partial_name(std::string_view text);
-// The content is what the name says.
+// Returns true if the size and checksum of `content` match the name.
 bool fits(const PartialName& name, ByteView content);
 
 class WalArchive {
  public:
   WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline);
 
-  // Idempotent: the same bytes again are fine; other bytes under that name are kCorrupt, and stay.
-  // `file`: where the same bytes lie on the local disk, if they do.
+  // Uploads a segment. Succeeds if the object already exists with the same bytes. If it has other bytes, returns
+  // kCorrupt and leaves it unchanged. `file` optionally names a local file with the same bytes, which the store may
+  // hard-link.
   Status put_segment(uint64_t segno, ByteView segment, const std::string& file = "");
-  // True: the whole segment is there.
+  // Returns true if the segment exists with its full size.
   Result<bool> has_segment(uint64_t segno) const;
-  // Bytes [start, start + bytes.size()) of finished segments.
+  // Fills `bytes` with WAL from `start`, reading finished segments only.
   Status read(Lsn start, MutableByteView bytes) const;
-  // The end of the last segment of those that are there without a gap from `from` (a segment's start) on.
+  // Returns the end of the contiguous run of stored segments that begins at the segment start `from`.
   Result<Lsn> end_of_segments(Lsn from) const;
-  // Segments before it have expired.
+  // Returns the expiry horizon. Segments before it have expired.
   Result<WalHorizon> horizon() const { return folder_.horizon(); }
 
-  // Puts it and reads it back. `content`: the segment's bytes up to name.flush_lsn; name.crc is set here.
+  // Uploads a partial segment, verifies it by reading it back, and returns its name. `content` is the segment up to
+  // name.flush_lsn. This function sets name.crc.
   Result<std::string> put_partial(PartialName name, ByteView content);
-  // The content, checked against its name.
+  // Downloads a partial segment and verifies it against its name.
   Result<Bytes> get_partial(std::string_view name) const;
-  // Removes the partial objects of this safekeeper but the one named `keep` (which may be empty).
+  // Removes this safekeeper's partial segments except the one named `keep`, which may be empty.
   Status remove_partials(uint64_t safekeeper_id, std::string_view keep);
 
   std::string describe() const;
@@ -66,16 +69,16 @@ class WalArchive {
   const WalFolder folder_;
 };
 
-// Finds damage in segments before they go to the store: pages and records must be valid. Segments are given in order;
-// the first one may be preceded by the one before it (check() with it), so that the record that crosses over is checked
-// too. A new object begins anew.
+// Validates the pages and records of segments before they are uploaded. Pass the segments in order. To check a record
+// that crosses into the first segment, pass the preceding segment to check() first. A new instance knows no earlier
+// segments.
 class SegmentCheck {
  public:
   explicit SegmentCheck(Lsn timeline_start);
   ~SegmentCheck();
-  // kCorrupt: names the place.
+  // Returns kCorrupt, with the position, if the segment is damaged.
   Status check(uint64_t segno, ByteView segment);
-  // The last one that it was given, and found sound, is the one before.
+  // Returns true if the last segment that passed check() is the one before `segno`.
   bool stands_before(uint64_t segno) const;
 
  private:

@@ -34,7 +34,7 @@ TEST_F(Archive, SegmentsAreReadBackAcrossTheirBorders) {
   EXPECT_EQ(*store_->size(key("000000010000000000000003")), kArchiveSegment);
 }
 
-// Two safekeepers upload: harmless. One whose WAL is another one: refused, and what is there stays.
+// Two safekeepers may upload the same segment. An upload with different bytes is refused and the object stays.
 TEST_F(Archive, TheSameSegmentAgainIsFineAnotherOneIsRefused) {
   ASSERT_TRUE(archive_.put_segment(2, segment('b')));
   EXPECT_TRUE(archive_.put_segment(2, segment('b')));
@@ -47,7 +47,7 @@ TEST_F(Archive, TheSameSegmentAgainIsFineAnotherOneIsRefused) {
   EXPECT_EQ(*store_->get(key("000000010000000000000002")), segment('b'));
 }
 
-// The names are stored.
+// The names are spelled out because they are part of the storage format.
 TEST_F(Archive, TheHighestHorizonTellsWhatHasExpiredFromWhatIsLost) {
   for (const char* name : {"horizon/0000000003000A28_12", "horizon/0000000002000000_9"}) {
     ASSERT_TRUE(store_->put(key(name), {}, PutMode::kIfAbsent));
@@ -121,8 +121,8 @@ TEST_F(Archive, OldPartialsOfThisSafekeeperAreRemovedAndNothingElse) {
   EXPECT_EQ(store_->list("")->size(), 2u);
 }
 
-// Goal: a damaged segment does not reach the store, wherever the damage is, in a record that crosses the border too.
-// Method: two segments of real WAL; flip bytes at many places; check in order.
+// Goal: damage anywhere in a segment is detected before the upload, including in a record that spans two segments.
+// Method: flip bits at many positions in two segments of real WAL, and check the segments in order.
 TEST(SegmentChecks, DamageIsFoundAnywhere) {
   WalMaker maker(kStart);
   const uint64_t first = pg::wal_segment_number(kStart);

@@ -28,7 +28,7 @@ class Checker {
   }
 
  private:
-  // False: it is over, with or without damage.
+  // Returns false if the check is already finished, with or without damage.
   bool begin() {
     if (!check_segment_header(pg::wal_segment_start(pg::wal_segment_number(wal_.first)))) return false;
     if (pg::wal_segment_offset(wal_.first) != 0) return true;
@@ -39,14 +39,14 @@ class Checker {
     return true;
   }
 
-  // The first record that begins at or behind a segment's start.
+  // Finds the first record that begins at or after the segment start.
   std::optional<Lsn> find_start() {
     Bytes page(pg::kWalPageSize);
     for (Lsn at = wal_.first;; at = at + page.size()) {
       if (!read_or_note(at, page)) return std::nullopt;
       const auto found = pg::find_first_record(page, at);
       if (found) return *found;
-      if (found.error().code == ErrorCode::kTruncated) continue;  // a long record fills the page
+      if (found.error().code == ErrorCode::kTruncated) continue;  // A long record fills the page.
       if (at < wal_.synced) note(at, found.error().message);
       return std::nullopt;
     }
@@ -79,7 +79,7 @@ class Checker {
     }
   }
 
-  // No record follows: right at the end, damage before it.
+  // Called when no valid record follows. That is normal at the end of WAL, and damage anywhere before it.
   void on_end(const std::string& why) {
     const Lsn end = result_.end;
     if (end < wal_.synced) {
@@ -137,7 +137,8 @@ class Checker {
   WalCheckResult result_;
 };
 
-// Where the record at `start` would end if its length is to be believed: the next page must continue it by as much.
+// Estimates the end of the record at `start` from its length field. Returns `start` unless the continuation header on
+// the next page confirms that length.
 Lsn claimed_end(Lsn start, const ReadWal& read) {
   std::array<std::byte, 4> length;
   const Lsn header = pg::wal_record_start_after(start);
@@ -163,7 +164,7 @@ WalCheckResult check_wal(const WalToCheck& wal, const ReadWal& read,
 }
 
 std::optional<Lsn> find_wal_behind(Lsn record_end, const ReadWal& read) {
-  // A long record may be torn although most of it was synced: what counts is what lies behind where it would end.
+  // A long record may be torn although most of it was synced, so search only after its claimed end.
   const uint64_t first = claimed_end(record_end, read).bytes() + kMaxUnsyncedBytes + pg::kWalPageSize - 1;
   std::array<std::byte, 16> header;
   for (Lsn page(first - first % pg::kWalPageSize); read(page, header); page = page + pg::kWalPageSize) {

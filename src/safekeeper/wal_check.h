@@ -1,9 +1,9 @@
-// Is the WAL of a timeline whole? Reads all of it, record by record, and names the first place that is not right.
+// Verifies a timeline's WAL by reading every record, and reports the first damaged position.
 //
-// Looked at: the long header of each segment (version, system identifier, position), every page header, every record's
-// length, CRC and link to the record before it; that the WAL reaches as far as it was surely synced; and that no WAL
-// lies behind its end. What lies behind the end within kMaxUnsyncedBytes is a private tail (wal_storage.h) and may be
-// anything. Pure over `read`; memory: the longest record and one chunk.
+// It checks each segment's long header (version, system identifier, position), every page header, and every record's
+// length, CRC and link to the previous record. It also checks that the WAL reaches the position known to be synced, and
+// that no WAL follows its end. Up to kMaxUnsyncedBytes after the end are an unreported tail (wal_storage.h) and may
+// hold anything. All I/O goes through `read`. Memory use is the longest record plus one chunk.
 
 #pragma once
 
@@ -18,41 +18,43 @@
 
 namespace helium::safekeeper {
 
-// All bytes [start, start + bytes.size()), which never cross a segment's end. Errors: kLsnTooOld: that segment is not
-// there; kTruncated: it is shorter than a segment; others: the disk's.
+// Fills `bytes` with WAL from `start`. The range never crosses a segment boundary. Returns kLsnTooOld if the segment is
+// missing, kTruncated if its file is too short, or a disk error.
 using ReadWal = std::function<Status(Lsn start, MutableByteView bytes)>;
 
 struct WalToCheck {
-  // A record end (the timeline's start), or a segment's start: then records count from the first that begins there.
+  // Either a record end (the timeline's start) or a segment start. In the second case, the check starts with the first
+  // record that begins in that segment.
   Lsn first;
-  Lsn synced;  // WAL up to here must be there
+  Lsn synced;  // WAL up to here must exist.
   int pg_version = 0;
   uint64_t system_id = 0;
 };
 
 struct WalDamage {
-  Lsn lsn;           // where the first bad record begins; where a segment begins whose header is bad
-  std::string what;  // what is wrong there
+  Lsn lsn;           // Start of the first bad record, or of the segment with a bad header.
+  std::string what;  // Description of the damage.
   friend bool operator==(const WalDamage&, const WalDamage&) = default;
 };
 
 struct WalCheckResult {
-  Lsn first;         // the first record begins here (or behind the page header there)
-  Lsn end;           // behind the last good record
-  Lsn last_record;   // its start; invalid if there is none
+  Lsn first;         // Start of the first record, or of the page header directly before it.
+  Lsn end;           // End of the last valid record.
+  Lsn last_record;   // Start of the last valid record. Invalid if there is none.
   uint64_t records = 0;
   std::optional<WalDamage> damage;
 };
 
-// `seen` is called for each good record, in order.
+// Checks the WAL, and calls `seen` for each valid record in order.
 WalCheckResult check_wal(const WalToCheck& wal, const ReadWal& read,
                          const std::function<void(const pg::WalRecordView&)>& seen = {});
 
-// A page of WAL so far behind `record_end`, where no valid record begins, that what lies between had been synced: it
-// proves damage. nullopt: there is none, `record_end` is the end.
+// Distinguishes damage from a torn tail when no valid record begins at `record_end`. Returns a WAL page so far after
+// `record_end` that the bytes between must have been synced, which proves damage. Returns nullopt if there is no such
+// page, so `record_end` is the true end.
 std::optional<Lsn> find_wal_behind(Lsn record_end, const ReadWal& read);
 
-// "segment 000000010000000000000001 offset 24".
+// Formats an LSN like "segment 000000010000000000000001 offset 24".
 std::string wal_place_name(Lsn lsn);
 
 }  // namespace helium::safekeeper

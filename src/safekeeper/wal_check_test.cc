@@ -1,4 +1,4 @@
-// Goal: check_wal finds every kind of damage at its place, and takes no sound WAL for damaged.
+// Goal: check_wal() reports every kind of damage at the right position, and never reports valid WAL as damaged.
 
 #include "safekeeper/wal_check.h"
 
@@ -112,7 +112,7 @@ TEST(WalCheck, EveryFlippedBitInSyncedWalIsFoundInItsRecord) {
     const WalCheckResult result = sample.segments.check(kStart, sample.end());
     const Lsn record = *std::prev(std::upper_bound(sample.ends.begin(), sample.ends.end(), at));
     const uint32_t on_page = pg::wal_page_offset(at);
-    // xlp_tli and the header's padding mean nothing to a reader, and padding behind a record has no checksum.
+    // Readers ignore xlp_tli and the page header's padding, and no checksum covers the padding after a record.
     const bool unchecked = (on_page >= 4 && on_page < 8) || (on_page >= 20 && on_page < 24) || !result.damage;
     if (!unchecked) {
       EXPECT_EQ(result.damage->lsn, record) << to_string(at) << ": " << result.damage->what;
@@ -164,7 +164,7 @@ TEST(WalCheck, AnUnusedSegmentPreparedAheadIsNoDamage) {
   EXPECT_FALSE(sample.segments.check(kStart, sample.end()).damage);
 }
 
-// --- a folder, as `safekeeper dump` and `safekeeper verify` see it
+// --- a data directory, as `safekeeper dump` and `safekeeper verify` see it
 
 struct Folder {
   test::TempFolder datadir;

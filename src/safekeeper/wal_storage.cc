@@ -15,12 +15,13 @@ namespace {
 
 constexpr uint32_t kPgTimeline = 1;
 constexpr size_t kChunk = 1024 * 1024;
-constexpr uint64_t kLeastRoom = 64 * 1024;  // is taken at once
-// From so much WAL a sync on, zeros ahead of it cost more than they save: each byte would be written twice.
+constexpr uint64_t kLeastRoom = 64 * 1024;  // Minimum allocation step.
+// At this much WAL per sync, zero-filling ahead costs more than it saves, because each byte is written twice.
 constexpr uint64_t kBulkBytesPerSync = 128 * 1024;
-// Of a bulk load, for the feed and the offloader: more would push out of the kernel's memory what is read again.
+// Segments of a bulk load that stay in the page cache for the feed and the offloader. More would evict data that is
+// read again.
 constexpr uint64_t kSegmentsInMemory = 4;
-// WAL leaves so much of the disk free: votes, and the removal of old WAL, begin with a new control file.
+// WAL writes leave this much disk space free, because voting and removing old WAL must first write a new control file.
 constexpr uint64_t kFreeForOthers = pg::kWalSegmentSize;
 
 const Bytes& zero_chunk() {
@@ -28,7 +29,7 @@ const Bytes& zero_chunk() {
   return zeros;
 }
 
-// The end of the last byte in [from, end) of the file that is not zero; `from` if all are.
+// Returns the offset after the last non-zero byte in [from, end) of the file, or `from` if all bytes are zero.
 Result<uint64_t> last_nonzero(const OpenFile& file, uint64_t from, uint64_t end) {
   end = std::clamp(file.data_end(), from, end);
   Bytes chunk(std::min<uint64_t>(kChunk, end - from));
@@ -60,7 +61,7 @@ Status WalStorage::create(Disk& disk, const std::filesystem::path& folder, Lsn s
   return create_segment(disk, folder, pg::wal_segment_number(start), pieces);
 }
 
-// Whole, synced, then under its name.
+// Writes and syncs a temporary file, then renames it.
 Status WalStorage::create_segment(Disk& disk, const std::filesystem::path& folder, uint64_t segno,
                                   std::span<const Disk::Piece> pieces, uint64_t room) {
   const std::filesystem::path path = segment_path(folder, segno);
@@ -132,8 +133,8 @@ Status WalStorage::recover(const Recovery& recovery) {
   return check_no_wal_behind(end_of_bytes_);
 }
 
-// A process that was killed may have left WAL in the page cache only, and names too: what recovery has found is said to
-// be flushed from now on.
+// Syncs what recovery found, because it is reported as flushed from now on. A killed process may have left WAL and
+// directory entries in the page cache only.
 Status WalStorage::sync_recovered(Lsn flushed_lsn) {
   if (planted(Bug::kRecoveryNotSynced)) return {};
   if (end_of_bytes_ > flushed_lsn) {
@@ -157,7 +158,7 @@ Status WalStorage::check_no_wal_behind(Lsn record_end) const {
 
 Status WalStorage::open_segment(uint64_t segno) {
   if (segment_number_ == segno) return {};
-  if (segment_number_) sync();  // what was written to the one before
+  if (segment_number_) sync();  // Sync the previous segment.
   segment_number_.reset();
   if (is_bulk() && segno > kSegmentsInMemory) disk_->let_go_of_memory(segment_path(folder_, segno - kSegmentsInMemory));
   const std::filesystem::path path = segment_path(folder_, segno);
@@ -192,7 +193,8 @@ Status WalStorage::write(ByteView bytes) {
     }
     if (Status written = segment_->write_at(offset, part); !written) {
       const std::string place = wal_place_name(end_of_bytes_);
-      if (dirty_end_) dirty_end_ = std::max(*dirty_end_, end_of_bytes_ + part.size());  // some of it may be there
+      // Part of it may have been written.
+      if (dirty_end_) dirty_end_ = std::max(*dirty_end_, end_of_bytes_ + part.size());
       drop_tail();
       return fail(std::move(written).error().context(fmt::format("write WAL at {}", place)));
     }
@@ -206,14 +208,15 @@ Status WalStorage::write(ByteView bytes) {
   return {};
 }
 
-// A sync that finds new blocks writes the file's map of blocks, too. So they are taken in steps, by zeros behind what was
-// written up to `end`: nothing is there but a tail that was given up. Steps are longer where more WAL comes.
+// Allocates disk space ahead of the WAL by writing zeros after `end`, which can only overwrite a dropped tail. A sync
+// of newly allocated blocks must also write the file's block map, so blocks are allocated in steps. The steps grow with
+// the amount of WAL written.
 void WalStorage::take_room(uint64_t end) {
   if (end <= room_end_) return;
   const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_, kLeastRoom, kChunk);
   room_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
-  // On a full disk it is the WAL itself that fails, when it comes there.
-  for (uint64_t at = end; at < room_end_; at += kLeastRoom) {  // small writes, for the reason in io/disk.cc
+  // Errors are ignored. On a full disk, the WAL write fails when it reaches this position.
+  for (uint64_t at = end; at < room_end_; at += kLeastRoom) {  // Small writes, for the reason given in io/disk.cc.
     if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kLeastRoom, room_end_ - at)))) return;
   }
 }
@@ -275,7 +278,7 @@ Status WalStorage::truncate(Lsn to) {
     verify_lsn_ = std::min(verify_lsn(), to);
   }
   drop_tail();
-  dirty_end_.reset();  // if this fails, nobody knows what is left: the next attempt looks
+  dirty_end_.reset();  // If a step below fails, the state is unknown and the next attempt scans the file.
   HELIUM_TRY(remove_segments_behind(pg::wal_segment_number(to)));
   HELIUM_TRY(zero_behind(to, dirty_end));
   dirty_end_ = to;
@@ -287,8 +290,8 @@ Status WalStorage::erase_tail() {
   return truncate(record_end());
 }
 
-// Their names vanish durably before anything can be appended again. All that there are: an earlier attempt may have left
-// a hole.
+// Durably removes all segments after `segno`, before anything can be appended again. It lists the directory, because an
+// earlier attempt may have left a gap in the numbers.
 Status WalStorage::remove_segments_behind(uint64_t segno) {
   const std::lock_guard lock(create_mutex_);
   HELIUM_ASSIGN(const auto files, disk_->list_folder(folder_));
@@ -305,8 +308,8 @@ Status WalStorage::remove_segments_behind(uint64_t segno) {
   return {};
 }
 
-// From the end downwards and synced often: whenever the power goes, what is left is old WAL, a torn piece that is shorter
-// than recovery takes for damage, and zeros.
+// Zeroes the segment backwards from the end, with frequent syncs. A power failure then leaves old WAL, a torn range too
+// short for recovery to treat as damage, and zeros.
 Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   const uint64_t segno = pg::wal_segment_number(to);
   if (!disk_->exists(segment_path(folder_, segno))) return {};
@@ -316,7 +319,8 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   if (dirty_end && *dirty_end < pg::wal_segment_start(segno + 1)) {
     end = std::max<uint64_t>(from, *dirty_end < to ? 0 : pg::wal_segment_offset(*dirty_end));
   } else {
-    // Zeros that a killed process wrote may not be on the disk yet; and some file systems have taken what is not for a hole.
+    // Sync before scanning. Zeros written by a killed process may not be on disk yet, and some file systems have
+    // reported unsynced data as a hole.
     const std::lock_guard lock(sync_mutex_);
     segment_->sync();
     HELIUM_ASSIGN(end, last_nonzero(*segment_, from, pg::kWalSegmentSize));
@@ -344,7 +348,7 @@ Status WalStorage::prepare_next_segment() {
   const std::lock_guard lock(create_mutex_);
   if (wanted_segment_ != next) return {};
   const bool exists = disk_->exists(segment_path(folder_, next));
-  // Without room for all of it, it is made as WAL comes there.
+  // If there is no space for the whole segment, it is created when WAL reaches it.
   if (!exists && disk_->free_bytes(folder_) < kFreeForOthers + pg::kWalSegmentSize) return {};
   if (!exists) HELIUM_TRY(create_segment(*disk_, folder_, next, {}, pg::kWalSegmentSize));
   prepared_segment_ = next;

@@ -1,13 +1,18 @@
-// WalStorage: one timeline's WAL on disk, in PostgreSQL's segment format, and where its last complete record ends.
+// WalStorage keeps one timeline's WAL on disk in PostgreSQL's segment format, and tracks the end of the last complete
+// record.
 //
-// Files: whole 16 MiB segments named as PostgreSQL does, created zeroed and never recycled. Bytes behind the last
-// complete record are a private tail; nobody is told of them (rule 3). Zeros that no WAL came near are holes: a timeline
-// takes the room of its WAL and a little more. See take_room() and prepare_next_segment().
-// Errors: kNoSpace: nothing was lost, try again when there is room; kCorrupt from write(): the bytes are no WAL, the
-//   tail is dropped; kCorrupt from open(): synced WAL is damaged, the text names segment and offset.
-// A failed fsync ends the process.
-// Threads: write, sync, truncate and the rest from one thread at a time; run_sync(), prepare_next_segment() and readers
-// from any, meanwhile.
+// Segments are 16 MiB files with PostgreSQL's names. They are created zeroed and never recycled. Bytes after the last
+// complete record are the "tail", which is never reported to other processes (rule 3). The files are sparse, so a
+// timeline uses little more disk space than its WAL. See take_room() and prepare_next_segment().
+//
+// Errors:
+// - kNoSpace: nothing was lost. Retry when there is free space.
+// - kCorrupt from write(): the bytes are not valid WAL, and the tail is dropped.
+// - kCorrupt from open(): synced WAL is damaged. The message names the segment and offset.
+// - A failed fsync terminates the process.
+//
+// run_sync(), prepare_next_segment() and readers may run concurrently in any thread. All other calls must be
+// serialized.
 // Source: PostgreSQL 15 xlog_internal.h. Format: docs/formats/wal_segment.md.
 
 #pragma once
@@ -28,45 +33,45 @@
 
 namespace helium::safekeeper {
 
-// At most so much WAL is written between two syncs. Recovery counts on it: well-formed WAL further behind a bad record
-// proves that the record had been synced, so it is damaged and not merely torn.
+// The maximum amount of WAL written between two syncs. Recovery relies on it: valid WAL more than this far after a bad
+// record proves that the record had been synced, so it is damaged and not merely torn.
 inline constexpr uint64_t kMaxUnsyncedBytes = 4 * 1024 * 1024;
 
 class WalStorage {
  public:
-  // The first segment of a timeline that starts at `start` (rule 10). Durable on return.
+  // Durably creates the first segment of a timeline that starts at `start` (rule 10).
   static Status create(Disk& disk, const std::filesystem::path& folder, Lsn start, uint64_t system_id, int pg_version);
 
-  // A segment of the pieces and zeros around them, holes behind the first `room` bytes; replaces what is there. Durable on
-  // return.
+  // Durably creates or replaces a segment that holds `pieces` and zeros elsewhere. Disk space is allocated for the
+  // first `room` bytes, and later zeros are holes.
   static Status create_segment(Disk& disk, const std::filesystem::path& folder, uint64_t segno,
                                std::span<const Disk::Piece> pieces, uint64_t room = 0);
 
   struct Recovery {
-    Lsn verify_lsn;   // a record end; read from here on
-    Lsn flushed_lsn;  // WAL up to here was synced for sure
-    bool is_exact = false;  // and there is no whole record behind it: nothing is read
-    int pg_version = 0;     // WAL of another one is refused; 0: whatever comes first
+    Lsn verify_lsn;   // The record end at which reading starts.
+    Lsn flushed_lsn;  // WAL up to here is known to be synced.
+    bool is_exact = false;  // No complete record follows flushed_lsn, so nothing is read.
+    int pg_version = 0;     // WAL of another major version is refused. 0 accepts the first version seen.
   };
   static Result<std::unique_ptr<WalStorage>> open(std::shared_ptr<Disk> disk, const std::filesystem::path& folder,
                                                   const Recovery& recovery);
 
-  Lsn end_of_bytes() const { return end_of_bytes_; }  // where the next byte goes
+  Lsn end_of_bytes() const { return end_of_bytes_; }  // Position of the next byte to write.
   Lsn record_end() const { return planted(Bug::kTailCounts) ? end_of_bytes_ : decoder_.record_end_lsn(); }
   uint64_t unsynced_bytes() const { return written_ - synced_; }
-  // A record end near the start of the segment that is being written: where recovery may begin.
-  Lsn verify_lsn() const { return verify_lsn_; }  // from any thread
+  // Returns a record end near the start of the current segment, at which recovery may begin.
+  Lsn verify_lsn() const { return verify_lsn_; }  // Thread safe.
 
-  // Bytes at end_of_bytes(). The caller syncs before unsynced_bytes() exceeds kMaxUnsyncedBytes.
+  // Writes `bytes` at end_of_bytes(). The caller must sync before unsynced_bytes() exceeds kMaxUnsyncedBytes.
   Status write(ByteView bytes);
-  // All that was written is on disk.
+  // Makes all written bytes durable.
   void sync();
 
-  // The same in three steps, so that more can be written while the disk works: what there is to sync now; syncing it;
-  // taking note that it is synced. finish_sync() returns the record end that is durable by it; nothing if WAL was
-  // truncated meanwhile.
+  // Splits sync() into three steps, so that writing can continue during the fsync. begin_sync() captures what to sync,
+  // run_sync() syncs it, and finish_sync() records the result. finish_sync() returns the record end that became
+  // durable, or nullopt if WAL was truncated meanwhile.
   struct PendingSync {
-    std::shared_ptr<OpenFile> segment;  // null: all is on disk already
+    std::shared_ptr<OpenFile> segment;  // Null if everything is already synced.
     Lsn record_end;
     uint64_t written = 0;
     uint64_t truncations = 0;
@@ -75,19 +80,20 @@ class WalStorage {
   void run_sync(const PendingSync& pending);
   std::optional<Lsn> finish_sync(const PendingSync& pending);
 
-  // Forgets the private tail without touching the disk: the same bytes will come again.
+  // Discards the tail in memory only. The disk can stay as it is, because the same bytes will be sent again.
   void drop_tail();
-  // What lies behind record_end() is zero, durably. Before a later term is promised: zeros on the disk can complete a
-  // record whose last bytes are zeros, and a log must not grow behind what a vote said of it.
+  // Durably zeroes everything after record_end(). Call it before promising a later term. Otherwise zeros on disk could
+  // complete a partial record that ends in zeros, and the log would grow past the position reported in the vote.
   Status erase_tail();
-  // `to`: a record end, at most record_end(). Everything behind it that was ever written is zero, durably (rule 4).
-  // After an error some of it may be there still, and record_end() is `to`: try again before anything is written.
+  // Durably zeroes everything ever written after `to` (rule 4). `to` must be a record end and at most record_end().
+  // After an error, record_end() is `to` but old bytes may remain, so retry before writing anything.
   Status truncate(Lsn to);
 
-  // Creates the segment behind the one that is being written, if it is not there, with room for all of it, so that crossing
-  // over costs nothing.
+  // Creates the segment after the current one, if it is missing, with all of its disk space allocated. Writes then
+  // cross into it without a delay.
   Status prepare_next_segment();
-  // True once in the second half of a segment, when the next one is not there and many small commits would wait for it.
+  // Returns true once during the second half of a segment, if the next segment is missing and many small commits would
+  // have to wait for it.
   bool wants_next_segment();
 
   const std::filesystem::path& folder() const { return folder_; }
@@ -111,31 +117,31 @@ class WalStorage {
   pg::WalStreamDecoder decoder_;
   Lsn end_of_bytes_;
   std::atomic<Lsn> verify_lsn_;
-  uint64_t written_ = 0;          // bytes since the start
-  uint64_t synced_ = 0;           // of them
-  uint64_t bytes_per_sync_ = 0;   // of late
+  uint64_t written_ = 0;          // Bytes written since opening.
+  uint64_t synced_ = 0;           // How many of those bytes are synced.
+  uint64_t bytes_per_sync_ = 0;   // Moving average.
   uint64_t truncations_ = 0;
-  std::optional<Lsn> dirty_end_;  // bytes at and behind it are zero; unknown after recovery
+  std::optional<Lsn> dirty_end_;  // All bytes from here on are zero. Unknown after recovery.
   std::shared_ptr<OpenFile> segment_;
   std::optional<uint64_t> segment_number_;
-  uint64_t room_end_ = 0;  // offset in segment_: the disk has room up to here, as far as is known
+  uint64_t room_end_ = 0;  // Offset in segment_ up to which disk space is known to be allocated.
 
-  // One sync at a time: of two at once, only one would hear of a failed write.
+  // Serializes fsyncs, because only one of two concurrent calls would report a failed write.
   std::mutex sync_mutex_;
 
-  std::mutex create_mutex_;           // segment files appear and vanish under it
-  std::atomic<uint64_t> wanted_segment_{0};    // to be prepared
+  std::mutex create_mutex_;           // Held while segment files are created or removed.
+  std::atomic<uint64_t> wanted_segment_{0};    // The segment to prepare next.
   std::atomic<uint64_t> prepared_segment_{0};
 };
 
-// Reads WAL from segment files; keeps one open. Not thread safe; each reader has its own.
+// Reads WAL from segment files, keeping one file open. It is not thread safe, so each reader needs its own instance.
 class WalReader {
  public:
   WalReader(std::shared_ptr<Disk> disk, std::filesystem::path folder)
       : disk_(std::move(disk)), folder_(std::move(folder)) {}
-  // All bytes [start, start + bytes.size()). Errors: kLsnTooOld when a segment is not there, kIo, kTruncated.
+  // Fills `bytes` with WAL from `start`. Returns kLsnTooOld if a segment is missing, kIo, or kTruncated.
   Status read(Lsn start, MutableByteView bytes);
-  // Lets go of the open file.
+  // Closes the open file.
   void close();
 
  private:

@@ -1,4 +1,4 @@
-// WAL on disk: what recovery finds after a crash at any place, truncation, segments, damage.
+// Tests WalStorage: recovery after a crash at any position, truncation, segment handling and damage.
 
 #include "safekeeper/wal_storage.h"
 
@@ -55,7 +55,7 @@ TEST(WalStorage, FindsTheLastCompleteRecordWhereverTheWritingStopped) {
     auto storage = open(folder);
     EXPECT_EQ(storage->record_end(), expected) << "cut at " << cut;
     EXPECT_EQ(storage->end_of_bytes(), expected);
-    // It goes on from there.
+    // Writing continues from there.
     ASSERT_TRUE(storage->write(ByteView(wal).subspan(expected - kStart)));
     EXPECT_EQ(storage->record_end(), maker.end());
   }
@@ -82,7 +82,7 @@ TEST(WalStorage, WalOfAnotherVersionIsRefusedAtItsFirstPage) {
   }
 }
 
-// The real disk, with a count of syncs of files that are open for writing.
+// Wraps the real disk and counts the syncs of opened files.
 class CountingDisk : public Disk {
  public:
   int syncs = 0;
@@ -119,8 +119,8 @@ class CountingDisk : public Disk {
   const std::shared_ptr<Disk> disk_ = real_disk();
 };
 
-// A process that is killed between a write and its sync leaves WAL in the kernel's memory. Its successor reads it and
-// counts it as flushed, in votes and answers: it must not vanish with the power afterwards.
+// A process killed between a write and its sync leaves WAL in the page cache. The next process reads that WAL and
+// reports it as flushed in votes and replies, so it must survive a later power failure.
 TEST(WalStorage, WhatRecoveryFindsBehindTheSyncedPositionIsSyncedBeforeItCounts) {
   test::TempFolder folder;
   create(folder);
@@ -128,7 +128,8 @@ TEST(WalStorage, WhatRecoveryFindsBehindTheSyncedPositionIsSyncedBeforeItCounts)
   const auto disk = std::make_shared<CountingDisk>();
   {
     auto storage = open(folder);
-    ASSERT_TRUE(storage->write(maker.records(20'000'000, 1'000'000)));  // two segments; the first is synced on the way
+    // Spans two segments. The switch syncs the first.
+    ASSERT_TRUE(storage->write(maker.records(20'000'000, 1'000'000)));
   }
   auto storage = WalStorage::open(disk, folder.path(), {kStart, kStart});
   ASSERT_TRUE(storage.has_value());
@@ -140,7 +141,7 @@ TEST(WalStorage, WhatRecoveryFindsBehindTheSyncedPositionIsSyncedBeforeItCounts)
   EXPECT_EQ(disk->syncs, 0) << "it was synced before for sure";
 }
 
-// While one batch is synced the next one is written; what is durable then is the first.
+// A second batch is written while the first is synced. Only the first counts as durable afterwards.
 TEST(WalStorage, ASyncBesideWritesCoversWhatWasWrittenBeforeItAndIsVoidAfterATruncation) {
   test::TempFolder folder;
   create(folder);
@@ -185,7 +186,7 @@ TEST(WalStorage, TruncationLeavesZerosUpToTheEndOfAllThatWasWrittenAlsoInLaterSe
     EXPECT_TRUE(behind == std::string(behind.size(), '\0'));
     EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 2)));
     EXPECT_FALSE(std::filesystem::exists(segment_path(folder.path(), 3)));
-    // An equally long record of the new term: nothing of the old one shines through.
+    // After an equally long record of the new term, recovery must not find any old record.
     WalMaker fresh = maker.fork('n');
     ASSERT_TRUE(storage->write(fresh.record(1'000'000)));
     storage->sync();
@@ -212,7 +213,7 @@ TEST(WalStorage, DamageInSyncedWalIsToldWithSegmentAndOffset) {
                 fmt::format("segment 000000010000000000000001 offset {}", pg::wal_segment_offset(broken))),
             std::string::npos)
       << opened.error().message;
-  // Behind what was synced for sure, it is a torn end.
+  // After the position known to be synced, the same damage counts as a torn tail.
   EXPECT_EQ(open(folder, kStart, broken)->record_end(), broken);
 }
 
@@ -294,7 +295,7 @@ TEST(WalStorage, EveryPlaceOfAPageCanBeTheStart) {
   }
 }
 
-// Method: the next segment's temporary name leads to /dev/full, until the first attempt has removed it.
+// Method: the next segment's temporary name is a symlink to /dev/full until the first attempt removes it.
 TEST(WalStorage, AFullDiskIsAnOrdinaryErrorAndWritingGoesOnWhenThereIsRoom) {
   test::TempFolder folder;
   create(folder);
@@ -336,7 +337,7 @@ class SmallDisk : public Disk {
   const std::shared_ptr<Disk> real_ = real_disk();
 };
 
-// Holes would let WAL fill the disk to its last byte. Then no control file could be written, and no old WAL could go.
+// Sparse files would let WAL fill the disk completely. Then no control file could be written, and no old WAL removed.
 TEST(WalStorage, WalLeavesRoomForControlFiles) {
   test::TempFolder folder;
   create(folder);
@@ -372,7 +373,7 @@ uint64_t bytes_on_disk(const std::filesystem::path& folder) {
   return 512 * blocks;
 }
 
-// Branches begin anywhere in a segment; some of these go on into the next one.
+// Branches start anywhere in a segment. Some of these cross into the next segment.
 TEST(WalStorage, SevenBranchesWithAFewKilobytesTakeLittleOfTheDisk) {
   uint64_t all = 0;
   for (const uint64_t begin : {0x28ull, 0x1000ull, 0x7ff000ull, 0x900000ull, 0xf00000ull, 0xffe000ull, 0xffff00ull}) {
