@@ -1,5 +1,5 @@
-# The simulation compiles the WAL service's decisions and files by itself, with the hooks for planted bugs
-# (safekeeper/planted.h): production builds have none. What needs sockets or a terminal stays out.
+# The simulation compiles its own copy of the WAL service with the hooks for planted bugs (base/planted_bugs.h), which
+# production builds do not have. Code that needs sockets or a terminal is left out.
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
 file(GLOB simulated CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/safekeeper/*.cc)
@@ -15,4 +15,4 @@ target_compile_definitions(sim PUBLIC HELIUM_PLANTED_BUGS)
 add_executable(wal_sim sim_main.cc)
 target_link_libraries(wal_sim PRIVATE sim CLI11::CLI11)
 target_compile_options(wal_sim PRIVATE ${HELIUM_BARELY_OPTIMIZED})
-target_compile_options(sim_test PRIVATE -O1)  # its copies of templates are those that the simulation runs
+target_compile_options(sim_test PRIVATE -O1)  # The simulation runs this target's template instantiations.

@@ -1,4 +1,4 @@
-// Changer: a command line that replaces a member of the timeline by another one, round by round. Not thread safe.
+// Changer simulates a command that replaces one member of the timeline with another, round by round. Not thread safe.
 
 #pragma once
 
@@ -16,7 +16,7 @@ class Changer {
   Address address() const { return address_; }
   const walclient::MembershipChange& core() const { return core_; }
   const walclient::MembershipChange::Config& config() const { return config_; }
-  // Sends what a round asks for; ends the round when it has been waiting for a while.
+  // Sends the round's requests, or ends the round after waiting a few steps.
   void step();
 
  private:

@@ -29,7 +29,7 @@ bool Compute::is_abandoned() const {
   return runs() && core_->is_abandoned(reached);
 }
 
-// What is under way to and from the proposer before may still arrive.
+// Messages to and from the previous proposer may still arrive.
 void Compute::begin_anew() {
   if (core_->fenced_by()) return;
   const walclient::EarlierTerms terms = core_->terms();
@@ -80,9 +80,9 @@ void Compute::send_wal(Node& node, Lsn from) {
                       .start_lsn = from, .commit_lsn = core_->commit_lsn(), .wal = {}};
   Bytes wal;
   if (!news && from >= core_->start_lsn() && from < world_.truth.horizon().kept_from_lsn() && world_.random.chance(50)) {
-    append.start_lsn = writer_.end();  // it has left the buffer, and no donor has it
+    append.start_lsn = writer_.end();  // Simulates WAL that is neither in the buffer nor at a donor.
   } else if (!news && from < core_->start_lsn()) {
-    // Not ours: from a member that has it.
+    // This WAL precedes our term, so fetch it from a member that has it.
     std::vector<uint64_t> donors = core_->members_with(core_->start_lsn());
     std::erase(donors, node.id());
     if (donors.empty()) return;
@@ -95,7 +95,7 @@ void Compute::send_wal(Node& node, Lsn from) {
       return {};
     });
     if (!read && read.error().code != ErrorCode::kLsnTooOld) return;
-    if (!read) append.start_lsn = core_->start_lsn();  // the gap that makes it skip
+    if (!read) append.start_lsn = core_->start_lsn();  // The gap makes the safekeeper skip expired WAL.
     append.commit_lsn = Lsn();
   } else if (!news) {
     const size_t size = std::min<uint64_t>(writer_.end() - from, world_.send_size());
@@ -133,11 +133,12 @@ void Compute::receive(Node& from, const Bytes& message) {
   if (!was_over && core_->fenced_by()) check_end();
 }
 
-// A compute ends for good only when another one was elected.
+// Checks that a compute is fenced only if another one was elected.
 void Compute::check_end() {
   const uint64_t term = *core_->fenced_by();
   world_.trace("compute {} is fenced by term {}", address_, term);
-  if (term >= world_.terms_of(address_).end && world_.was_given_out(term)) return;  // by a later start, elected or not
+  // A later start fences it even without being elected.
+  if (term >= world_.terms_of(address_).end && world_.was_given_out(term)) return;
   if (term > last_won_ && world_.truth.knows(term)) return;
   world_.truth.violated(fmt::format("compute {} ends by term {}, which nobody else won", address_, term));
 }
@@ -169,7 +170,7 @@ void Compute::on(Node& from, const wire::AppendReply& reply) {
   if (ours) {
     Lsn& at = at_.try_emplace(from.id(), reply.flush_lsn).first->second;
     at = std::min(std::max(at, reply.flush_lsn), writer_.end());
-    if (world_.random.one_in(20)) at = reply.flush_lsn;  // as after a new connection
+    if (world_.random.one_in(20)) at = reply.flush_lsn;  // Resend, as after a reconnect.
   }
   note_commit();
 }
@@ -188,7 +189,7 @@ void Compute::won() {
                                              core_->donor(), core_->term()));
   }
   Bytes log(vote->log.begin(), vote->log.begin() + static_cast<ptrdiff_t>(core_->start_lsn() - World::start_of(world_)));
-  // The start of the last record, as the pageserver tells it.
+  // Find the start of the last record, which the pageserver supplies in production.
   pg::WalStreamDecoder decoder(World::start_of(world_));
   decoder.feed(log);
   for (auto record = decoder.next(); record && *record;) record = decoder.next();
@@ -208,7 +209,8 @@ void Compute::write(size_t size) {
   Bytes wal;
   if (!wrote_checkpoint_) {
     wrote_checkpoint_ = true;
-    // The same bytes now and then, and always the same length: nothing but the history tells them apart.
+    // Checkpoints always have the same length and sometimes the same bytes, so only the term history distinguishes
+    // them.
     wal = writer_.checkpoint(world_.random.chance(50) ? address_ : 1);
   } else {
     if (size == 0) size = world_.random.between(1, world_.random.one_in(20) ? world_.record_bytes_max : 300);

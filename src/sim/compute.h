@@ -1,6 +1,8 @@
-// Compute: a proposer, and the WAL that its PostgreSQL writes: first a checkpoint, of the same length in every term.
+// Compute simulates a proposer and the WAL that its PostgreSQL writes. Each term starts with a checkpoint of equal
+// length.
 //
-// It says to one safekeeper after the other what that one needs now; anything may have been lost. Not thread safe.
+// It sends each safekeeper in turn the message that it needs next, assuming that any message may be lost. Not thread
+// safe.
 
 #pragma once
 
@@ -24,20 +26,21 @@ class Compute {
   Address address() const { return address_; }
   const walclient::Proposer& core() const { return *core_; }
   bool is_elected() const { return core_->election() == walclient::Proposer::Election::kWon; }
-  // Fenced, or its term is over before it began.
+  // Returns true if it is fenced, or its term was lost before the start was committed.
   bool is_over() const { return core_->fenced_by().has_value() || (begun_ && !is_elected()); }
-  // Its start is committed: PostgreSQL runs.
+  // Returns true once the start of its term is committed, so that PostgreSQL is running.
   bool runs() const { return is_elected() && core_->commit_lsn().is_valid(); }
-  // … but of the safekeepers that are up, too few follow it, and a later term would have enough.
+  // Returns true if it runs, but too few running safekeepers follow its term while a later term would have a quorum.
   bool is_abandoned() const;
-  // PostgreSQL died, no election was won for long, or it is abandoned: the same compute tries again, with a new proposer.
+  // Restarts this compute with a new proposer, as after a PostgreSQL crash, a long failing election, or an abandoned
+  // term.
   void begin_anew();
 
   void talk_to(Node& node);
   void receive(Node& from, const Bytes& message);
-  // One more record; 0: of some length.
+  // Writes one record. A size of 0 picks a random length.
   void write(size_t size = 0);
-  // Speaks in a term that is not its own.
+  // Sends a forged message in a term that it does not own.
   void forge(Node& node, const Compute& successor);
 
  private:
@@ -56,14 +59,14 @@ class Compute {
   World& world_;
   const Address address_;
   uint8_t life_ = 0;
-  std::optional<walclient::Proposer> core_;  // of this life
+  std::optional<walclient::Proposer> core_;  // The proposer of the current run.
   uint64_t last_won_ = 0;
   bool asked_ = false;
-  bool begun_ = false;       // won; its log stands in the truth
+  bool begun_ = false;       // The term was won and its log is registered with Truth.
   Lsn told_commit_;
   WalWriter writer_;
   bool wrote_checkpoint_ = false;
-  std::map<uint64_t, Lsn> at_;  // where a safekeeper that adopted our history is
+  std::map<uint64_t, Lsn> at_;  // Send position of each safekeeper that adopted our history.
 };
 
 }  // namespace helium::sim

@@ -1,5 +1,5 @@
-// The network of a simulated world: messages get lost, doubled, late and overtaken, links are cut one way.
-// Not thread safe.
+// The simulated network. It loses, duplicates, delays and reorders messages, and can cut a link in one direction. Not
+// thread safe.
 
 #pragma once
 
@@ -13,14 +13,14 @@
 
 namespace helium::sim {
 
-// Who sends: safekeepers have their ids (below 100), everybody else a number of its own from 100 on.
+// Identifies an endpoint. Safekeepers use their ids, which are below 100. All others use unique numbers from 100 up.
 using Address = int;
 
 class Network {
  public:
   explicit Network(Random& random) : random_(random) {}
 
-  // `deliver` runs at the receiver, never, once, or twice.
+  // Queues a message. `deliver` runs at the receiver zero or more times.
   void send(Address from, Address to, std::function<void()> deliver) {
     if (!connected(from, to)) return;
     messages_.push_back({from, to, std::move(deliver)});
@@ -29,15 +29,15 @@ class Network {
   bool empty() const { return messages_.empty(); }
   size_t size() const { return messages_.size(); }
 
-  // Mostly in order; any message may be overtaken. `busy` receivers get theirs later.
+  // Delivers one message, usually the oldest. A message for a `busy` receiver is requeued.
   void deliver_one(const std::function<bool(Address)>& busy) {
     const size_t index = quiet_ || random_.chance(75) ? 0 : random_.below(messages_.size());
     Message message = std::move(messages_[index]);
     messages_.erase(messages_.begin() + static_cast<ptrdiff_t>(index));
     if (!quiet_) {
       if (busy(message.to)) return messages_.push_back(std::move(message));
-      if (random_.chance(5)) return;                             // lost
-      if (random_.chance(5)) messages_.push_back(message);       // comes again, later
+      if (random_.chance(5)) return;                             // The message is lost.
+      if (random_.chance(5)) messages_.push_back(message);       // A duplicate arrives later.
     }
     message.deliver();
   }
@@ -45,10 +45,10 @@ class Network {
   bool connected(Address from, Address to) const { return !cut_.contains({from, to}) && !held_.contains({from, to}); }
   void cut(Address from, Address to) { cut_.insert({from, to}); }
   void heal() { cut_.clear(); }
-  void hold(Address from, Address to) { held_.insert({from, to}); }  // a cut that heal() leaves
+  void hold(Address from, Address to) { held_.insert({from, to}); }  // A cut that survives heal().
   void release() { held_.clear(); }
   void forget() { messages_.clear(); }
-  void be_quiet() { quiet_ = true; }  // no more faults
+  void be_quiet() { quiet_ = true; }  // Stops all faults.
 
  private:
   static constexpr size_t kMost = 300;

@@ -43,7 +43,7 @@ Node::~Node() {
 std::shared_ptr<Timeline> Node::timeline() {
   if (!safekeeper_) return nullptr;
   try {
-    const auto found = safekeeper_->timeline(World::timeline_id());  // recovers it
+    const auto found = safekeeper_->timeline(World::timeline_id());  // Runs recovery if needed.
     return found ? *found : nullptr;
   } catch (const PowerCut&) {
     crashed();
@@ -119,7 +119,7 @@ void Node::start() {
     environment.read_peer_history = [this](const HostPort& peer, const TenantTimelineId&, Lsn) { return read_history(peer); };
     if (world_.has_tokens()) environment.term_step = wire::kTermMax;
     auto opened = Safekeeper::open({.id = id_, .datadir = World::kDatadir, .broker = {}, .environment = environment});
-    if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // later
+    if (!opened && opened.error().code == ErrorCode::kNoSpace) return;  // A later start retries.
     if (!opened) return world_.truth.violated(fmt::format("node {} does not start: {}", id_, opened.error().message));
     safekeeper_ = std::move(*opened);
     const auto found = safekeeper_->timeline(World::timeline_id());
@@ -146,7 +146,7 @@ void Node::lose_disk() {
   safekeeper_.reset();
   unanswered_.clear();
   lost_ = is_blank_ = true;
-  deleted_ = false;  // the tombstone is gone, too: it may join as a newcomer
+  deleted_ = false;  // The tombstone is lost too, so it may join as a new member.
 }
 
 // -- the checkers -------------------------------------------------------------------------------------------------------
@@ -167,7 +167,8 @@ void Node::check_recovered(const Status& opened) {
   if (planted(Bug::kAmnesia) && lost_) lost_ = false;
   if (!created_ || planted(Bug::kAmnesia)) return;
   if (is_blank_) {
-    // Power went while it was made a newcomer. What it said with its former disk binds it no more, so it must not count yet.
+    // The power failed while it was being created as a new member. Its reports from the lost disk no longer bind it, so
+    // it must still be filling.
     if (!view.filling) world_.truth.violated(fmt::format("node {} has lost its disk, and counts without being filled", id_));
     return;
   }
@@ -182,7 +183,7 @@ void Node::check_recovered(const Status& opened) {
   check_served(*timeline());
 }
 
-// Expired WAL is served right, or not at all.
+// Checks that expired WAL is served either correctly or not at all.
 void Node::check_served(Timeline& timeline) {
   const Lsn start = World::start_of(world_), kept_from = world_.truth.horizon().kept_from_lsn();
   if (!kept_from.is_valid() || timeline.view().commit_lsn < kept_from) return;
@@ -257,7 +258,7 @@ bool Node::damage() {
     return true;
   };
   if (world_.random.chance(30)) return flip(control_path(), world_.random.below(*size));
-  // A record that recovery reads, and that was synced for sure.
+  // Pick a record that recovery reads and that is known to be synced.
   if (control->clean_close) return false;
   const Bytes all = wal(control->flushed_lsn);
   const Lsn start = World::start_of(world_);
@@ -283,9 +284,11 @@ void Node::reply(int to, const wire::AcceptorMessage& message) {
 }
 
 void Node::refuses_what_is_right(const Error& error) {
-  // Who was away while it was replaced, and has not heard of that yet, may find that the others forgot what it knows.
+  // Allowed: a member that was replaced while offline, and does not know it yet, may find that the others have trimmed
+  // its terms from their histories.
   if (world_.newest_membership()->generation > said_.membership.generation) return;
-  // Who has skipped knows of a commit without having promised its term: a deposed proposer may still come with a log that lacks it.
+  // Allowed: a member that skipped expired WAL knows of a commit without having promised its term. A deposed proposer
+  // may still offer a log that lacks that commit.
   if (said_.commit_lsn == world_.truth.horizon().lsn && said_.term < world_.truth.newest_term()) return;
   world_.truth.violated(fmt::format("node {} refuses what is right: {}", id_, error.message));
 }
@@ -311,7 +314,7 @@ struct Node::OfPush {
     node.reply(from, std::move(answer));
     return {};
   }
-  // As a MembershipInquiry: the latest of those that peers have, as far as they are reached.
+  // Simulates MembershipInquiry: returns the newest membership among the reachable peers.
   wire::Membership ask_peers(const wire::Membership& rumour) const {
     wire::Membership latest = timeline.view().membership;
     for (const wire::Membership& known : {rumour, latest}) {
@@ -399,7 +402,7 @@ void Node::housekeep() {
     const auto here = timeline();
     if (!here) return;
     here->housekeep();
-    // As the offloader does.
+    // Trim as the offloader does.
     const Lsn kept_from = world_.truth.horizon().kept_from_lsn();
     if (!kept_from.is_valid() || here->view().commit_lsn < kept_from) return;
     here->note_backup(kept_from);
@@ -420,7 +423,7 @@ void Node::catch_up(Node& peer) {
   });
 }
 
-// As PeerFollower does it.
+// Simulates PeerFollower.
 void Node::follow() {
   guarded([&] {
     const auto here = timeline();

@@ -1,7 +1,8 @@
-// Node: the machine of one safekeeper: a disk, and on it the production Safekeeper, as long as the power is on.
+// Node simulates the machine of one safekeeper: a SimDisk and, while the power is on, the production Safekeeper.
 //
-// Each call stands for a message or an event; a power cut in it ends the process. After each one the checkers look at
-// what the node says; after each start at what it has forgotten. Not thread safe.
+// Each call stands for a message or an event. A power failure during a call ends the process. After each call the
+// checkers verify the state that the node reports, and after each start they verify that it lost nothing. Not thread
+// safe.
 
 #pragma once
 
@@ -29,41 +30,42 @@ class Node {
   uint64_t id() const { return id_; }
   SimDisk& disk() { return disk_; }
   bool up() const { return safekeeper_ != nullptr; }
-  uint64_t life() const { return life_; }  // changes with each start
-  // Null: it is down, or does not have the timeline, or refuses it.
+  uint64_t life() const { return life_; }  // Incremented at each start.
+  // Returns null if the node is down, does not have the timeline, or refuses to open it.
   std::shared_ptr<safekeeper::Timeline> timeline();
-  // For who reads its WAL: that would wake one which has just skipped, and a power cut in there is this node's.
+  // Like timeline(), for callers that read its WAL. A read would restore a timeline that has just skipped expired WAL,
+  // so this restores it first and handles a power failure during that as this node's.
   std::shared_ptr<safekeeper::Timeline> awake_timeline();
-  // Its state is damaged or gone: it must never count again.
+  // Returns true if its state is damaged or gone, so that it must never count toward a quorum again.
   bool is_lost() const { return lost_; }
-  // The timeline was deleted here, or may have been: it is never made again.
+  // Returns true if the timeline was or may have been deleted here, so that it cannot be created again.
   bool is_spent() const { return may_be_deleted_; }
-  // What it said last, also while it is down.
+  // Returns the state that it last reported, even while it is down.
   const safekeeper::Timeline::View& said() const { return said_; }
-  // With all that it must have to count.
+  // Returns true if it has all the state required to count toward a quorum.
   bool is_healthy() const { return !lost_ && created_ && !may_be_deleted_ && !said_.filling; }
-  bool is_busy();  // its disk is slow
+  bool is_busy();  // True if its slow disk delays a message.
 
   // -- events ---------------------------------------------------------------------------------------------------------
   void start();
   void power_off();
-  void kill();  // the operating system lives
-  void stop();  // cleanly
-  void create(const safekeeper::ControlFile& initial);  // by order of the control plane
+  void kill();  // Kills the process. The page cache survives.
+  void stop();  // Shuts down cleanly.
+  void create(const safekeeper::ControlFile& initial);  // Creates the timeline, as the control plane would.
   void lose_disk();
-  // Flips a bit of what recovery must not miss; false if there is nothing of that kind. Only while it is down.
+  // Flips a bit in data whose damage recovery must detect. Returns false if there is no such data or the node is up.
   bool damage();
 
   // -- messages -------------------------------------------------------------------------------------------------------
   void on_push(int from, const Bytes& message);
-  void flush();  // a batch: one sync, then all answers
+  void flush();  // Ends a batch with one sync, and then sends all replies.
   bool has_unanswered() const { return !unanswered_.empty(); }
   void on_peer(const safekeeper::MemberProgress& progress, Lsn remote_consistent_lsn);
   std::optional<safekeeper::MemberProgress> progress();
   void housekeep();
   void catch_up(Node& peer);
-  void follow();  // whoever has more, as far as heard
-  // What a changer asks; `answer` is called if there is an answer.
+  void follow();  // Catches up from the most advanced known peer.
+  // on_change() handles a changer's request, and calls `answer` if there is a response.
   using Answer = std::function<void(walclient::MembershipChange& changer)>;
   void on_change(const walclient::MembershipChange::Message& message, const std::function<void(Answer)>& answer);
 
@@ -74,8 +76,8 @@ class Node {
   void crashed();
   void check_recovered(const Status& opened);
   void check_said();
-  // All WAL that it has, as reads see it, up to `end`.
-  // What has expired, and is not here, counts as what was committed.
+  // Returns the node's WAL up to `end`, including unsynced bytes. Expired WAL that the node lacks is filled in from the
+  // committed WAL.
   Bytes wal(Lsn end) const;
   void check_served(safekeeper::Timeline& timeline);
   Result<TermHistory> read_history(const HostPort& from);
@@ -95,10 +97,10 @@ class Node {
   bool created_ = false;
   bool may_be_deleted_ = false, deleted_ = false;
   bool lost_ = false;
-  bool is_blank_ = false;  // it has said nothing since its disk was lost
+  bool is_blank_ = false;  // It has reported nothing since it lost its disk.
   bool damaged_ = false;
   safekeeper::Timeline::View said_;
-  std::optional<Lsn> may_cut_to_;  // a truncation was under way
+  std::optional<Lsn> may_cut_to_;  // Target of a truncation in progress.
   std::set<int> unanswered_;
 };
 

@@ -1,4 +1,4 @@
-// The planted bugs (base/planted_bugs.h) by name, each with the kind of schedules that aims at it.
+// Lists the planted bugs (base/planted_bugs.h) by name, each with the kind of schedule that is likely to find it.
 
 #pragma once
 
@@ -10,8 +10,8 @@ namespace helium::sim {
 struct Planted {
   Bug bug;
   const char* name;
-  Profile profile;  // of the schedules that aim at it
-  uint64_t seed;    // the first of those that finds it, when last looked for
+  Profile profile;  // The kind of schedule that targets the bug.
+  uint64_t seed;    // The first such schedule that found it in the last search.
 };
 inline constexpr Planted kPlanted[] = {
     {Bug::kUncutHistory, "UncutHistory", Profile::kGeneral, 59},

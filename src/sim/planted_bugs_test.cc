@@ -1,6 +1,6 @@
-// Goal: the simulation finds each bug that we know how to make; so what it does not find is less likely to be there.
-// Method: each bug is switched on in the production code (base/planted_bugs.h), and schedules that aim at it
-// run until one breaks a promise.
+// Goal: the simulation finds every deliberately planted bug, which gives confidence that it would find real ones.
+// Method: each bug is enabled in the production code (base/planted_bugs.h), and schedules that target it run until one
+// violates an invariant.
 
 #include <gtest/gtest.h>
 
@@ -18,7 +18,7 @@ class PlantedBugs : public testing::TestWithParam<Planted> {
  protected:
   bool finds(uint64_t seed) {
     const Outcome outcome = run(seed, GetParam().bug);
-    if (!outcome.violation || outcome.stood_still) return false;  // standing still is no proof of harm
+    if (!outcome.violation || outcome.stood_still) return false;  // A stall does not prove a safety violation.
     std::printf("planted bug %s: found by schedule %d: %s\n", GetParam().name, static_cast<int>(seed),
                 outcome.violation->c_str());
     RecordProperty("schedules", static_cast<int>(seed));
@@ -30,7 +30,7 @@ TEST_P(PlantedBugs, AreFound) {
   if (kSanitized) GTEST_SKIP() << "as well without a sanitizer";
   throw_on_failed_check();
   log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));
-  // Where it was found last; schedules change with the code, so all are looked at if it is not there.
+  // Try the seed that found the bug last time. Schedules change with the code, so search all of them if that fails.
   if (finds(GetParam().seed)) return;
   const uint64_t before = GetParam().seed / kSeedsWithTokens * kSeedsWithTokens;
   for (uint64_t seed = before + 1; seed <= before + kSchedulesMost; ++seed) {

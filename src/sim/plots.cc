@@ -1,4 +1,5 @@
-// Plots: faults in an order that chance alone finds seldom. Which nodes, when and how long is still up to the seed.
+// A plot is a scripted sequence of faults that random schedules rarely produce. The seed still chooses the nodes and
+// timing.
 
 #include <algorithm>
 
@@ -13,8 +14,9 @@ void World::hold_apart(Address one, Address other) {
   network.hold(other, one);
 }
 
-// A joint membership seen by two halves: the computes that live reach only those that will not decide alone, while the
-// change goes on; then a new compute reaches only the others. Whoever counts one half too few, or too early, is caught.
+// Starts a plot that partitions a joint membership. While the change proceeds, the running computes reach only members
+// that cannot decide alone. Then a new compute reaches only the other members. This catches code that ignores one of
+// the two member lists, or counts a member too early.
 void World::begin_plot() {
   const wire::Membership* newest = newest_membership();
   if (plot_stage_ != 0 || newest == nullptr || !newest->is_joint()) return;
@@ -45,7 +47,7 @@ void World::begin_plot() {
   plot_until_ = step_ + static_cast<int>(random.between(100, 800));
 }
 
-// Those who see each other have much to say.
+// Generates traffic between a compute and the nodes that it can reach.
 void World::work_between(Compute& compute, const std::set<uint64_t>& nodes) {
   if (nodes.empty()) return;
   Node& node = *nodes_.at(*std::next(nodes.begin(), static_cast<ptrdiff_t>(random.below(nodes.size()))));
@@ -80,7 +82,8 @@ void World::continue_plot() {
   plot_until_ = step_ + static_cast<int>(random.between(60, 250));
 }
 
-// As the pageserver does, once: the first segment goes. Of the next one, which no schedule fills, the store has the beginning.
+// Expires the first segment once, as the pageserver would. The store gets only the beginning of the next segment,
+// because no schedule fills it.
 void World::expire_wal() {
   const Lsn kept_from = pg::wal_segment_start(pg::wal_segment_number(start_) + 1);
   if (!store || truth.horizon().lsn.is_valid()) return;
@@ -102,8 +105,8 @@ void World::expire_wal() {
   for (auto& [id, node] : nodes_) node->housekeep();
 }
 
-// A member hears nothing of the next compute until WAL has expired. Then the deposed one comes to it first, and the power goes
-// while it catches up.
+// Keeps one member away from the next compute until WAL has expired. Then the deposed compute reaches that member
+// first, and the power fails while the member catches up.
 void World::leave_one_behind() {
   std::set<uint64_t> members;
   for (uint64_t id = 1; id <= member_count_; ++id) members.insert(id);
@@ -127,7 +130,7 @@ void World::leave_one_behind() {
   late.start();
 }
 
-// The disk of a node that is about to truncate.
+// Randomly schedules a kill or power failure on the disk of a node that is about to truncate.
 void World::aim_at_truncation(SimDisk& disk) {
   if (quiet_ || profile_ != Profile::kDisks || random.chance(60)) return;
   const uint64_t operation = random.below(12);
@@ -135,7 +138,7 @@ void World::aim_at_truncation(SimDisk& disk) {
   else disk.cut_at(operation);
 }
 
-// The process dies, comes back with what the kernel remembers, and then the power goes.
+// Kills the process, restarts it with the page cache intact, and then cuts the power.
 void World::kill_and_cut(Node& node) {
   node.kill();
   node.start();

@@ -1,8 +1,8 @@
-// Goal: whatever the power interrupts, a safekeeper comes back with all that it had promised, and can go on; and a disk
-// that fills up at any moment stops it from promising, no more.
-// Method: the steps of a timeline's life, each with a power cut before every single one of its disk operations, and with
-// a disk that is full from every single one on; several random outcomes of each cut. Expected states come from an
-// undisturbed run.
+// Goal: after a power failure at any point, a safekeeper restarts with everything that it promised and can continue. A
+// disk that fills up at any point only stops it from making new promises.
+// Method: each step of a timeline's lifecycle runs with a power failure before each of its disk operations, and with a
+// disk that is full from each operation on. Each failure is tried with several random outcomes. The expected states
+// come from a run without faults.
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -27,10 +27,10 @@ using safekeeper::Timeline;
 
 constexpr uint64_t kSystemId = 7'000'000'000'000'000'001;
 constexpr int kVersion = 15;
-const Lsn kStart(2 * pg::kWalSegmentSize - 3000);  // a segment ends soon
+const Lsn kStart(2 * pg::kWalSegmentSize - 3000);  // Close to the end of a segment.
 const ProposerId kFirst{{1}}, kSecond{{2}};
 const ChangerId kChanger{{3}};
-constexpr uint64_t kStride = kSanitized ? 5 : 1;  // over disk operations
+constexpr uint64_t kStride = kSanitized ? 5 : 1;  // Step between the tested disk operations.
 
 TenantTimelineId timeline_id() {
   TenantTimelineId id;
@@ -39,7 +39,7 @@ TenantTimelineId timeline_id() {
   return id;
 }
 
-// The two terms' logs: the second one leaves the first before the segment's end.
+// The logs of two terms. The second forks from the first before the end of the segment.
 struct Logs {
   Bytes first, second;
   Lsn fork, first_short, first_end, second_end;
@@ -72,7 +72,7 @@ TermHistory history(uint64_t term) {
   return entries;
 }
 
-// One machine with the production safekeeper on it.
+// One machine that runs the production safekeeper.
 class Machine {
  public:
   explicit Machine(uint64_t seed) : random(seed), disk(random) {}
@@ -103,7 +103,7 @@ class Machine {
     const auto found = safekeeper_->timeline(timeline_id());
     return found ? *found : nullptr;
   }
-  // Bytes [start of the timeline, end), as readers see them.
+  // Returns the WAL from the timeline's start to `end`, as readers see it.
   Bytes wal(Lsn end) {
     Bytes bytes(end - kStart);
     safekeeper::WalReader reader(timeline()->environment().disk, timeline()->folder());
@@ -136,7 +136,7 @@ Status status(const Result<T>& result) {
   return {};
 }
 
-// Appends up to `end` from wherever the timeline is, in pieces that split records, and flushes.
+// Appends from the timeline's flush_lsn up to `end`, in chunks that split records, and flushes.
 Status append(Machine& machine, uint64_t term, const Bytes& log, Lsn end) {
   const auto timeline = machine.timeline();
   for (Lsn at = timeline->view().flush_lsn; at < end;) {
@@ -151,7 +151,7 @@ Status append(Machine& machine, uint64_t term, const Bytes& log, Lsn end) {
 
 struct Step {
   const char* name;
-  std::function<Status(Machine&)> run;  // may be repeated
+  std::function<Status(Machine&)> run;  // Idempotent.
 };
 const std::vector<Step>& steps() {
   static const std::vector<Step> all{
@@ -190,7 +190,7 @@ const std::vector<Step>& steps() {
   return all;
 }
 
-// What must be durable, of a view.
+// The fields of a Timeline::View that must be durable.
 struct State {
   bool exists = false;
   uint32_t generation = 0;
@@ -204,7 +204,7 @@ State state_of(Machine& machine) {
   return {true, view.membership.generation, view.term, view.log_term, view.flush_lsn};
 }
 
-// The states before and after each step of an undisturbed run.
+// Returns the states before and after each step of a run without faults.
 std::vector<State> expected_states() {
   Machine machine(1);
   machine.boot();
@@ -233,14 +233,14 @@ void check_between(Machine& machine, const State& before, const State& after, bo
   if (done) {
     EXPECT_EQ(now.log_term, after.log_term);
   }
-  // A truncation goes down, everything else up.
+  // A truncation lowers flush_lsn. No other step does.
   EXPECT_GE(now.flush_lsn, std::min(least.flush_lsn, after.flush_lsn));
   EXPECT_LE(now.flush_lsn, std::max(before.flush_lsn, after.flush_lsn));
   const Bytes& log = now.log_term == 2 ? logs().second : logs().first;
   EXPECT_EQ(machine.wal(now.flush_lsn), Bytes(log.begin(), log.begin() + static_cast<ptrdiff_t>(now.flush_lsn - kStart)));
 }
 
-// All that is left to do, twice, as a world that asks again would.
+// Repeats the interrupted step, as a retrying client would, and runs the remaining steps.
 void go_on(Machine& machine, size_t from, const std::vector<State>& expected) {
   for (size_t i = from; i < steps().size(); ++i) {
     const Status done = steps()[i].run(machine);
@@ -254,7 +254,7 @@ class PowerCutTest : public testing::Test {
   void SetUp() override { log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1)); }
   void TearDown() override { log::set_level(log::Level::kInfo); }
 
-  // Everything up to step `index`, undisturbed.
+  // Runs all steps before `index` without faults.
   static void run_before(Machine& machine, size_t index) {
     machine.boot();
     for (size_t i = 0; i < index; ++i) ASSERT_TRUE(steps()[i].run(machine).has_value()) << steps()[i].name;
@@ -296,7 +296,7 @@ TEST_F(PowerCutTest, BeforeEveryDiskOperationOfEveryStep) {
 }
 
 TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
-  // What a process that was killed left in the page cache is read by the next one: it must not be promised before it is
+  // The next process reads what a killed process left in the page cache. It must not report that data before it is
   // durable.
   const std::vector<State> expected = expected_states();
   for (size_t index = 0; index < steps().size(); ++index) {
@@ -315,7 +315,7 @@ TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
         machine.after_power_cut();
         machine.boot();
         if (machine.timeline() && index == 0) {
-          ASSERT_TRUE(steps()[0].run(machine).has_value());  // it is the answer that promises
+          ASSERT_TRUE(steps()[0].run(machine).has_value());  // Only an acknowledged creation must be durable.
         }
         const State said = state_of(machine);
         machine.power_off();
@@ -325,7 +325,7 @@ TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
         EXPECT_EQ(now.generation, said.generation);
         EXPECT_EQ(now.term, said.term);
         EXPECT_EQ(now.log_term, said.log_term);
-        EXPECT_GE(now.flush_lsn, said.flush_lsn);  // what was cut off comes back if nothing was promised since
+        EXPECT_GE(now.flush_lsn, said.flush_lsn);  // Truncated WAL may return if nothing was promised since.
         if (HasFailure()) return;
       }
     }
@@ -333,8 +333,8 @@ TEST_F(PowerCutTest, OfAKilledProcessAndThenOfTheMachine) {
 }
 
 TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
-  // A record whose last bytes are zeros is whole on the disk before all of it has come: segments are created zeroed. The
-  // winner of the vote did not hear of it, so it must not be there after a crash.
+  // Segments are created zeroed, so a record that ends in zeros is complete on disk before all of its bytes have
+  // arrived. The vote did not report that record, so it must not appear after a crash.
   for (const bool flushed : {false, true}) {
     Machine machine(1);
     run_before(machine, 3);
@@ -356,7 +356,7 @@ TEST_F(PowerCutTest, WhatAVoteLeftOutDoesNotGrowBehindIt) {
   }
 }
 
-// A member stands at first_short of term 1, whose log goes on to a horizon in a later segment.
+// The member is at first_short of term 1. That term's log continues to an expiry horizon in a later segment.
 class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
  protected:
   void lag_behind(Machine& machine) const {
@@ -370,7 +370,7 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
     return machine.timeline()->append({.generation = 1, .term = 1, .wants_reply = true, .start_lsn = horizon_, .commit_lsn = Lsn(),
                                        .wal = ByteView(kept_).subspan(horizon_ - kept_from_)});
   }
-  // It is where it was, or at the horizon, for good; and it goes on from there.
+  // Checks that the member is durably at its old position or at the horizon, and can continue from there.
   void check_and_go_on(Machine& machine) const {
     const Lsn said = state_of(machine).flush_lsn;
     ASSERT_TRUE(said == logs().first_short || said == horizon_) << to_string(said);
@@ -429,7 +429,7 @@ TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
     }
   }
 }
-// The horizon's segment, and the size of the record before it there.
+// Each parameter is the horizon's segment and the size of the record that precedes the horizon in it.
 INSTANTIATE_TEST_SUITE_P(Horizons, PowerCutInASkip,
                          testing::ValuesIn(std::vector<std::pair<uint64_t, uint32_t>>{{2, 9000}, {2, 0}, {7, 100}}));
 

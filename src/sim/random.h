@@ -1,4 +1,4 @@
-// The one random source of a simulated world: a seed is a schedule. Not thread safe.
+// The only source of randomness in a simulated world, so a seed determines the whole schedule. Not thread safe.
 
 #pragma once
 

@@ -42,7 +42,7 @@ void Reader::poll() {
   if (const auto timeline = node_->timeline()) timeline->note_remote_consistent(world_.durable_at_readers());
 }
 
-// False: this safekeeper's stream is not taken.
+// Returns false if this safekeeper's stream is rejected.
 bool Reader::take(const safekeeper::FeedCursor::Item& item) {
   const std::string who = fmt::format("reader {} at node {}", address_, node_->id());
   if (item.commit_lsn < served_) {
@@ -83,7 +83,7 @@ bool Reader::take(const safekeeper::FeedCursor::Item& item) {
   decoder_.feed(item.wal);
   while (true) {
     const auto record = decoder_.next();
-    if (!record) return false;  // damage: another one will do
+    if (!record) return false;  // The WAL is damaged, so use another safekeeper.
     if (!*record) break;
     ++world_.figures.records_read;
   }

@@ -1,5 +1,5 @@
-// Reader: a pageserver. It follows one safekeeper, switches to another, checks histories and records, and forgets on a
-// crash what it had not made durable. Not thread safe.
+// Reader simulates a pageserver. It follows one safekeeper at a time, switches between them, and checks histories and
+// records. A crash loses what it has not made durable. Not thread safe.
 
 #pragma once
 
@@ -19,9 +19,9 @@ class Reader {
  public:
   Reader(World& world, Address address);
 
-  void poll();     // takes what there is, from the one it follows or from another one
-  void forget();   // crashes
-  void take_index_of(const Reader& owner);  // its own disk is stale
+  void poll();     // Reads available WAL from the current safekeeper or a new one.
+  void forget();   // Simulates a crash.
+  void take_index_of(const Reader& owner);  // Replaces its stale durable state with the owner's.
   Lsn position() const { return decoder_.record_end_lsn(); }
   Lsn durable() const { return durable_; }
   const TermHistory& durable_history() const { return durable_history_; }
@@ -34,16 +34,16 @@ class Reader {
   World& world_;
   const Address address_;
   pg::WalStreamDecoder decoder_;
-  TermHistory history_;        // as announced with what was read
+  TermHistory history_;        // The history announced with the WAL that was read.
   Lsn durable_;
   TermHistory durable_history_;
   Node* node_ = nullptr;
-  uint64_t life_ = 0;          // of the node
-  const safekeeper::Timeline* timeline_ = nullptr;  // of that life
+  uint64_t life_ = 0;          // The node's life() when the connection was made.
+  const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
   std::unique_ptr<safekeeper::FeedCursor> cursor_;
-  TermHistory announced_;      // on this connection, last
-  bool history_fits_ = false;  // that of this connection
-  Lsn served_;                 // the commit_lsn that this connection has told of
+  TermHistory announced_;      // The last history announced on this connection.
+  bool history_fits_ = false;  // True if announced_ agrees with our history.
+  Lsn served_;                 // The last commit_lsn received on this connection.
 };
 
 }  // namespace helium::sim

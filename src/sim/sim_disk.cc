@@ -25,13 +25,13 @@ enum Mode { kLoseAll, kKeepAll, kPrefix, kAnyPage, kAnySector, kModes };
 
 struct SimDisk::Inode {
   struct Version {
-    uint64_t write;  // number of the write that made it; 0: it is durable
+    uint64_t write;  // Number of the write that created this version, or 0 for the durable one.
     Page bytes;
   };
   bool is_folder = false;
   uint64_t size = 0, durable_size = 0;
-  std::map<uint64_t, Page> pages;                     // as reads see them; what is missing is zero
-  std::map<uint64_t, std::vector<Version>> unsynced;  // the durable version first, then each that was written
+  std::map<uint64_t, Page> pages;                     // The content that reads see. Missing pages are zero.
+  std::map<uint64_t, std::vector<Version>> unsynced;  // Per page: the durable version, then the written ones.
 };
 
 void SimDisk::copy_out(const Inode& inode, uint64_t offset, MutableByteView to) {
@@ -121,7 +121,7 @@ void SimDisk::decide_content(Inode& inode, int mode) {
         }
         default: break;
       }
-      const uint64_t which = random_.below(4);  // half of the time one of the ends
+      const uint64_t which = random_.below(4);  // Half of the time, pick the oldest or newest version.
       if (which == 0) return versions.front().bytes;
       if (which == 1) return versions.back().bytes;
       return versions[random_.below(versions.size())].bytes;
@@ -137,7 +137,7 @@ void SimDisk::decide_content(Inode& inode, int mode) {
     inode.pages[number] = result;
   }
   inode.unsynced.clear();
-  // What lies behind the size is zero if the file grows again.
+  // Bytes after the file's size must read as zero if the file grows again.
   for (auto page = inode.pages.lower_bound(inode.size / kPage); page != inode.pages.end();) {
     const uint64_t start = page->first * kPage;
     const size_t keep = inode.size > start ? std::min<uint64_t>(kPage, inode.size - start) : 0;
@@ -148,7 +148,7 @@ void SimDisk::decide_content(Inode& inode, int mode) {
 }
 
 void SimDisk::decide_names() {
-  size_t prefix = pending_.size();  // a journal keeps the order; nothing says that every file system has one
+  size_t prefix = pending_.size();  // A journal preserves the order, but not every file system has one.
   const uint64_t mode = random_.below(4);
   if (mode == 0) prefix = 0;
   if (mode == 1) prefix = random_.below(pending_.size() + 1);
@@ -158,7 +158,7 @@ void SimDisk::decide_names() {
     else ++stats_.lost_names;
   }
   pending_.clear();
-  // A file whose folder is not there is nowhere.
+  // A file is lost if its directory is lost.
   for (auto name = durable_names_.begin(); name != durable_names_.end();) {
     const std::string folder = folder_of(name->first);
     name = folder != "/" && !durable_names_.contains(folder) ? durable_names_.erase(name) : std::next(name);
@@ -228,7 +228,7 @@ std::unexpected<Error> no_space(const std::string& path) {
 
 }  // namespace
 
-// One file as one process has it open.
+// One process's handle to an open file.
 class SimDisk::Handle {
  public:
   Handle(SimDisk& disk, uint64_t life, std::string path, InodePtr inode)
@@ -237,7 +237,7 @@ class SimDisk::Handle {
   uint64_t size() const { return inode_->size; }
   Status put(uint64_t offset, ByteView bytes) {
     if (!disk_.alive(life_)) return power_is_off();
-    // The power may go in the middle of a write.
+    // The power may fail in the middle of a write.
     if (disk_.cut_one_in_ != 0 || disk_.cut_at_) disk_.write(*inode_, offset, bytes.first(bytes.size() / 2));
     if (!disk_.step(life_)) return power_is_off();
     if (disk_.full_) {

@@ -1,13 +1,17 @@
-// SimDisk: a disk that forgets. What was not synced is partly lost when the power goes, as on real hardware.
+// SimDisk simulates a disk that, like real hardware, loses part of the unsynced data in a power failure.
 //
-// Content: of each page (4 KiB) written since its file's last sync, the durable version, the newest, or one in between
-// survives; tears are between pages or, on some disks, between sectors (512 bytes). Names: creations, renames and
-// removals since the last sync of their folder survive as a prefix, or any part of them. Faults: the power goes before
-// any operation or in the middle of one (PowerCut is thrown out of it), the disk is full (what was asked for may be
-// half there), bits of durable data flip.
+// For each 4 KiB page written since its file's last sync, the durable version, the newest version, or one in between
+// survives. Writes tear at page boundaries or, on some disks, at 512-byte sector boundaries. Of the creations, renames
+// and removals since a directory's last sync, a prefix or an arbitrary subset survives.
 //
-// A SimDisk is the hardware; mount() is the Disk that one life of a process sees. After a power cut the old mount is
-// dead: it answers errors, quietly, so that destructors may run. One thread. Memory: zeros cost nothing.
+// It injects these faults:
+// - The power fails before or during any operation, which then throws PowerCut.
+// - The disk is full, and a failed write may be partly applied.
+// - Bits of durable data flip.
+//
+// A SimDisk stands for the hardware, and mount() returns the Disk that one run of a process sees. After a power failure
+// the old mount is dead: it returns errors without throwing, so that destructors can run. The class is single-threaded.
+// Pages of zeros use no memory.
 
 #pragma once
 
@@ -34,25 +38,28 @@ class SimDisk {
   explicit SimDisk(Random& random);
   ~SimDisk();
 
-  // A new life; the mount before is dead from now on.
+  // Returns the Disk for a new process run. The previous mount becomes dead.
   std::shared_ptr<Disk> mount();
-  // The power goes: unsynced state is decided, the mount is dead. Also to be called after a PowerCut was caught.
+  // Cuts the power: decides which unsynced state survives and makes the mount dead. Also call it after catching
+  // PowerCut.
   void cut_power();
-  // The process dies, the operating system lives: nothing is lost.
+  // Simulates the death of the process. The page cache survives, so nothing is lost.
   void kill_process() { ++life_; }
-  // From here on a power cut no longer throws, it only makes the mount dead: for destructors.
+  // From now on a power failure only makes the mount dead and does not throw. Call it before running destructors.
   void closing() { quiet_cuts_ = true; }
-  void lose_everything();  // a new, empty disk
+  void lose_everything();  // Replaces the disk with an empty one.
 
-  // The power goes at operation n from now (0: the next one); nullopt: not.
+  // Schedules a power failure at the n-th operation from now, where 0 is the next one. nullopt cancels it.
   void cut_at(std::optional<uint64_t> operation) { cut_at_ = operation ? std::optional(operations_ + *operation) : operation; }
-  void kill_at(uint64_t operation) { kill_at_ = operations_ + operation; }  // the process dies there, not the machine
-  void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }  // at each operation; 0: never
+  // Like cut_at(), but kills only the process.
+  void kill_at(uint64_t operation) { kill_at_ = operations_ + operation; }
+  void set_cut_chance(uint64_t one_in) { cut_one_in_ = one_in; }  // Odds per operation. 0 means never.
   void set_full(bool full) {
     full_ = full;
     full_at_.reset();
   }
-  void fill_at(uint64_t operation) { full_at_ = operations_ + operation; }  // full from operation n from now on
+  // The disk is full from the n-th operation from now.
+  void fill_at(uint64_t operation) { full_at_ = operations_ + operation; }
   void stop_faults() {
     cut_one_in_ = 0;
     cut_at_.reset();
@@ -61,11 +68,13 @@ class SimDisk {
   }
   uint64_t operations() const { return operations_; }
 
-  // Planted bugs live below the seam, too: true makes an operation on that path do nothing and say that it is done.
+  // Hook for bugs planted below the Disk interface. If `skips` returns true, the operation on that path does nothing
+  // and reports success.
   enum class Operation { kSync, kSyncFolder };
   std::function<bool(Operation, const std::string& path)> skips;
 
-  // What lies on the hardware, for the checker: empty if there is no such file.
+  // Reads a file's current content for the checkers, without injecting faults. Returns no bytes if the file does not
+  // exist.
   Bytes peek(const std::string& path, uint64_t offset, size_t size) const;
   std::optional<uint64_t> size_of(const std::string& path) const;
   std::vector<std::string> files() const;
@@ -84,14 +93,14 @@ class SimDisk {
   using InodePtr = std::shared_ptr<Inode>;
   struct NameChange {
     std::string folder;
-    std::string removed;  // a name that goes, if any
-    std::string added;    // a name that comes, for `inode`
+    std::string removed;  // The name that is removed, if any.
+    std::string added;    // The name that is added for `inode`, if any.
     InodePtr inode;
   };
   using Names = std::map<std::string, InodePtr>;
 
   bool alive(uint64_t life) const { return life == life_; }
-  bool step(uint64_t life);  // false: the mount is dead
+  bool step(uint64_t life);  // Counts an operation and injects faults. False if the mount is dead.
   bool skip(Operation operation, const std::string& path) const { return skips && skips(operation, path); }
   InodePtr find(const std::string& path) const;
   void change_names(NameChange change);
@@ -111,7 +120,7 @@ class SimDisk {
   bool full_ = false;
   std::optional<uint64_t> full_at_;
   uint64_t writes_ = 0;
-  Names names_, durable_names_;  // by path; a folder is an inode without content
+  Names names_, durable_names_;  // Indexed by path. A directory is an inode without content.
   std::vector<NameChange> pending_;
   Stats stats_;
 };

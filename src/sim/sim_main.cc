@@ -1,4 +1,4 @@
-// wal_sim: schedules of the WAL service's simulation, for hours if wanted; stores the seeds that fail.
+// wal_sim runs schedules of the WAL service simulation, for hours if requested, and saves the seeds that fail.
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -18,12 +18,12 @@ namespace helium::sim {
 namespace {
 
 struct Arguments {
-  uint64_t first_seed = 0;  // 0: by chance
-  uint64_t count = 0;       // 0: until the time is over
+  uint64_t first_seed = 0;  // 0 picks a random seed.
+  uint64_t count = 0;       // 0 runs until the time limit.
   double hours = 0;
   unsigned threads = std::thread::hardware_concurrency();
   std::string failures = "sim_failures.txt";
-  std::string bug;  // name of a planted bug to look for; empty: none
+  std::string bug;  // Name of a planted bug to search for, or empty.
 };
 
 class Campaign {
@@ -100,7 +100,7 @@ int main(int argc, char** argv) {
   CLI11_PARSE(app, argc, argv);
   if (arguments.first_seed == 0) arguments.first_seed = std::random_device()() * uint64_t{1'000'000} + 1;
   if (arguments.count == 0 && arguments.hours == 0) arguments.count = 100;
-  log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // what fails here is meant to
+  log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // Errors are expected.
   throw_on_failed_check();
   std::printf("first seed %llu\n", static_cast<unsigned long long>(arguments.first_seed));
   return sim::Campaign(arguments).run();

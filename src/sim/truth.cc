@@ -41,7 +41,7 @@ void Truth::term_writes(uint64_t term, ByteView record) {
 
 void Truth::committed(const std::string& who, uint64_t term, Lsn end) {
   if (end <= start_) return;
-  // Who has skipped knows that the horizon is committed, but not in which term. Its log is checked by holds().
+  // A member that skipped knows that the horizon is committed, but not in which term. holds() checks its log.
   if (end == horizon_.lsn && term == 0) return;
   const auto found = logs_.find(term);
   if (found == logs_.end()) return violated(fmt::format("{} calls WAL of term {} committed, which nobody won", who, term));
@@ -75,7 +75,7 @@ void Truth::holds(const std::string& who, uint64_t term, ByteView held) {
   if (held.empty()) return;
   const auto found = logs_.find(term);
   if (found == logs_.end()) return violated(fmt::format("{} holds WAL of term {}, which nobody won", who, term));
-  const Bytes& log = term == 0 ? committed_ : found->second.bytes;  // what histories have forgotten
+  const Bytes& log = term == 0 ? committed_ : found->second.bytes;  // Term 0 is WAL before a trimmed history.
   const size_t common = std::min(log.size(), held.size());
   if (held.size() > log.size() || std::memcmp(held.data(), log.data(), common) != 0) {
     const auto at = std::mismatch(held.begin(), held.begin() + static_cast<ptrdiff_t>(common), log.begin()).first;

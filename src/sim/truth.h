@@ -1,6 +1,7 @@
-// Truth: the checkers. They see everything: the log of every term, and all WAL that anybody ever called committed.
+// Truth holds the simulation's checkers. They know the log of every term and all WAL that was ever reported as
+// committed.
 //
-// A violation is noted once; the world stops at it. Not thread safe.
+// Only the first violation is recorded, and it stops the simulation. Not thread safe.
 
 #pragma once
 
@@ -21,29 +22,30 @@ class Truth {
  public:
   explicit Truth(Lsn start) : start_(start) { logs_[0].ends.insert(start); }
 
-  // -- what the terms write -------------------------------------------------------------------------------------------
-  // `log`: all WAL up to X, as the voter that the proposer follows has it; of term `parent`.
-  // Checked: nobody won this term before; what earlier terms committed is in it.
+  // -- WAL written by each term ----------------------------------------------------------------------------------------
+  // Records that `term` was won. `log` is the WAL up to the term's start, taken from the voter that the proposer chose,
+  // and `parent` is its log term. Checks that the term has no other winner and that `log` contains all WAL committed in
+  // earlier terms.
   void term_begins(uint64_t term, uint64_t parent, Bytes log);
   void term_writes(uint64_t term, ByteView record);
   const Bytes& log(uint64_t term) const { return logs_.at(term).bytes; }
   bool knows(uint64_t term) const { return logs_.contains(term); }
-  uint64_t newest_term() const { return logs_.rbegin()->first; }  // that anybody won
+  uint64_t newest_term() const { return logs_.rbegin()->first; }  // The highest term that was won.
   Lsn end_of(uint64_t term) const { return start_ + logs_.at(term).bytes.size(); }
 
-  // -- what is said ---------------------------------------------------------------------------------------------------
-  // Somebody calls the log of `term` up to `end` committed. Checked: it was written, it is what was committed before, it
-  // ends with a record, and later terms have it.
+  // -- reports by nodes, computes and readers --------------------------------------------------------------------------
+  // Records that `who` reports the log of `term` as committed up to `end`. Checks that this WAL was written, matches
+  // what was committed before, ends at a record end, and is part of all later terms.
   void committed(const std::string& who, uint64_t term, Lsn end);
-  // Somebody says that it holds the log of `term` up to its flush_lsn, which is `held`. Checked byte by byte.
+  // Checks byte by byte that `held`, the WAL that `who` has up to its flush_lsn, is a prefix of the log of `term`.
   void holds(const std::string& who, uint64_t term, ByteView held);
-  // Somebody has this membership. Checked: a generation names one for ever.
+  // Checks that a generation always identifies the same membership.
   void has_membership(const std::string& who, const wire::Membership& membership);
-  // A reader was given this. Checked: it was committed before.
+  // Checks that the WAL that a reader received was already committed.
   void reads(const std::string& who, Lsn at, ByteView wal);
 
-  // -- what expires ---------------------------------------------------------------------------------------------------
-  ByteView committed_wal() const { return committed_; }  // from the start on
+  // -- WAL expiry ------------------------------------------------------------------------------------------------------
+  ByteView committed_wal() const { return committed_; }  // Begins at the timeline's start.
   void expires(const WalHorizon& horizon) { horizon_ = horizon; }
   const WalHorizon& horizon() const { return horizon_; }
 
@@ -59,8 +61,8 @@ class Truth {
 
  private:
   struct Log {
-    Bytes bytes;         // from start_ on
-    std::set<Lsn> ends;  // of its records
+    Bytes bytes;         // Begins at start_.
+    std::set<Lsn> ends;  // The ends of its records.
     size_t committed = 0;
   };
   bool same(const Bytes& a, const Bytes& b, size_t from, size_t to) const;

@@ -1,7 +1,7 @@
-// Goal: no schedule of faults makes the WAL service lose or rewrite what anybody called committed, show a reader anything
-// else, or stand still when the faults are over; and the checkers would notice.
-// Method: seeded worlds (world.h). A failure is replayed by HELIUM_SIM_SEED=N, with HELIUM_SIM_TRACE=1 it tells its
-// story; HELIUM_SIM_SCHEDULES=N runs N. Schedules that once failed stand in seeds.txt and are always run.
+// Goal: no schedule of faults makes the WAL service lose or rewrite WAL that was reported as committed, send a reader
+// any other WAL, or stall after the faults stop. The checkers would detect each of these.
+// Method: seeded worlds (world.h). HELIUM_SIM_SEED=N replays a failure, HELIUM_SIM_TRACE=1 prints its events, and
+// HELIUM_SIM_SCHEDULES=N runs N schedules. Schedules that once failed are listed in seeds.txt and always run.
 
 #include <gtest/gtest.h>
 
@@ -32,7 +32,7 @@ class WalSim : public testing::Test {
  protected:
   void SetUp() override {
     throw_on_failed_check();
-    log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // what fails here is meant to
+    log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // Errors are expected.
   }
   void TearDown() override { log::set_level(log::Level::kInfo); }
 
@@ -56,7 +56,7 @@ TEST_F(WalSim, FixedSchedulesKeepEveryPromise) {
   const Figures sum = run_all(1, number_from("HELIUM_SIM_SCHEDULES", kFixedSchedules));
   std::printf("%s\n", to_string(sum).c_str());
   if (kSanitized) return;
-  // The schedules are worth something: all of it happens often.
+  // Check that the schedules exercise every kind of event often enough.
   EXPECT_GT(sum.commits, 3 * sum.schedules);
   EXPECT_GT(sum.elections, 2 * sum.schedules);
   EXPECT_GT(sum.crashes, 4 * sum.schedules);

@@ -1,4 +1,4 @@
-// WalWriter: WAL as a compute writes it, record by record, without saying what it is about.
+// WalWriter generates valid WAL records with meaningless content, laid out as a compute would write them.
 
 #pragma once
 
@@ -12,7 +12,7 @@ namespace helium::sim {
 class WalWriter {
  public:
   WalWriter() = default;
-  // `last_record`: the start of the record before, for xl_prev.
+  // `last_record` is the start of the previous record, for xl_prev.
   WalWriter(Lsn end, Lsn last_record, uint64_t system_id, int pg_version)
       : end_(end), last_record_(last_record), system_id_(system_id), pg_version_(pg_version) {}
 

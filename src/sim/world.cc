@@ -32,7 +32,7 @@ Profile profile_of(uint64_t seed) {
   }
 }
 
-// -- setting out --------------------------------------------------------------------------------------------------------
+// -- setup -------------------------------------------------------------------------------------------------------------
 
 Lsn World::choose_start() {
   constexpr uint64_t kSegment = pg::kWalSegmentSize, kPage = pg::kWalPageSize;
@@ -40,12 +40,13 @@ Lsn World::choose_start() {
   if (has_expiry_) return Lsn(2 * kSegment - aligned(random.between(100, 1500)));
   switch (profile_ == Profile::kDisks ? 5 : random.below(6)) {
     case 0: return Lsn(kSegment + 0x128);
-    case 1: return Lsn(2 * kSegment);                                       // exactly at a segment's start
-    case 2: return Lsn(kSegment + 7 * kPage);                               // … at a page's
+    case 1: return Lsn(2 * kSegment);                                       // Exactly at the start of a segment.
+    case 2: return Lsn(kSegment + 7 * kPage);                               // Exactly at the start of a page.
     default: break;
   }
   if (profile_ == Profile::kDisks && random.one_in(3)) return Lsn(2 * kSegment - aligned(random.between(40, 130)));
-  const uint64_t before = aligned(random.between(64, random.chance(50) ? 4000 : 60000));  // … a little before a segment's end
+  // Start shortly before the end of a segment.
+  const uint64_t before = aligned(random.between(64, random.chance(50) ? 4000 : 60000));
   const Lsn lsn(2 * kSegment - before);
   return pg::wal_page_offset(lsn) < 40 ? lsn + 40 : lsn;
 }
@@ -96,7 +97,7 @@ safekeeper::ControlFile World::initial_control(uint64_t node) const {
   return control;
 }
 
-// The control plane asks until each member has it.
+// Retries, like the control plane, until each member has the timeline.
 void World::create_timeline() {
   for (auto& [id, node] : nodes_) {
     node->disk().set_cut_chance(cut_one_in_);
@@ -114,7 +115,7 @@ Node* World::node(uint64_t id) {
   return found == nodes_.end() ? nullptr : found->second.get();
 }
 Node& World::any_node() {
-  // Members, mostly.
+  // Prefer nodes that have the timeline.
   while (true) {
     Node& node = *nodes_.at(1 + random.below(nodes_.size()));
     if (node.timeline() || random.one_in(8)) return node;
@@ -148,7 +149,7 @@ void World::new_compute() {
 void World::note_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log) {
   votes_.insert_or_assign({node, request.term, request.proposer}, Vote{log_term, std::move(log)});
   while (votes_.size() > 60) {
-    // Old ones are over.
+    // Drop the vote of the oldest term, which is no longer needed.
     const auto oldest = std::ranges::min_element(votes_, {}, [](const auto& vote) { return std::get<1>(vote.first); });
     votes_.erase(oldest);
   }
@@ -174,7 +175,7 @@ void World::work() {
     Compute& deposed = *computes_[random.below(computes_.size() - 1)];
     deposed.forge(any_node(), newest_compute());
   }
-  // Changers ask everybody there is, over and over.
+  // Changers keep sending to all nodes, so deliver extra messages.
   for (int i = 0; profile_ == Profile::kChanges && i < 3; ++i) deliver_one();
   if (profile_ == Profile::kChanges && random.one_in(4)) {
     continue_plot();
@@ -202,7 +203,7 @@ void World::work() {
     Node& from = any_node();
     const auto progress = from.progress();
     if (!progress) return;
-    // The broker tells all of them.
+    // Simulate the broker, which forwards the progress to all other members.
     for (const wire::Member& member : wire::all_members(from.said().membership)) {
       if (member.id == from.id()) continue;
       network.send(static_cast<int>(from.id()), static_cast<int>(member.id),
@@ -226,7 +227,7 @@ void World::work() {
 }
 
 bool World::can_lose(const Node& victim) const {
-  // In every membership that anybody may go on from, a majority of each half stays whole.
+  // In every membership that any node still has, a majority of each member list must stay healthy.
   for (const auto& [id, node] : nodes_) {
     const wire::Membership& membership = node->said().membership;
     for (const auto* half : {&membership.members, &membership.new_members}) {
@@ -276,7 +277,7 @@ void World::cut_links() {
   }
 }
 
-// The network in two halves, each whole; a compute and a changer may be on either side. Readers see both.
+// Splits the network into two fully connected sides. Computes and changers may be on either side. Readers reach both.
 void World::fall_apart() {
   network.heal();
   ++figures.partitions;
@@ -295,7 +296,7 @@ void World::fall_apart() {
   }
 }
 
-// As an operator would see it.
+// Returns the newest membership that any node has reported, as an operator would see it.
 const wire::Membership* World::newest_membership() const {
   const wire::Membership* newest = nullptr;
   for (const auto& [id, node] : nodes_) {
@@ -320,7 +321,7 @@ void World::start_change() {
   if (newest == nullptr) return;
   walclient::MembershipChange::Config config;
   if (!changers_.empty() && random.chance(50)) {
-    config = changers_.back()->config();  // the same command again
+    config = changers_.back()->config();  // Repeat the last command.
     config.known.clear();
     config.abort = random.one_in(6);
   } else {
@@ -347,7 +348,7 @@ void World::drop_changer(Changer* changer) {
 
 void World::fault() {
   if (is_calm_) {
-    // What goes wrong is the plots'.
+    // Most faults come from the plots.
     if (random.one_in(6)) new_compute();
     if (random.one_in(8)) any_live_compute().begin_anew();
     if (random.one_in(8)) hurt_a_node();
@@ -357,7 +358,7 @@ void World::fault() {
     return;
   }
   if (profile_ != Profile::kGeneral) {
-    // Fewer than in general, so that much happens between them.
+    // Inject fewer faults than kGeneral, so that more work happens between them.
     if (random.chance(50)) return;
     if (random.one_in(6)) return fall_apart();
     if (random.one_in(6)) return network.heal();
@@ -396,7 +397,7 @@ void World::fault() {
   }
 }
 
-// -- and then ------------------------------------------------------------------------------------------------------------
+// -- after the faults --------------------------------------------------------------------------------------------------
 
 void World::stop_faults() {
   trace("the faults stop");
@@ -424,7 +425,7 @@ bool World::everybody_is_there(Lsn target) {
   return std::ranges::all_of(readers_, [&](const auto& reader) { return reader->position() >= target; });
 }
 
-// Whoever began a change ends it, if one is half done.
+// Starts a changer that finishes a half-done membership change, if there is one.
 void World::resume_change() {
   const wire::Membership* newest = newest_membership();
   if (newest == nullptr || changers_.empty()) return;
@@ -437,7 +438,7 @@ void World::resume_change() {
     if (is_quorum(*newest, holders)) return;
     config = changers_.back()->config();
     config.known.clear();
-    config.abort = true;  // it is to become a fact, nothing more
+    config.abort = true;  // Only bring the newest membership into force.
     return add_changer(std::move(config));
   }
   for (const wire::Member& member : newest->members) {
@@ -446,11 +447,11 @@ void World::resume_change() {
   for (const wire::Member& member : newest->new_members) {
     if (!wire::is_in(newest->members, member.id)) config.add = member;
   }
-  config.abort = nodes_.at(config.add.id)->timeline() == nullptr;  // what the command says to who asks for the change
+  config.abort = nodes_.at(config.add.id)->timeline() == nullptr;  // The command's error advises --abort in this case.
   add_changer(std::move(config));
 }
 
-// An election that gets nowhere is tried anew after a while, and so is a term that is not followed any more.
+// Returns the newest compute. Restarts it periodically if its election is stuck or its term is abandoned.
 Compute& World::compute_that_tries(int round) {
   if (newest_compute().is_over()) new_compute();
   Compute& compute = newest_compute();
@@ -475,7 +476,7 @@ void World::prove_progress() {
       if (changer->core().is_over()) {
         const bool failed = changer->core().state() == walclient::MembershipChange::State::kFailed;
         drop_changer(changer);
-        if (failed) resume_change();  // whoever wants it done looks again
+        if (failed) resume_change();  // Retry, as an operator would.
       }
     }
     while (!network.empty()) network.deliver_one({});
@@ -517,7 +518,8 @@ void World::prove_progress() {
   truth.violated(fmt::format("no progress after the faults stopped (target {}){}", to_string(target), state));
 }
 
-// A member misses WAL, of a new term perhaps; the compute goes; the member comes back: it gets all of it from its peers.
+// Checks that a member that missed WAL, possibly of a new term, fetches all of it from its peers when it returns after
+// the compute has exited.
 void World::prove_following() {
   const wire::Membership* newest = newest_compute().core().newest();
   if (newest == nullptr || newest->is_joint() || newest->members.size() < 3) return;
@@ -525,9 +527,9 @@ void World::prove_following() {
   for (const wire::Member& member : newest->members) {
     if (nodes_.at(member.id)->timeline() && nodes_.at(member.id)->is_healthy()) members.push_back(nodes_.at(member.id).get());
   }
-  if (members.size() <= majority(newest->members.size())) return;  // all of them are needed
+  if (members.size() <= majority(newest->members.size())) return;  // The quorum needs all of them.
   Node& late = *members[random.below(members.size())];
-  if (late.said().membership != *newest) return;  // nobody but a proposer or a changer tells it of a later one
+  if (late.said().membership != *newest) return;  // Only a proposer or changer could send it the newer one.
   random.chance(50) ? late.power_off() : late.kill();
   if (random.chance(50)) new_compute();
   Lsn target;
@@ -537,7 +539,7 @@ void World::prove_following() {
     Compute& compute = compute_that_tries(round);
     const bool is_written = target.is_valid() && compute.core().commit_lsn() >= target;
     if (is_written) {
-      network.forget();  // the compute is gone, and all that it had sent
+      network.forget();  // The compute exits, and its messages in flight are lost.
       late.start();
     } else if (compute.runs() && !target.is_valid()) {
       compute.write();
@@ -564,7 +566,7 @@ void World::prove_following() {
     if (is_written) late.follow();
     if (is_written && late.timeline() && late.timeline()->view().commit_lsn >= target) return;
   }
-  // A compute that gets nowhere has left nothing to fetch.
+  // If the compute did not commit, there is nothing to fetch.
   if (truth.violation() || !target.is_valid() || newest_compute().core().commit_lsn() < target) return;
   stood_still_ = true;
   truth.violated(fmt::format("node {} stays behind {} with no compute: flush {}, commit {}, term {}, log term {}", late.id(),
@@ -572,8 +574,8 @@ void World::prove_following() {
                              late.said().term, late.said().log_term));
 }
 
-// A member votes for a compute that dies; then so many others die that nothing is committed without it. The compute that
-// serves gets it back, and ends for nobody.
+// A member votes for a compute that dies, and then so many other members die that the quorum needs it. Checks that the
+// running compute regains that member and is not fenced.
 void World::prove_coming_back() {
   Compute& compute = newest_compute();
   if (truth.violation() || !compute.runs() || compute.core().newest()->is_joint()) return;
@@ -587,7 +589,8 @@ void World::prove_coming_back() {
   for (size_t i = members.size(); i > 1; --i) std::swap(members[i - 1], members[random.below(i)]);
   const wire::VoteRequest request{.generation = membership.generation, .term = members.front()->said().term + random.between(1, 3),
                                   .proposer = ProposerId{{1, 2, 3}}};
-  // With tokens that can only be an earlier life of its own: who has promised a later start does not come back.
+  // With tokens, the request must come from an earlier run of the same compute, because a member that has promised a
+  // later start cannot be regained.
   members.front()->on_push(has_tokens_ ? compute.address() : kNobody, wire::encode(wire::ProposerMessage(request)));
   for (; members.size() > majority(membership.members.size()); members.pop_back()) members.back()->power_off();
   Lsn target;

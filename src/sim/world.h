@@ -1,9 +1,10 @@
-// World: one schedule of the WAL service under faults, and what everybody in it shares.
+// World runs one schedule of the WAL service under faults, and holds the state shared by its participants.
 //
-// A seed decides everything: how many safekeepers there are, how their disks tear, where the timeline starts (often just
-// before a segment's or a page's end), how long records are, and which event comes next. After `steps` events the faults
-// stop, and progress must follow: a new compute commits, everybody gets there, an unfinished change of members ends.
-// HELIUM_SIM_TRACE=1 writes what happens to stderr.
+// The seed decides everything: the number of safekeepers, how their disks tear writes, where the timeline starts (often
+// just before the end of a segment or page), the record lengths, and the order of events. After `steps` events the
+// faults stop, and the system must make progress: a new compute commits, all members and readers catch up, and an
+// unfinished membership change completes.
+// HELIUM_SIM_TRACE=1 prints the events to stderr.
 
 #pragma once
 
@@ -28,14 +29,14 @@
 
 namespace helium::sim {
 
-// What happened, to be summed up over schedules.
+// Event counts, which can be summed over schedules.
 struct Figures {
   uint64_t schedules = 0, events = 0, elections = 0, records = 0, commits = 0, records_read = 0;
   uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
   uint64_t lost_pages = 0, torn_pages = 0, lost_names = 0;
-  uint64_t forgotten = 0;  // beginnings of term histories
-  uint64_t skips = 0;      // of expired WAL
-  uint64_t lagging_histories = 0;  // announced to a reader, and different from its own only after commit_lsn
+  uint64_t forgotten = 0;  // Times that the start of a term history was trimmed.
+  uint64_t skips = 0;      // Times that a member skipped expired WAL.
+  uint64_t lagging_histories = 0;  // Histories sent to a reader that differ from its own only after commit_lsn.
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
   void add(const Figures& other);
 };
@@ -43,27 +44,29 @@ std::string to_string(const Figures& figures);
 
 struct Outcome {
   std::optional<std::string> violation;
-  bool stood_still = false;  // that is the violation: no progress
+  bool stood_still = false;  // True if the violation is a lack of progress.
   Figures figures;
-  uint64_t fingerprint = 0;  // equal for equal runs
+  uint64_t fingerprint = 0;  // Equal for identical runs.
 };
 
 inline constexpr int kSteps = 2000;
 inline constexpr size_t kComputesAlive = 3;
 
-// What a schedule aims at; three of eight at changes, one at disks. A seed's profile never changes.
+// The kind of faults that a schedule focuses on. Three in eight seeds are kChanges and one in eight is kDisks. A seed's
+// profile never changes.
 enum class Profile {
-  kGeneral,  // a bit of everything
-  kChanges,  // one change of members after the other, two at once, few members, networks that fall apart in two
-  kDisks,    // the same networks, so that logs part; kills, cuts at truncations, always near a segment's end
+  kGeneral,  // A mix of all faults.
+  kChanges,  // Consecutive and concurrent membership changes, few members, and two-way network partitions.
+  kDisks,  // Partitions that make logs diverge, kills, and power failures in truncations, always near a segment's end.
 };
 Profile profile_of(uint64_t seed);
-// In every other million of seeds authentication is on: each compute is a start that owns its terms, and deposed ones forge.
+// Authentication is on in every other block of a million seeds. There, each compute owns a range of terms, and deposed
+// computes forge messages.
 inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
 
 Outcome run(uint64_t seed, Bug bug = Bug::kNone, int steps = kSteps);
 
-// A vote that was given, with what only the checkers may look at: the voter's log.
+// A granted vote, with the voter's log for the checkers.
 struct Vote {
   uint64_t log_term = 0;
   Bytes log;
@@ -81,10 +84,10 @@ class World {
   ~World();
   Outcome run(int steps);
 
-  // -- for those who live in it ---------------------------------------------------------------------------------------
-  Node* node(uint64_t id);        // null: there is none
+  // -- for the simulated participants ----------------------------------------------------------------------------------
+  Node* node(uint64_t id);        // Null if there is no such node.
   Node& any_node();
-  Compute* compute(Address address);  // null: it is gone
+  Compute* compute(Address address);  // Null if that compute is gone.
   Changer* changer(Address address);
   safekeeper::ControlFile initial_control(uint64_t node) const;
   bool has_tokens() const { return has_tokens_; }
@@ -94,7 +97,7 @@ class World {
   bool is_slow(uint64_t node) const { return !quiet_ && slow_node_ == node; }
   void aim_at_truncation(SimDisk& disk);
   void note_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
-  Lsn durable_at_readers() const;  // as one pageserver
+  Lsn durable_at_readers() const;  // The lowest durable position, as if they were one pageserver.
   const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;
 
   template <typename... Args>
@@ -105,9 +108,9 @@ class World {
   Random random;
   JumpingTime time;
   Network network;
-  const wire::Membership* newest_membership() const;  // null before there is any
-  uint64_t send_size() { return quiet_ ? wire::kMaxAppendBytes : random.between(1, send_bytes_max); }  // of one append
-  uint64_t record_bytes_max = 0;  // of a long record
+  const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
+  uint64_t send_size() { return quiet_ ? wire::kMaxAppendBytes : random.between(1, send_bytes_max); }  // Per append.
+  uint64_t record_bytes_max = 0;  // Maximum size of a long record.
 
  private:
   Lsn choose_start();
@@ -119,7 +122,7 @@ class World {
   const Lsn start_;
   Truth truth;
   Figures figures;
-  std::shared_ptr<MemoryStore> store;  // null: WAL never expires
+  std::shared_ptr<MemoryStore> store;  // If null, WAL never expires.
 
  private:
   void create_timeline();
@@ -136,7 +139,7 @@ class World {
   void start_change();
   void resume_change();
   void drop_changer(Changer* changer);
-  Changer* live_changer();  // one of those; null: there is none
+  Changer* live_changer();  // A random running changer, or null.
   void fall_apart();
   // -- plots.cc
   void hold_apart(Address one, Address other);
@@ -160,14 +163,14 @@ class World {
   size_t member_count_ = 3;
   uint64_t cut_one_in_ = 0;
   bool has_damage_ = false, has_full_disks_ = false, has_changes_ = false, has_kills_ = false;
-  bool is_calm_ = false;  // few faults but plots
+  bool is_calm_ = false;  // Few faults apart from the plots.
   uint64_t send_bytes_max = 0;
   uint64_t slow_node_ = 0;
-  int plot_stage_ = 0, plot_until_ = 0;  // no plot; while a change goes on; behind it
+  int plot_stage_ = 0, plot_until_ = 0;  // Stage 0: no plot. 1: during a change. 2: after it.
   Address plot_compute_ = 0;
   std::set<uint64_t> plot_side_, plot_rest_;
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;
-  std::deque<std::unique_ptr<Compute>> computes_;  // the last ones are alive
+  std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kComputesAlive are running.
   std::deque<std::unique_ptr<Changer>> changers_;
   std::vector<Changer*> live_changers_;
   bool stood_still_ = false;
