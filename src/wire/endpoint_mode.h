@@ -1,4 +1,5 @@
-// What an endpoint does on its branch: "mode" in endpoint.json (docs/protocols/compute_spec.md).
+// Defines whether an endpoint writes to its branch or only reads it. This is "mode" in endpoint.json
+// (docs/protocols/compute_spec.md).
 
 #pragma once
 
@@ -11,9 +12,9 @@
 namespace helium {
 
 enum class EndpointMode : uint8_t {
-  kPrimary,  // writes; one at a time
-  kStandby,  // reads, and follows
-  kStatic,   // reads at one LSN
+  kPrimary,  // Reads and writes. A branch has one writer at a time.
+  kStandby,  // Read-only, and follows the branch's WAL.
+  kStatic,   // Read-only at a fixed LSN.
 };
 
 constexpr const char* mode_name(EndpointMode mode) {

@@ -1,16 +1,19 @@
-// Membership: which safekeepers form a timeline's quorum, by generation.
+// A Membership lists the safekeepers that form a timeline's quorum, and is numbered by a generation.
 //
-// A generation is a ballot of the change protocol (docs/protocols/membership.md) and names one membership for ever: a
-// higher one replaces a lower one at every acceptor that hears of it. Three shapes:
-//   stable  members                   a majority of them decides
-//   joint   members and new_members   a majority of each decides: on the way from the first to the second
-//   stable  members and previous      as stable; `previous` is the other half of the joint membership before it. Who
-//                                     changes it again asks them too, unless he finds it at a majority of its members
+// A generation is a ballot number of the change protocol (docs/protocols/membership.md) and identifies one membership
+// permanently. An acceptor (a safekeeper) replaces its membership when it receives one with a higher generation. There
+// are three forms:
+// - Stable, with `members` only. A majority of them is a quorum.
+// - Joint, with `members` and `new_members`, during a change from the first set to the second. A quorum needs a
+//   majority of each.
+// - Stable, with `members` and `previous`. A majority of `members` is a quorum. `previous` is the other half of the
+//   preceding joint membership. The next change must also consult `previous`, unless it finds this membership at a
+//   majority of `members`.
 //
-// Stored in control files and sent in messages, little-endian: u32 generation, then three lists (members, new_members,
-// previous): u32 count, then each: u64 id, u32 size + host, u16 pg_port, u16 http_port.
-// The messages of a change travel as JSON over the safekeeper's management API.
-// Plain values, pure functions. Errors of get_membership: the reader has failed, or `valid` is cleared.
+// Control files and messages use a little-endian encoding: u32 generation, then the lists members, new_members and
+// previous. Each list is a u32 count followed by its entries: u64 id, u32 size + host, u16 pg_port, u16 http_port. The
+// messages of a change are sent as JSON over the safekeeper's management API.
+// All functions are pure. On an error, get_membership() leaves the reader failed or sets `valid` to false.
 
 #pragma once
 
@@ -25,11 +28,11 @@
 
 namespace helium::wire {
 
-inline constexpr size_t kMaxMembers = 100;       // in one list
+inline constexpr size_t kMaxMembers = 100;       // per list
 inline constexpr size_t kMaxMemberHostSize = 255;
 
 struct Member {
-  uint64_t id = 0;  // the safekeeper's number; never used by another one
+  uint64_t id = 0;  // The safekeeper's id, which is never reused for another safekeeper.
   std::string host;
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
@@ -46,40 +49,43 @@ struct Membership {
   friend bool operator==(const Membership&, const Membership&) = default;
 };
 
-// From 1 on; members that are there, each once in a list; not joint with a previous half.
+// Returns whether the generation is at least 1, `members` is not empty, each list is within the limits and has unique
+// nonzero ids, and a joint membership has no `previous`.
 bool is_valid_membership(const Membership& membership);
 
-// Null if there is none.
+// Returns null if the list has no member with this id.
 const Member* find_member(const std::vector<Member>& list, uint64_t id);
 inline bool is_in(const std::vector<Member>& list, uint64_t id) { return find_member(list, id) != nullptr; }
-// In members or new_members: its WAL counts (unless it is still being filled).
+// Returns whether `id` is in members or new_members. Its WAL then counts toward a quorum, unless it is still catching
+// up as a new member.
 inline bool is_member(const Membership& membership, uint64_t id) {
   return is_in(membership.members, id) || is_in(membership.new_members, id);
 }
-// Members and new members, each once.
+// Returns the union of members and new_members.
 std::vector<Member> all_members(const Membership& membership);
 
 void put_membership(ByteWriter& out, const Membership& membership);
 Membership get_membership(ByteReader& in, bool& valid);
 
-// "generation 3: 1,2,3 to 1,2,4"
+// Returns text like "generation 3: 1,2,3 to 1,2,4".
 std::string to_string(const Membership& membership);
 
-// -- messages between a changer and an acceptor ------------------------------------------------------------------------
+// -- messages between an acceptor and a changer (the command that changes the membership) --
 
-// Refuse changes of lower generations from now on.
+// Makes the acceptor promise to reject changes with a lower generation.
 struct PrepareRequest {
   uint32_t generation = 0;
   ChangerId changer;
 };
 
-// This membership is in force from now on.
+// Makes the acceptor adopt this membership.
 struct AcceptRequest {
   Membership membership;
-  ChangerId changer;  // unset: passed on by a proposer
+  ChangerId changer;  // Unset if a proposer forwarded the membership.
 };
 
-// To an acceptor that shall count: it holds at least this term and this log (or says that it does not, yet).
+// Sent to a new member so that it starts to count toward quorums. It does so only if its log has reached (log_term,
+// flush_lsn), and then raises its term to at least `term`. Otherwise its reply shows that it is still filling.
 struct FillRequest {
   uint32_t generation = 0;
   uint64_t term = 0;
@@ -87,7 +93,8 @@ struct FillRequest {
   Lsn flush_lsn;
 };
 
-// What an acceptor answers to each of them: how it is afterwards, durably. The changer reads off whether it was done.
+// The acceptor's durable state after any of the requests above. The changer derives from it whether the request
+// succeeded.
 struct MembershipReply {
   uint64_t safekeeper_id = 0;
   Membership membership;
@@ -98,7 +105,7 @@ struct MembershipReply {
   uint64_t log_term = 0;
   Lsn flush_lsn;
   Lsn commit_lsn;
-  TermHistory history;  // cut at flush_lsn
+  TermHistory history;  // Truncated at flush_lsn.
 };
 
 }  // namespace helium::wire

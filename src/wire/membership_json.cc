@@ -28,7 +28,7 @@ json to_json(const Membership& membership) {
           {"previous", list_to_json(membership.previous)}};
 }
 
-// Reads fields of an object; the first that is missing or malformed is remembered.
+// Reads the fields of a JSON object. status() reports the first field that was missing or malformed.
 class Reader {
  public:
   explicit Reader(const json& object) : object_(object) {
@@ -57,7 +57,7 @@ class Reader {
     return {};
   }
   Lsn lsn(const char* name) { return take(name, parse_lsn(text(name))); }
-  // Unset if the text is empty or the field is missing.
+  // Returns an unset id if the field is empty or missing.
   ChangerId changer() {
     const json* value = find("changer");
     if (value == nullptr || !value->is_string() || value->get<std::string>().empty()) return {};

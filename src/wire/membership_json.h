@@ -1,13 +1,15 @@
-// The messages of a membership change as JSON texts, as the safekeeper's management API and its clients exchange them.
+// Encodes the messages of a membership change as JSON for the safekeeper's management API and its clients.
 //
-//   membership   {"generation": 2, "members": [{"id", "host", "pg_port", "http_port"}], "new_members": [], "previous": []}
+//   membership   {"generation": 2, "members": [{"id", "host", "pg_port", "http_port"}], "new_members": [],
+//                 "previous": []}
 //   prepare      {"generation", "changer": 32 hex digits}
-//   accept       {"membership", "changer"}; no changer: passed on by somebody
+//   accept       {"membership", "changer"}; a forwarded membership has no changer
 //   fill         {"generation", "term", "log_term", "flush_lsn": "0/1600000"}
 //   reply        {"safekeeper_id", "membership", "promised_generation", "changer", "filling", "term", "log_term",
-//                 "flush_lsn", "commit_lsn", "term_history": [{"term", "lsn"}]}; other fields are passed over
+//                 "flush_lsn", "commit_lsn", "term_history": [{"term", "lsn"}]}; other fields are ignored
 //
-// Errors of decode: kInvalid, naming what is missing or malformed. Pure. docs/protocols/membership.md.
+// All functions are pure. Decoding returns kInvalid, with a message that names the missing or malformed field. See
+// docs/protocols/membership.md.
 
 #pragma once
 

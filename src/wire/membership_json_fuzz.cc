@@ -1,4 +1,4 @@
-// Any text as a message of a membership change; what decodes means the same after another round.
+// Decodes arbitrary text as each membership message. A decoded membership or reply must survive a round trip.
 
 #include "base/check.h"
 #include "wire/membership_json.h"

@@ -9,7 +9,7 @@ namespace {
 
 enum class OwnerKind : uint8_t { kRel = 1, kSlru = 2 };
 
-// A frame under construction: the length is patched in at the end.
+// Builds a frame. finish() fills in the length.
 class FrameWriter : public ByteWriter {
  public:
   explicit FrameWriter(PageMessageType type) {
@@ -18,7 +18,8 @@ class FrameWriter : public ByteWriter {
   }
   Bytes finish() {
     const size_t length = size() - sizeof(uint32_t);
-    patch_u32(0, static_cast<uint32_t>(std::min<size_t>(length, UINT32_MAX)));  // too long: frames_of_reply sees to it
+    // frames_of_reply() handles a reply that is too long.
+    patch_u32(0, static_cast<uint32_t>(std::min<size_t>(length, UINT32_MAX)));
     return take();
   }
 
@@ -78,7 +79,7 @@ class FrameReader : public ByteReader {
     refuse_unless(value <= 1);
     return value == 1;
   }
-  // A count of elements that take at least `least` bytes each: never more than the frame can hold.
+  // Reads a count of elements of at least `least` bytes each. Rejects a count that the frame cannot hold.
   size_t count(size_t least) {
     const uint32_t n = u32();
     refuse_unless(n <= remaining() / least);
@@ -288,7 +289,7 @@ Result<ServerMessage> decode_list_slru_reply(FrameReader& in) {
   return message;
 }
 
-// The compute writes these files: a path must stay below its data directory.
+// Returns whether the path stays inside the data directory. This is checked because the compute writes these files.
 bool is_inner_path(std::string_view path) {
   if (path.empty() || path.front() == '/' || path.find('\0') != path.npos) return false;
   size_t at = 0;

@@ -1,5 +1,5 @@
-// Goal: no bytes make the page service codec read outside, allocate without bound or disagree with itself.
-// Method: decode as either side; what decodes is encoded and decoded again.
+// Goal: no input makes the page service codec read out of bounds, allocate without limit or fail a round trip.
+// Method: decode the input as a client and as a server message. Encode each decoded message and decode it again.
 
 #include <cstdint>
 

@@ -1,5 +1,5 @@
-// Goal: every page service message survives the trip, and damaged ones are refused.
-// Method: round trips; each truncation; each flipped bit must decode to something or fail, never crash.
+// Goal: every page service message survives a round trip, and corrupt messages are rejected.
+// Method: test round trips, every truncation and every flipped bit. Decoding may succeed or fail, but must not crash.
 
 #include "wire/page_service.h"
 
@@ -80,7 +80,7 @@ BootstrapFilesReply files_reply() {
           Bytes(18, std::byte{6})};
 }
 
-// Each frame of `frames` goes through the assembler; the whole messages come back.
+// Passes each frame through the assembler and returns the complete messages.
 std::vector<ServerMessage> received(ByteView frames, ReplyAssembler& assembler) {
   std::vector<ServerMessage> messages;
   while (!frames.empty()) {
@@ -136,7 +136,7 @@ TEST(PageService, PartsOfSeveralRepliesMayMix) {
   EXPECT_FALSE(assembler.add(ReplyPart{5, true, ByteView(nested).subspan(4)}).has_value());
 }
 
-// Four million forks: 68 MB.
+// The reply lists four million forks and has 68 MB.
 TEST(PageService, AReplyPastTheFrameLimitEndsNobody) {
   ListRelsReply reply{3, std::vector<RelSize>(kMaxFrameLength / 17 + 1, {{1663, 5, 16384, pg::Fork::kMain}, 7})};
   const auto frames = frames_of_reply(encode(reply), 3, 2);
@@ -286,7 +286,7 @@ TEST(PageService, AFrameOfAnotherProtocolIsRefused) {
       decode_frame_header(std::span<const std::byte, kFrameHeaderSize>(http.data(), kFrameHeaderSize)).has_value());
 }
 
-// The dump in docs/protocols/page_service.md.
+// Checks the hex dump in docs/protocols/page_service.md.
 TEST(PageService, TheDocumentedFrameIsWhatWeSend) {
   const Bytes frame =
       encode(GetPagesRequest{3, pg::RelTag{1663, 5, 16384, pg::Fork::kMain}, {Lsn(0x16B5A50), Lsn(0x16B3740)}, {7}});

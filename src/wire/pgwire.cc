@@ -27,7 +27,7 @@ void put_be(Bytes& out, T v) {
   out.insert(out.end(), p, p + sizeof(T));
 }
 
-// Big-endian reads of untrusted bytes: as ByteReader.
+// Like ByteReader, but reads big-endian integers.
 class BigEndianReader {
  public:
   explicit BigEndianReader(ByteView bytes) : in_(bytes) {}
@@ -46,7 +46,7 @@ class BigEndianReader {
   ByteReader in_;
 };
 
-// Takes a zero-terminated string off the front; nullopt if there is no zero.
+// Removes a zero-terminated string from the start of `rest` and returns it. Returns nullopt if there is no terminator.
 std::optional<std::string_view> take_text(std::string_view& rest) {
   const size_t end = rest.find('\0');
   if (end == std::string_view::npos) return std::nullopt;

@@ -1,7 +1,8 @@
-// PostgreSQL's frontend/backend protocol 3.0, as far as a WAL service speaks it: startup, simple queries, copy.
+// The subset of PostgreSQL's frontend/backend protocol 3.0 that safekeepers use: startup, simple queries and COPY.
 //
-// Integers are big-endian, strings end with a zero byte. Parsers take untrusted bytes; pure, safe from any thread.
-// Errors: kCorrupt: bytes that the protocol does not allow; kInvalid: a command or option that makes no sense.
+// Integers are big-endian, and strings end with a zero byte. The parsers are pure, treat their input as untrusted, and
+// can be called from any thread. They return kCorrupt for bytes that violate the protocol, and kInvalid for an invalid
+// command or option.
 // Source: PostgreSQL 15 documentation, chapters "Frontend/Backend Protocol" and "Streaming Replication Protocol".
 //
 //   startup packet     i32 length (itself included), i32 code, then for code 3.0: name\0 value\0 … \0
@@ -33,12 +34,12 @@ struct StartupPacket {
   StartupKind kind = StartupKind::kStartup;
   std::map<std::string, std::string> parameters;  // user, database, options, replication, …
 };
-// `body`: the packet behind its length word.
+// `body` is the packet without its length word.
 Result<StartupPacket> parse_startup_packet(ByteView body);
 Bytes encode_startup_packet(const std::map<std::string, std::string>& parameters);
 
-// Settings in an `options` parameter: "-c name=value", "-cname=value", "--name=value"; a backslash escapes a space.
-// Other words are left out. A later setting of one name wins.
+// Parses the settings in an `options` parameter: "-c name=value", "-cname=value" or "--name=value". A backslash escapes
+// a space. Other words are ignored. If a name is repeated, the last value wins.
 std::map<std::string, std::string> parse_options(std::string_view options);
 
 // -- messages -----------------------------------------------------------------------------------------------------
@@ -46,7 +47,7 @@ struct MessageHeader {
   char type = 0;
   uint32_t payload_size = 0;
 };
-// Errors: kCorrupt: a length below 4 or a payload above `payload_max`.
+// Returns kCorrupt if the length is below 4 or the payload exceeds `payload_max`.
 Result<MessageHeader> parse_message_header(ByteView header, uint32_t payload_max);
 std::array<std::byte, kMessageHeaderSize> encode_message_header(char type, size_t payload_size);
 
@@ -62,12 +63,12 @@ class MessageWriter {
   MessageWriter& raw(ByteView bytes);
   MessageWriter& end();
 
-  // Whole messages.
+  // The following functions each append a complete message.
   MessageWriter& authentication_ok();
   MessageWriter& parameter_status(std::string_view name, std::string_view value);
   MessageWriter& ready_for_query();
   MessageWriter& command_complete(std::string_view tag);
-  // sqlstate: five characters; severity ERROR or FATAL; hint: what to do, empty if there is nothing to say.
+  // `severity` is ERROR or FATAL, and `sqlstate` has five characters. An empty `hint` is omitted.
   MessageWriter& error_response(std::string_view severity, std::string_view sqlstate, std::string_view message,
                                 std::string_view hint = {});
   struct Column {
@@ -87,12 +88,12 @@ class MessageWriter {
   size_t message_start_ = 0;
 };
 
-// "message (SQLSTATE 08P01)" of an ErrorResponse's payload, for people.
+// The fields of an ErrorResponse, for building messages such as "message (SQLSTATE 08P01)".
 struct ErrorFields {
   std::string severity, sqlstate, message, detail;
 };
 Result<ErrorFields> parse_error_response(ByteView payload);
-// NULL is "".
+// Returns the columns of a DataRow. NULL is returned as an empty string.
 Result<std::vector<std::string>> parse_data_row(ByteView payload);
 
 // -- commands of the WAL service ----------------------------------------------------------------------------------
@@ -120,7 +121,7 @@ struct DropReplicationSlot {
   std::string slot;
 };
 struct BaseBackup {};
-// What is no command of a replication connection: SQL, most likely.
+// Text that is not a replication command, most likely SQL.
 struct NoCommand {
   std::string text;
 };
@@ -135,8 +136,8 @@ struct ReadWal {
 using WalCommand = std::variant<IdentifySystem, Show, TimelineHistoryCommand, StartReplication, CreateReplicationSlot,
                                 ReadReplicationSlot, DropReplicationSlot, BaseBackup, NoCommand, StartWalPush,
                                 StartWalFeed, ReadWal>;
-// Keywords in any case; a trailing semicolon is fine. Errors: kInvalid: a syntax error, with a text that names what is
-// wrong.
+// Parses a replication command. Keywords are case-insensitive, and a trailing semicolon is allowed. Returns kInvalid
+// with a description for a syntax error.
 Result<WalCommand> parse_wal_command(std::string_view text);
 
 // -- inside CopyData of a replication stream (all big-endian) -----------------------------------------------------
@@ -168,10 +169,10 @@ struct StandbyStatus {
   friend bool operator==(const StandbyStatus&, const StandbyStatus&) = default;
 };
 Bytes encode_standby_status(const StandbyStatus& status, int64_t pg_time);
-// nullopt: a message of the client that carries nothing for us (hot standby feedback).
+// Parses a standby status update. Returns nullopt for hot standby feedback, which Helium ignores.
 Result<std::optional<StandbyStatus>> parse_standby_message(ByteView payload);
 
-// Microseconds since 2000-01-01, from the system's clock.
+// Returns the system time in microseconds since 2000-01-01.
 int64_t pg_time_now();
 
 }  // namespace helium::wire

@@ -1,4 +1,4 @@
-// Any bytes as startup packet, message header, command, feed and standby message: an answer or an error, never more.
+// Passes arbitrary bytes to each pgwire parser, which must return a result or an error without crashing.
 
 #include "wire/pgwire.h"
 

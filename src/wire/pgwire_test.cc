@@ -62,7 +62,7 @@ TEST(PgWire, CommandsOfTheWalServiceAndOfStockTools) {
   }
 }
 
-// As pg_receivewal and walreceivers of 14 to 18 write them.
+// The commands are written as pg_receivewal and the walreceivers of 14 to 18 send them.
 TEST(PgWire, CommandsForSlots) {
   const auto create = [](std::string_view text) { return std::get<CreateReplicationSlot>(*parse_wal_command(text)); };
   const auto old_style = create("CREATE_REPLICATION_SLOT \"pg_walreceiver_7\" TEMPORARY PHYSICAL RESERVE_WAL");

@@ -12,7 +12,7 @@
 namespace helium::wire {
 
 enum class PrimaryFit {
-  kSame,       // the pageserver holds WAL of the primary's term, so this answer is final
+  kSame,       // the pageserver holds WAL of the primary's term, so this result is final
   kNotYet,     // nothing conflicts, but the pageserver may still ingest WAL that does
   kConflicts,  // the pageserver holds WAL that is not part of the primary's log
 };
@@ -22,7 +22,8 @@ enum class PrimaryFit {
 // A primary that was merely replaced does not conflict, because every later term contains its entry.
 inline PrimaryFit fit_primary(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> elected) {
   const TermSwitch& start = elected.back();
-  if (!ours.empty() && ours.front().term > start.term) return PrimaryFit::kNotYet;  // too old to compare; it is fenced
+  // The primary is too old to compare, and is fenced anyway.
+  if (!ours.empty() && ours.front().term > start.term) return PrimaryFit::kNotYet;
   if (have > start.lsn) return std::ranges::count(ours, start) > 0 ? PrimaryFit::kSame : PrimaryFit::kConflicts;
   const bool agrees = fit_history(ours, have, elected, start.lsn) == HistoryFit::kAgrees;
   return agrees ? PrimaryFit::kNotYet : PrimaryFit::kConflicts;

@@ -22,7 +22,7 @@ struct LinkEncoder {
   std::string operator()(const LinkVote& m) const { return fmt::format("{} {}\n", m.agrees ? "agree" : "busy", m.epoch); }
 };
 
-// Reads what it can: whether that was all is seen by writing it again.
+// Reads words leniently. The caller validates a line by encoding the parsed message again and comparing the two.
 class LinkWords {
  public:
   explicit LinkWords(std::string_view line) : rest_(line) {}

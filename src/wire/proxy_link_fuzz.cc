@@ -1,4 +1,4 @@
-// What a hostile agent says or leaves behind; and routes.
+// Fuzzes the parsers for link messages and the copy of roles, which a hostile agent controls, and for routes.
 
 #include "wire/proxy_link.h"
 #include "wire/route.h"

@@ -1,8 +1,10 @@
-// Quiesce: how an agent and its proxies agree that PostgreSQL may stop, so that no client is left in doubt.
+// Quiesce is the protocol by which an endpoint's agent and its proxies agree that PostgreSQL may stop, so that no
+// client is left unsure whether its statement ran.
 //
-// A proxy agrees when all that it passed on is answered, and from then on passes nothing on until the agent opens again. No clock
-// ends that promise, nor does the end of the link. The agent stops only when every proxy that it has opened to agrees in this
-// epoch. Pure; one thread each. docs/protocols/proxy.md; quiesce_test.cc is the model.
+// A proxy agrees once everything that it forwarded has received a response. It then forwards nothing until the agent
+// sends LinkOpen again. Neither a timeout nor the loss of the connection ends that promise. The agent stops PostgreSQL
+// only if every proxy that received its LinkOpen agrees in the current epoch.
+// The classes do no I/O and are not thread safe. See docs/protocols/proxy.md, and the model in quiesce_test.cc.
 
 #pragma once
 
@@ -14,7 +16,8 @@
 
 namespace helium::wire {
 
-// The agent's side. While it is under way the agent opens to nobody; afterwards to everybody, unless it stops.
+// The agent's side of the protocol. During a quiesce, the agent must not send LinkOpen to any proxy. Afterwards it
+// sends LinkOpen to all of them, unless it stops PostgreSQL.
 class Quiesce {
  public:
   enum class State { kOff, kAsking, kAgreed, kRefused };
@@ -29,7 +32,7 @@ class Quiesce {
     if (!vote.agrees) state_ = State::kRefused;
     on_gone(proxy);
   }
-  void on_gone(int proxy) {  // and its clients with it
+  void on_gone(int proxy) {  // The proxy has disconnected, and so have its clients.
     undecided_.erase(proxy);
     if (state_ == State::kAsking && undecided_.empty()) state_ = State::kAgreed;
   }
@@ -42,16 +45,17 @@ class Quiesce {
   std::set<int> undecided_;
 };
 
-// A proxy's side.
+// A proxy's side of the protocol.
 class Gate {
  public:
-  bool is_open() const { return is_open_; }  // only then anything goes to PostgreSQL
+  bool is_open() const { return is_open_; }  // The proxy may forward to PostgreSQL only while this is true.
 
   void on_open() {
     is_open_ = true;
     agreed_.reset();
   }
-  // `is_busy`: some session logs in, waits for an answer, or is inside a transaction.
+  // Returns the proxy's vote. `is_busy` means that a session is logging in, waiting for a response, or in a
+  // transaction.
   LinkVote on_quiesce(const LinkQuiesce& quiesce, bool is_busy) {
     if (!is_busy) {
       is_open_ = false;
@@ -59,7 +63,8 @@ class Gate {
     }
     return {quiesce.epoch, !is_busy};
   }
-  // A client waits at the closed gate: the agent is asked, once, to stay. That may come too late, so the gate stays closed.
+  // Called when a client waits at the closed gate. The first call returns a vote that withdraws the agreement. That
+  // vote may reach the agent too late, so the gate stays closed.
   std::optional<LinkVote> on_knock() {
     if (!agreed_) return std::nullopt;
     return LinkVote{*std::exchange(agreed_, std::nullopt), false};

@@ -1,4 +1,5 @@
-// An agent, three proxies and their clients, in seeded schedules: any of them may pause for any time, and proxies die.
+// Simulates an agent, three proxies and their clients under seeded schedules. Any of them may pause for any length of
+// time, and proxies may crash.
 
 #include "wire/quiesce.h"
 
@@ -17,7 +18,7 @@ class SleepModel {
  public:
   SleepModel(uint32_t seed, SleepBug bug) : random_(seed), bug_(bug) {}
 
-  // False when a living client's message is at a PostgreSQL that stops.
+  // Returns false if PostgreSQL stops while a connected client is waiting for a response.
   bool run() {
     for (int step = 0, after = 0; step < 600 && after < 50; ++step, after += stopped_) {
       const int number = static_cast<int>(random_() % proxies_.size());
@@ -35,7 +36,7 @@ class SleepModel {
     }
     return true;
   }
-  // It sleeps, or nobody is left at a closed gate once all is delivered.
+  // Returns whether the endpoint is suspended, or all gates are open once all messages are delivered.
   bool settles() {
     if (stopped_) return true;
     quiesce_.end();
@@ -52,7 +53,7 @@ class SleepModel {
   struct Proxy {
     Gate gate;
     bool unanswered = false;
-    bool opened = false;  // as the agent sees it
+    bool opened = false;  // The agent has sent LinkOpen to this proxy.
     std::deque<LinkMessage> inbox;
     std::deque<LinkVote> outbox;
   };
@@ -106,7 +107,7 @@ class SleepModel {
     if (state == kOff) {
       open_to_all();
       if (random_() % 8 == 0) ask_all();
-    } else if (state != kAsking || random_() % 16 == 0) {  // or its patience ends
+    } else if (state != kAsking || random_() % 16 == 0) {  // The random case models the agent's timeout.
       stopped_ = state == kAgreed || (state == kAsking && bug_ == SleepBug::kSilenceAgrees);
       quiesce_.end();
     }

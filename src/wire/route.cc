@@ -22,7 +22,7 @@ std::optional<IpAddress> parse_ip(std::string_view text) {
   return address;
 }
 
-// `bits`: of the address as it was written.
+// `bits` is the width of the address as written: 32 for IPv4, 128 for IPv6.
 std::optional<IpRange> network_of(const IpAddress& address, std::string_view prefix, size_t bits) {
   size_t length = bits + 1;
   if (std::from_chars(prefix.begin(), prefix.end(), length).ptr != prefix.end() || length > bits) return std::nullopt;

@@ -7,7 +7,7 @@
 namespace helium {
 namespace {
 
-// The first entry of that term or a later one.
+// Returns the index of the first entry whose term is at least `term`.
 size_t first_from(std::span<const TermSwitch> history, uint64_t term) {
   return static_cast<size_t>(std::ranges::lower_bound(history, term, {}, &TermSwitch::term) - history.begin());
 }
@@ -37,8 +37,8 @@ uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn) {
 
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness) {
   if (history.empty()) return false;
-  if (lsn < history.front().lsn) return true;  // what was forgotten is final
-  // It is the witness's log until a later term begins.
+  if (lsn < history.front().lsn) return true;  // WAL before the first entry is final.
+  // The log equals that of the witness term until a later term begins.
   return std::ranges::count(history, witness, &TermSwitch::term) > 0 && log_term_at(history, lsn) <= witness;
 }
 
@@ -52,20 +52,20 @@ TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn) {
 }
 
 std::optional<Lsn> fork_point(std::span<const TermSwitch> mine, Lsn my_flush_lsn, std::span<const TermSwitch> theirs) {
-  // One of them may tell of terms that the other one has forgotten.
+  // Skip the entries of one history that the other has pruned.
   size_t my_next = mine.size(), their_next = theirs.size();
   if (!mine.empty() && !theirs.empty()) {
     my_next = first_from(mine, theirs.front().term);
     their_next = first_from(theirs, mine.front().term);
   }
-  // An entry that both have is a common beginning: a term starts at one place only, in one log, whoever tells of it.
+  // A shared entry proves a common prefix, because each term starts at exactly one position in exactly one log.
   const auto is_common = [&] {
     return my_next < mine.size() && their_next < theirs.size() && mine[my_next] == theirs[their_next];
   };
   const bool have_met = is_common();
-  if (!have_met) my_next = their_next = 0;  // they share what is before both
+  if (!have_met) my_next = their_next = 0;  // Only the WAL before both histories is known to be shared.
   while (is_common()) ++my_next, ++their_next;
-  // Behind it, both logs go on in the last common term until one of them switches.
+  // After the common entries, both logs continue in the last common term until one of them switches terms.
   Lsn fork = my_flush_lsn;
   if (my_next < mine.size()) fork = std::min(fork, mine[my_next].lsn);
   if (their_next < theirs.size()) fork = std::min(fork, theirs[their_next].lsn);
@@ -80,7 +80,8 @@ bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> 
 
 HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs,
                        Lsn their_commit_lsn) {
-  const std::optional<Lsn> parting = fork_point(ours, have, theirs);  // the first byte that two terms claim
+  // The first byte at which the histories have different terms.
+  const std::optional<Lsn> parting = fork_point(ours, have, theirs);
   if (parting == have) return HistoryFit::kAgrees;
   if (parting) return their_commit_lsn <= *parting ? HistoryFit::kLags : HistoryFit::kDisagrees;
   if (theirs.empty()) return HistoryFit::kLags;

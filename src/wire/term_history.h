@@ -1,11 +1,12 @@
-// TermHistory: which term wrote which part of a timeline's WAL.
+// A TermHistory records which term (election number) wrote which part of a timeline's WAL.
 //
-// An entry (term, lsn) says: WAL from lsn on belongs to term, until the next entry. Terms rise strictly, positions
-// never fall; two entries with one start are normal (the first of them wrote nothing). WAL before the first entry
-// belongs to term 0, which all share: the timeline starts there, or what was before is final and told no more
-// (Acceptor::forget_history). So of two histories of one log, either may begin later than the other.
-// Positions in a history are record ends. Pure functions, safe from any thread. Why each rule is so:
-// docs/protocols/wal_commit.md, rules 1, 2, 4 and 6, "Histories that forget".
+// An entry (term, lsn) means that the WAL from lsn up to the next entry belongs to that term. Terms increase strictly
+// and positions never decrease. Two entries may have the same start, if the first term wrote nothing. WAL before the
+// first entry belongs to term 0 and is common to all logs. Either the timeline starts there, or the earlier entries
+// were final and have been pruned (Acceptor::forget_history). Two histories of the same log may therefore begin at
+// different entries.
+// Positions in a history are record ends. The functions are pure and can be called from any thread. For the reasons,
+// see rules 1, 2, 4 and 6 and "Histories that forget" in docs/protocols/wal_commit.md.
 
 #pragma once
 
@@ -26,43 +27,50 @@ struct TermSwitch {
 };
 using TermHistory = std::vector<TermSwitch>;
 
-// Terms rise strictly from 1, positions never fall.
+// Returns whether terms are at least 1 and increase strictly, and positions are valid and never decrease.
 bool is_valid_history(std::span<const TermSwitch> history);
 
-// The term that owns a log that ends at flush_lsn: the last entry that starts at or before it (an entry that starts
-// exactly there counts: its start was adopted). 0 if none. This is what counts in an election.
+// Returns the log term of a log that ends at `flush_lsn`, which elections compare. It is the term of the last entry
+// that starts at or before `flush_lsn`, or 0 if there is none. An entry that starts exactly there counts, because the
+// acceptor has adopted the start of that term.
 uint64_t log_term_at(std::span<const TermSwitch> history, Lsn flush_lsn);
 
-// Of the history of a committed log that goes on behind `lsn`: a term by which other histories prove that their logs are the same
-// up to there, and in the record that follows. Precondition: it is not empty.
+// Returns the term that passes_through() needs to prove that another log equals this one up to `lsn` and in the record
+// that follows. `committed` must be the non-empty history of a committed log that extends past `lsn`.
 uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn);
-// The proof. That of every term which can still commit gives it.
+// Returns whether `history` proves that its log contains the committed WAL at `lsn`. `witness` comes from
+// witness_term(). The result is true for the history of every term that can still commit.
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness);
 
-// The entries that start at or before flush_lsn; the first one in any case, since what is before it is shared.
+// Returns the entries that start at or before `flush_lsn`. The first entry is always kept, because it marks the end of
+// the WAL that all logs share.
 TermHistory cut_history(std::span<const TermSwitch> history, Lsn flush_lsn);
 
-// Up to where the log (mine, my_flush_lsn) is a prefix of the log that `theirs` describes; at most my_flush_lsn. nullopt:
-// nothing proves it, since one of the two has forgotten what the other one ends with.
+// Returns the LSN, at most `my_flush_lsn`, up to which my log is a prefix of the log that `theirs` describes. Returns
+// nullopt if that cannot be proven, because one history has pruned the entries with which the other ends.
 std::optional<Lsn> fork_point(std::span<const TermSwitch> mine, Lsn my_flush_lsn, std::span<const TermSwitch> theirs);
 
-// Both histories prove the same log before `upto` (a reader that holds WAL up to there may follow).
+// Returns whether both histories provably describe the same log before `upto`. If so, a reader that holds WAL up to
+// there may continue from the other log.
 bool histories_agree(std::span<const TermSwitch> a, std::span<const TermSwitch> b, Lsn upto);
 
-// What a reader that holds WAL up to `have`, of history `ours`, is to think of a safekeeper that announces `theirs`. It holds what is
-// committed only, and what a safekeeper forgot is final: without an entry that both tell of, all before the first of theirs is shared.
-// `their_commit_lsn` is a position up to which the log that `theirs` describes is committed. Histories that differ only at or
-// after that position are no contradiction, because uncommitted WAL may still be replaced.
+// The result of fit_history(), which decides whether a reader can follow a safekeeper. The reader holds WAL up to
+// `have` with the history `ours`, and the safekeeper reports the history `theirs`. A reader holds only committed WAL,
+// and pruned entries are final. If the histories have no common entry, all WAL before the first entry of `theirs` is
+// therefore shared.
+// The safekeeper's log is committed up to `their_commit_lsn`. Histories that differ only at or after that position do
+// not conflict, because uncommitted WAL may still be replaced.
 enum class HistoryFit {
-  kAgrees,     // its WAL behind `have` may be taken
-  kLags,       // its history differs from ours only where it has committed nothing: it may still come to agree
-  kDisagrees,  // both sides have committed the same position in different terms: one of the two is wrong
-  kForgotten,  // we hold WAL behind its beginning, of terms that it has forgotten: one of the two is wrong
+  kAgrees,     // The reader may ingest the safekeeper's WAL after `have`.
+  kLags,       // The histories differ only where the safekeeper has committed nothing, so they may still converge.
+  kDisagrees,  // Both have committed the same position in different terms, so one of them is wrong.
+  // The reader has WAL after the start of `theirs` in terms that `theirs` has pruned, so one of them is wrong.
+  kForgotten,
 };
 HistoryFit fit_history(std::span<const TermSwitch> ours, Lsn have, std::span<const TermSwitch> theirs,
                        Lsn their_commit_lsn);
 
-// "1@0/16B3740 2@0/16B5A50"
+// Returns text like "1@0/16B3740 2@0/16B5A50".
 std::string to_string(std::span<const TermSwitch> history);
 
 }  // namespace helium

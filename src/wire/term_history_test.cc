@@ -59,7 +59,7 @@ TEST(TermHistory, AReaderAgreesIfEveryByteItHasIsOfTheSameTerm) {
   EXPECT_TRUE(histories_agree({}, mine, Lsn(100)));
 }
 
-// Ours has terms 1, 2 and 4. Term 3 was won at 300 and committed nothing.
+// The reader's history has terms 1, 2 and 4. Term 3 was elected at 300 and committed nothing.
 TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
   const TermHistory ours{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
   const auto fit = [&](uint64_t have, const TermHistory& theirs, uint64_t commit) {
@@ -78,15 +78,15 @@ TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
   EXPECT_EQ(fit(400, then(two, 3, 300), 300), HistoryFit::kLags);
   EXPECT_EQ(fit(400, then(two, 5, 300), 301), HistoryFit::kDisagrees);
   EXPECT_EQ(fit(400, then(ours, 5, 350), 351), HistoryFit::kDisagrees);
-  // An older last term is no excuse for committed WAL.
+  // Conflicting committed WAL is a disagreement even if the safekeeper's last term is older.
   EXPECT_EQ(fit(301, two, 301), HistoryFit::kDisagrees);
   EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryFit::kDisagrees);
-  // A later last term is no conflict while it has committed nothing.
+  // A later last term does not conflict as long as it has committed nothing.
   EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryFit::kLags);
   EXPECT_EQ(fit_history({}, Lsn(50), ours, Lsn(400)), HistoryFit::kAgrees);
 }
 
-// The whole history, and what is left of it where its beginning was forgotten.
+// A complete history. from_term() returns it with its beginning pruned.
 const TermHistory kWhole{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}};
 TermHistory from_term(uint64_t term) {
   TermHistory rest = kWhole;
@@ -105,7 +105,7 @@ TEST(TermHistory, ForgettingABeginningChangesNoForkPointThatCanBeProven) {
         const TermHistory mine(kWhole.begin() + static_cast<ptrdiff_t>(i), kWhole.end());
         const TermHistory theirs(other.begin() + static_cast<ptrdiff_t>(j), other.end());
         for (uint64_t flush = 100; flush <= 500; flush += 25) {
-          // What is before a history's beginning was final when it was forgotten: nobody forgets behind a fork.
+          // Only final entries are pruned, so skip the cases in which a history would begin after the fork.
           const Lsn fork = *fork_point(kWhole, Lsn(flush), other);
           if (theirs.front().lsn > *fork_point(kWhole, Lsn(500), other) || mine.front().lsn > *fork_point(kWhole, Lsn(500), other)) continue;
           const auto found = fork_point(mine, Lsn(flush), theirs);

@@ -1,5 +1,5 @@
-// How far terms may go. A term rises by one with each election, so no honest one comes near these; they keep a message
-// that claims an absurd term, from whomever it is, from closing a timeline to everybody else.
+// Upper limits for terms. Each election raises the term by one, so a correct process never comes near them. They
+// prevent a message with an absurdly high term, from any sender, from locking all other computes out of a timeline.
 
 #pragma once
 
@@ -7,12 +7,12 @@
 
 namespace helium::wire {
 
-// Messages with a higher one are malformed: there is always a term above.
+// A message with a higher term is malformed. The limit ensures that adding 1 to a term never overflows.
 inline constexpr uint64_t kTermMax = uint64_t{1} << 62;
-// An acceptor's promise rises by at most this in one message. Who was away for longer is led up in steps, so whoever
-// wants to reach kTermMax needs 2^42 votes.
+// One message can raise an acceptor's promised term by at most this much. An acceptor that lags further is raised in
+// several steps. Reaching kTermMax therefore takes 2^42 votes.
 inline constexpr uint64_t kTermStep = uint64_t{1} << 20;
-// A pageserver takes a compute's word for a term that is later than all it knows, up to this distance.
+// A pageserver accepts a compute's term if it exceeds the highest known term by at most this much.
 inline constexpr uint64_t kGreetedTermStep = uint64_t{1} << 40;
 
 }  // namespace helium::wire

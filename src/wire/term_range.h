@@ -1,5 +1,6 @@
-// A start owns its terms: the compute whose token has start number n speaks in terms n * 2^24 to (n + 1) * 2^24 - 1, and in no
-// other. So a later start is a higher term, whatever an earlier one does. Pure. docs/protocols/wal_commit.md.
+// Assigns a range of terms to each start of a compute. A compute whose token has the start number n may use only the
+// terms n * 2^24 to (n + 1) * 2^24 - 1. A later start therefore always has higher terms than an earlier one. The
+// functions are pure. See docs/protocols/wal_commit.md.
 
 #pragma once
 
@@ -13,11 +14,11 @@
 namespace helium::wire {
 
 inline constexpr uint64_t kTermsPerStart = uint64_t{1} << 24;
-// A vote request for it only asks what an acceptor's log is.
+// A vote request for this term only queries the state of the acceptor's log.
 inline constexpr uint64_t kQuestionTerm = 1;
 
 struct TermRange {
-  uint64_t begin = 0;  // as it is made: all, for without authentication nobody owns any
+  uint64_t begin = 0;  // The default range has all terms, because terms have no owner without authentication.
   uint64_t end = UINT64_MAX;
 
   static TermRange of_start(uint64_t start) { return {start * kTermsPerStart, (start + 1) * kTermsPerStart}; }
@@ -30,7 +31,8 @@ struct TermRange {
   friend bool operator==(const TermRange&, const TermRange&) = default;
 };
 
-// What an acceptor's host asks before the acceptor sees a proposer's message. Errors: kInvalid.
+// Returns kInvalid if a proposer's message uses a term outside `owned`. The caller checks this before it passes the
+// message to the acceptor.
 inline Status check_owned(const TermRange& owned, const ProposerMessage& message) {
   if (const auto* append = std::get_if<Append>(&message); append && !planted(Bug::kAppendOfAnyStart))
     return owned.check(append->term);

@@ -1,4 +1,5 @@
-// How an agent tells the control plane that its last stop was not clean (docs/protocols/compute_spec.md).
+// The file by which an agent reports to the control plane that its last stop was not clean
+// (docs/protocols/compute_spec.md).
 
 #pragma once
 

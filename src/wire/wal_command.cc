@@ -1,4 +1,4 @@
-// The commands of the WAL service, as text of a simple query.
+// Parses the replication commands that a safekeeper receives as the text of a simple query.
 
 #include <fmt/format.h>
 
@@ -13,8 +13,8 @@ class Words {
  public:
   explicit Words(std::string_view text) : rest_(text) {}
 
-  // The next word; empty at the end. Quotes (single or double) around a word are taken off; the parentheses and commas
-  // of an option list only separate.
+  // Returns the next word without surrounding single or double quotes, or an empty view at the end. The parentheses and
+  // commas of an option list are treated as separators.
   std::string_view next() {
     const size_t start = rest_.find_first_not_of(kSeparators);
     if (start == std::string_view::npos) return rest_ = {};

@@ -7,7 +7,7 @@
 namespace helium::wire {
 namespace {
 
-// Stored on the wire.
+// These values are sent on the wire.
 enum class Tag : uint8_t {
   kGreeting = 'g',
   kGreetingReply = 'G',
@@ -37,7 +37,7 @@ uint64_t get_term(ByteReader& in, bool& valid) {
   return term;
 }
 
-// Empty and `in` failed, if the bytes are no history.
+// Reads a term history. Sets `valid` to false if it is malformed.
 TermHistory get_history(ByteReader& in, bool& valid) {
   const uint32_t count = in.u32();
   TermHistory history;

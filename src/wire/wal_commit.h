@@ -1,10 +1,11 @@
-// The WAL commit protocol's messages: proposer (compute) and acceptor (safekeeper), inside START_WAL_PUSH's CopyBoth.
+// Messages of the WAL commit protocol between a proposer (compute) and an acceptor (safekeeper). They are sent in the
+// CopyBoth stream of START_WAL_PUSH.
 //
-// One message per CopyData, integers little-endian; the first byte is the tag. Every message carries the membership
-// generation, every answer the acceptor's current term, so that a late one is void. Sizes and the worked hex dump:
-// docs/protocols/wal_commit.md. Plain values, pure functions.
+// Each CopyData holds one message. The first byte is the tag, and integers are little-endian. Every message carries the
+// membership generation and every reply carries the acceptor's current term, so that stale messages can be ignored.
+// docs/protocols/wal_commit.md has the sizes and an annotated hex dump. The functions are pure.
 //
-//   tag  message        from      payload behind the tag
+//   tag  message        from      payload after the tag
 //   'g'  Greeting       proposer  u32 version, u32 generation, proposer 16, tenant 16, timeline 16, u32 pg_version,
 //                                 u64 system_id
 //   'G'  GreetingReply  acceptor  u32 version, u32 generation, u64 safekeeper_id, u64 term, u32 pg_version,
@@ -19,10 +20,11 @@
 //   'm'  TellMembership proposer  membership
 //   'M'  MembershipTold acceptor  u64 term, u8 filling, membership
 //
-// A membership: wire/membership.h. An acceptor says which one it has when greeted, told and when it refuses.
+// wire/membership.h describes the encoding of a membership. An acceptor reports its membership in GreetingReply,
+// MembershipTold and Refusal.
 //
-// Errors of decode: kCorrupt for anything that encode would not have written (kTooNew: a greeting of a later version;
-// kInvalid: of an earlier one).
+// Decoding returns kCorrupt for any bytes that encode() would not have written. A Greeting of a later version gives
+// kTooNew, and one of an earlier version gives kInvalid.
 
 #pragma once
 
@@ -46,7 +48,7 @@ inline constexpr size_t kMaxHistoryEntries = 1'000'000;
 
 struct Greeting {
   uint32_t version = kWalCommitVersion;
-  uint32_t generation = 0;  // the newest that the proposer knows; 0: none
+  uint32_t generation = 0;  // The newest generation that the proposer knows, or 0.
   ProposerId proposer;
   TenantTimelineId timeline;
   uint32_t pg_version = 0;
@@ -63,7 +65,7 @@ struct GreetingReply {
   uint64_t system_id = 0;
   Lsn timeline_start_lsn;
   bool filling = false;
-  Membership membership;  // in force at the acceptor
+  Membership membership;  // The acceptor's current membership.
   friend bool operator==(const GreetingReply&, const GreetingReply&) = default;
 };
 
@@ -74,7 +76,7 @@ struct VoteRequest {
   friend bool operator==(const VoteRequest&, const VoteRequest&) = default;
 };
 
-// history is cut at flush_lsn (rule 1).
+// `history` is truncated at flush_lsn (rule 1).
 struct VoteReply {
   uint32_t generation = 0;
   uint64_t term = 0;  // the acceptor's term after the request
@@ -85,7 +87,7 @@ struct VoteReply {
   friend bool operator==(const VoteReply&, const VoteReply&) = default;
 };
 
-// The proposer of `term` has won; history ends with (term, X).
+// Announces that the proposer has won `term`. The last entry of `history` is that term and the LSN at which it starts.
 struct Elected {
   uint32_t generation = 0;
   uint64_t term = 0;
@@ -94,7 +96,8 @@ struct Elected {
   friend bool operator==(const Elected&, const Elected&) = default;
 };
 
-// WAL bytes at start_lsn; none: a heartbeat, or news of commit_lsn. commit_lsn was computed in `term`.
+// Carries WAL that begins at start_lsn. Without WAL, it is a heartbeat or an update of commit_lsn. commit_lsn was
+// computed in `term`.
 struct Append {
   uint32_t generation = 0;
   uint64_t term = 0;
@@ -106,31 +109,33 @@ struct Append {
 
 struct AppendReply {
   uint32_t generation = 0;
-  uint64_t term = 0;      // the acceptor's current term; higher than the proposer's: it is fenced
-  uint64_t log_term = 0;  // the term that owns flush_lsn
+  // The acceptor's current term. A term above the proposer's means that this acceptor has fenced the proposer.
+  uint64_t term = 0;
+  uint64_t log_term = 0;  // The term of the last history entry at or before flush_lsn.
   Lsn flush_lsn;
   Lsn commit_lsn;
-  bool filling = false;  // a newcomer that does not count yet
+  bool filling = false;  // The acceptor is a new member that is still catching up and does not count yet.
   friend bool operator==(const AppendReply&, const AppendReply&) = default;
 };
 
-// The acceptor does not do what was asked, says why, and closes the connection.
+// The acceptor rejects a request, gives the reason, and closes the connection.
 struct Refusal {
   uint32_t generation = 0;
   uint64_t term = 0;
   ErrorCode code = ErrorCode::kInternal;
   std::string text;
-  Membership membership;  // in force at the acceptor
+  Membership membership;  // The acceptor's current membership.
   friend bool operator==(const Refusal&, const Refusal&) = default;
 };
 
-// The acceptor lags: a membership of a higher generation than its own.
+// Sends a membership to an acceptor whose own generation is lower.
 struct TellMembership {
   Membership membership;
   friend bool operator==(const TellMembership&, const TellMembership&) = default;
 };
 
-// What the acceptor has now: that one, or its own, if a later change has been promised.
+// The response to TellMembership, with the acceptor's resulting membership. The acceptor keeps its old one if it has
+// promised a later change.
 struct MembershipTold {
   uint64_t term = 0;
   bool filling = false;
@@ -143,7 +148,7 @@ using AcceptorMessage = std::variant<GreetingReply, VoteReply, AppendReply, Refu
 
 Bytes encode(const ProposerMessage& message);
 Bytes encode(const AcceptorMessage& message);
-// The fixed part of an Append, to be sent in front of its WAL without copying that.
+// Encodes only the fixed part of an Append, so that the caller can send the WAL after it without copying.
 std::array<std::byte, kAppendHeaderSize> encode_append_header(const Append& append);
 
 Result<ProposerMessage> decode_proposer_message(ByteView bytes);

@@ -1,4 +1,4 @@
-// Any bytes as a message; what decodes is encoded to the same bytes again.
+// Decodes arbitrary bytes as a message. Each decoded message must encode to the same bytes.
 
 #include <algorithm>
 

@@ -42,7 +42,7 @@ TEST(WalCommitCodec, EveryMessageComesBackAndEveryTruncationIsRefused) {
     const bool is_append = std::holds_alternative<Append>(message);
     for (size_t size = 0; size < bytes.size(); ++size) {
       const auto cut = decode_proposer_message(ByteView(bytes).first(size));
-      // An append is as long as its message.
+      // An Append has no length field, so truncating its WAL leaves a valid message.
       if (is_append && size >= kAppendHeaderSize) continue;
       EXPECT_FALSE(cut.has_value()) << message.index() << " " << size;
     }
@@ -76,7 +76,7 @@ TEST(WalCommitCodec, WhatNobodyWouldWriteIsRefused) {
   EXPECT_EQ(earlier.error().code, ErrorCode::kInvalid);
 }
 
-// Method: all messages one after the other, against the bytes that this version wrote first.
+// Method: encode all messages in sequence and compare them with the golden file of this protocol version.
 TEST(WalCommitCodec, TheBytesAreThoseOfTheGoldenFile) {
   ByteWriter all;
   for (const ProposerMessage& message : proposer_messages()) all.blob(encode(message));
