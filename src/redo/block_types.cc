@@ -8,7 +8,7 @@ namespace {
 
 struct Type {
   const char* name;
-  std::initializer_list<int> blocks;  // ids that redo changes
+  std::initializer_list<int> blocks;  // Ids of the blocks that redo changes.
 };
 
 constexpr std::initializer_list<int> kOne = {0};
@@ -86,7 +86,7 @@ const Type kTypes[] = {
 };
 
 const Type kPrune14[] = {{"HEAP2/PRUNE", kOne}, {"HEAP2/VACUUM", kOne}, {"HEAP2/FREEZE_PAGE", kOne}};
-// 17 and later; map pages as blocks are written by the minor versions from 17.11 and 18.6 on.
+// Types of PostgreSQL 17 and later. Visibility map pages are registered as blocks since 17.11 and 18.6.
 const Type kPrune17[] = {{"HEAP2/PRUNE_ON_ACCESS", kOne},
                          {"HEAP2/PRUNE_VACUUM_SCAN", kOne},
                          {"HEAP2/PRUNE_VACUUM_CLEANUP", kOne},

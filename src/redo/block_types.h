@@ -1,8 +1,10 @@
-// Every kind of block that a record of a built-in resource manager changes by redo, named as the oracle counts them:
-// "BTREE/SPLIT_L", and for blocks other than 0 "BTREE/SPLIT_L blk 1". To tell what a run did not show.
+// Lists every kind of block that redo changes for the built-in resource managers, so that a test can report which kinds
+// a run did not cover. The names match the oracle's counters: "BTREE/SPLIT_L" for block 0, and "BTREE/SPLIT_L blk 1"
+// for other blocks.
 //
-// Not here: XLOG's images, and what comes as an image by design (HASH/SPLIT_PAGE, GIN/SPLIT but for the child, GIN/VACUUM_PAGE).
-// Pure. Source: PostgreSQL 15 *xlog.h; 18.6 heapam_xlog.h.
+// The list omits XLOG's images and blocks that are always logged as images (HASH/SPLIT_PAGE, GIN/SPLIT except for the
+// child, GIN/VACUUM_PAGE).
+// Source: PostgreSQL 15 *xlog.h; 18.6 heapam_xlog.h.
 
 #pragma once
 

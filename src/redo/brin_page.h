@@ -1,8 +1,8 @@
-// BRIN pages: their special area, and which blocks of records are revmap pages.
+// Describes the special area of BRIN pages, and which blocks of a record are revmap pages.
 //
-// Special area, 8 bytes: …, flags u16, page type u16. A revmap page is an array of TIDs between header and special area,
-// outside of what pd_lower and pd_upper say is used.
-// Pure. Source: PostgreSQL 15 brin_page.h, brin_xlog.h; the same in 14 to 18.
+// The special area has 8 bytes and ends with flags u16, page type u16. A revmap page holds an array of TIDs between the
+// header and the special area, in the range that pd_lower and pd_upper mark as unused.
+// Source: PostgreSQL 15 brin_page.h, brin_xlog.h; the same in 14 to 18.
 
 #pragma once
 
@@ -46,7 +46,7 @@ inline bool has_brin_revmap_entries(ByteView page) {
   return std::ranges::any_of(entries, [](std::byte byte) { return byte != std::byte{0}; });
 }
 
-// Is the block a revmap page of which the record changes an entry?
+// Returns whether the block is a revmap page in which the record changes an entry.
 inline bool is_brin_revmap_block(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
   if (record.rmgr != static_cast<uint8_t>(pg::Rmgr::kBrin)) return false;
   const uint8_t op = record.info & kBrinOpMask;

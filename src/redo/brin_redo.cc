@@ -9,7 +9,7 @@ namespace helium::redo {
 
 namespace {
 
-// BrinMetaPageData, behind the page header: magic u32, version u32, pages per range u32, last revmap page u32.
+// BrinMetaPageData follows the page header: magic u32, version u32, pages per range u32, last revmap page u32.
 constexpr uint32_t kMetaSize = 16;
 constexpr size_t kLastRevmapPageAt = pg::kPageHeaderSize + 12;
 // A revmap page is an array of TIDs between header and special area.
@@ -36,7 +36,7 @@ Status redo_create(const BlockRedo& redo) {
   return {};
 }
 
-// The revmap's entry of the heap block's range becomes (blkno, offset).
+// Sets the revmap entry for the range that contains `heap_blkno` to (blkno, offset).
 Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap_blkno, uint32_t blkno, uint16_t offset) {
   HELIUM_TRY(need_page_type(redo.page, kBrinRevmapPage));
   if (pages_per_range == 0) return bad("ranges of 0 pages");

@@ -1,6 +1,7 @@
-// Posting list tuples: forming them, taking TIDs out, swapping a TID in. Bytes come out as nbtree writes them.
+// Builds and edits btree posting list tuples. The results are byte for byte what nbtree writes.
 //
-// Tuples are at most kIndexSizeMask bytes; results own their bytes on the stack. Errors: kRedo. Pure.
+// A tuple has at most kIndexSizeMask bytes. Results own their bytes and use no heap memory. All functions are pure and
+// fail with kRedo.
 // Source: PostgreSQL 15 nbtdedup.c _bt_form_posting, _bt_update_posting, _bt_swap_posting.
 
 #pragma once
@@ -11,12 +12,12 @@
 
 namespace helium::redo {
 
-// An index tuple with its own bytes.
+// An index tuple that owns its bytes.
 class IndexTupleBuffer {
  public:
   ByteView view() const { return std::span(bytes_).first(size_); }
   std::byte* data() { return bytes_.data(); }
-  // Zeroed bytes of this size. Errors: kRedo when no index tuple can be that long.
+  // Sets the size and zeroes the bytes. Returns kRedo if `size` is not valid for an index tuple.
   Status resize(uint32_t size);
   static Result<IndexTupleBuffer> copy_of(ByteView tuple);
 
@@ -25,12 +26,14 @@ class IndexTupleBuffer {
   uint32_t size_ = 0;
 };
 
-// A tuple with base's key (its first key_size bytes) and these heap TIDs: a plain tuple if there is one only.
+// Builds a tuple from the key of `base` (its first `key_size` bytes) and the given heap TIDs. With a single TID, the
+// result is a plain tuple.
 Result<IndexTupleBuffer> form_posting(ByteView base, uint32_t key_size, ByteView tids);
-// `posting` without the TIDs whose indexes (u16, ascending, unaligned) are listed; at least one stays.
+// Returns `posting` without the TIDs whose indexes are listed in `deleted` (u16, ascending, unaligned). At least one
+// TID must remain.
 Result<IndexTupleBuffer> remove_from_posting(ByteView posting, ByteView deleted);
-// Puts new_item's TID into the posting list at `index`; the list's last TID goes into new_item instead.
-// Returns the new posting list tuple, as long as the old one.
+// Inserts the TID of `new_item` into the posting list at `index`, and moves the list's last TID into `new_item`.
+// Returns the new posting list tuple, which has the same size as the old one.
 Result<IndexTupleBuffer> swap_posting(IndexTupleBuffer& new_item, ByteView posting, uint32_t index);
 
 }  // namespace helium::redo

@@ -1,5 +1,5 @@
-// Redo of RM_BTREE_ID. Source: PostgreSQL 15 nbtxlog.c, nbtxlog.h; 14 to 18 write the same layouts, but for fields
-// that only hot standby reads.
+// Redo of RM_BTREE_ID. Source: PostgreSQL 15 nbtxlog.c, nbtxlog.h. Versions 14 to 18 write the same layouts, except for
+// fields that only hot standby reads.
 
 #include <cstring>
 
@@ -25,7 +25,7 @@ constexpr uint8_t kMarkPageHalfdead = 0xB0;
 constexpr uint8_t kVacuum = 0xC0;
 constexpr uint8_t kMetaCleanup = 0xE0;
 
-// What a page is to a record: the block ids differ from record to record.
+// The role of a page in a record. The block id of a role differs between record types.
 enum class Role : uint8_t { kNone, kMeta, kChild, kMain, kRight, kFarRight, kParent, kLeft, kLeaf };
 
 Role role_of(uint8_t op, uint8_t id) {
@@ -49,7 +49,7 @@ Role role_of(uint8_t op, uint8_t id) {
   }
 }
 
-// Adds tuples that were copied from a page's upper part: the last item of the page comes first.
+// Adds tuples that were copied from the upper part of a page, so the page's last item comes first in `data`.
 Status restore_items(MutableByteView page, ByteView data) {
   std::array<ByteView, kMaxItemIds> items;
   uint32_t count = 0;
@@ -65,8 +65,8 @@ Status restore_items(MutableByteView page, ByteView data) {
   return {};
 }
 
-// The metapage, from xl_btree_metadata in block data: version, root, level, fastroot, fastlevel, num_delpages u32
-// each, allequalimage u8.
+// Rebuilds the metapage from the xl_btree_metadata in the block data: version, root, level, fastroot, fastlevel and
+// num_delpages (u32 each), allequalimage u8.
 Status restore_meta(const BlockRedo& redo) {
   constexpr uint32_t kMagic = 0x053162;
   constexpr size_t kMetadataSize = 25;
@@ -86,7 +86,7 @@ Status restore_meta(const BlockRedo& redo) {
   return {};
 }
 
-// A child whose downlink has now been inserted.
+// Clears the incomplete-split flag of a child whose downlink has now been inserted.
 Status clear_incomplete_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
   opaque.clear_flags(kBtpIncompleteSplit);
@@ -94,7 +94,7 @@ Status clear_incomplete_split(const BlockRedo& redo) {
   return {};
 }
 
-// A sibling whose link to the changed page changes: set the left or the right link.
+// Selects which link of a sibling page set_link() changes: the left or the right one.
 enum class Link : uint8_t { kPrev, kNext };
 Status set_link(const BlockRedo& redo, Link link, uint32_t blkno) {
   HELIUM_ASSIGN(BtreeOpaque opaque, btree_opaque(redo.page));
@@ -106,7 +106,7 @@ Status set_link(const BlockRedo& redo, Link link, uint32_t blkno) {
   return {};
 }
 
-// A half-dead leaf: no items but a dummy high key that names the top parent.
+// Initializes a half-dead leaf. Its only item is a dummy high key that points to the top parent.
 Status init_half_dead_leaf(const BlockRedo& redo, uint32_t left, uint32_t right, uint32_t top_parent) {
   HELIUM_TRY(redo.need_will_init(true));
   BtreeOpaque opaque = init_btree_page(redo.page);
@@ -121,7 +121,8 @@ Status init_half_dead_leaf(const BlockRedo& redo, uint32_t left, uint32_t right,
   return {};
 }
 
-// xl_btree_insert: offnum u16. Block data: the new tuple; for INSERT_POST an offset into a posting list before it.
+// xl_btree_insert: offnum u16. The block data is the new tuple. For INSERT_POST, an offset into a posting list precedes
+// the tuple.
 Status redo_insert(const BlockRedo& redo, bool posting) {
   HELIUM_TRY(redo.need_main(2));
   HELIUM_TRY(btree_opaque(redo.page));
@@ -168,8 +169,9 @@ Status redo_split_right(const BlockRedo& redo, const SplitRecord& split) {
   return {};
 }
 
-// The left half: high key, then the old page's items up to first_right, with the new item among them if it belongs
-// there, and with the posting list before it replaced if it was split. Block data: [new item] left high key.
+// Rebuilds the left half of a split from the high key and the old page's items before first_right. The new item is
+// included if it belongs on the left. If a posting list was split, the one before the new item is replaced. Block data:
+// [new item] left high key.
 Status redo_split_left(const BlockRedo& redo, const SplitRecord& split) {
   const pg::BlockRef* right = redo.record.block(1);
   if (right == nullptr) return bad("no block 1");
@@ -237,7 +239,7 @@ Status redo_split(const BlockRedo& redo, Role role, bool new_item_on_left) {
   return set_link(redo, Link::kPrev, right->blkno);
 }
 
-// A run of items that dedup merges into one posting list tuple, or leaves as it is if it is one item only.
+// A run of items that deduplication merges into one posting list tuple. A run of one item is left unchanged.
 struct PendingPosting {
   ByteView base;
   uint32_t base_offset = 0;
@@ -256,7 +258,7 @@ struct PendingPosting {
       key_size = list.key_size;
       ntids = 0;
     }
-    // A lone tuple stays as it is, whatever its size; merged ones have a limit.
+    // The size limit applies only to merged tuples. A single tuple is kept unchanged.
     const uint32_t merged = pg::max_align(key_size + (ntids + list.count()) * kTidSize);
     if (merged > (nitems == 0 ? pg::kBlockSize : kMaxSize)) return bad("a posting list tuple of {} bytes", merged);
     std::memcpy(tids.data() + ntids * kTidSize, list.tids.data(), list.tids.size());
@@ -316,9 +318,10 @@ Status redo_dedup(const BlockRedo& redo) {
   return {};
 }
 
-// xl_btree_vacuum: ndeleted u16, nupdated u16; xl_btree_delete has an xid before them. Block data: deleted offsets,
-// updated offsets (u16 each), then for each updated one: ndeletedtids u16 and as many u16 indexes.
-// A VACUUM takes its cycle id off the page. So does PostgreSQL's redo from 18 on; before, it stays on a standby's page.
+// xl_btree_vacuum: ndeleted u16, nupdated u16. xl_btree_delete has an xid before them. Block data: deleted offsets,
+// updated offsets (u16 each), then for each updated item ndeletedtids u16 and that many u16 indexes.
+// VACUUM clears the page's cycle id. PostgreSQL's redo does so too since version 18. Earlier versions leave the cycle
+// id on a standby's page.
 enum class DeletedBy : uint8_t { kVacuum, kInsert };
 Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
   const size_t counts_at = by == DeletedBy::kVacuum ? 0 : 4;
@@ -347,7 +350,7 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
 }
 
 // xl_btree_mark_page_halfdead: poffset u16, leafblk u32 at 4, leftblk, rightblk, topparent.
-// In the parent, the downlink to the leaf takes the place of its right neighbour's, which goes.
+// In the parent, the leaf's downlink is redirected to the right sibling, and the sibling's own downlink is deleted.
 Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   HELIUM_TRY(redo.need_main(20));
   if (role == Role::kMain)
@@ -392,7 +395,7 @@ Status redo_unlink_page(const BlockRedo& redo, Role role) {
   return {};
 }
 
-// xl_btree_newroot: rootblk u32, level u32. Block data: the root's items, if it is no leaf.
+// xl_btree_newroot: rootblk u32, level u32. The block data holds the root's items, unless the root is a leaf.
 Status redo_newroot(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(8));
   HELIUM_TRY(redo.need_will_init(true));

@@ -1,4 +1,4 @@
-// Btree records that the recorded WAL does not have: the rare roles of blocks.
+// Tests btree records with rare block roles, which the recorded WAL does not contain.
 
 #include "redo/btree_tuple.h"
 #include "redo/test_records.h"
@@ -20,7 +20,7 @@ PageBytes btree_page(uint16_t flags, uint32_t level) {
 // A tuple of 16 bytes that points to block `child`.
 Bytes downlink(uint16_t child) { return pack<uint16_t, uint16_t, uint16_t, uint16_t, uint64_t>(0, child, 0, 16, child); }
 
-// The root above the fast root was split: its new downlink also moves the fast root.
+// Inserting the downlink for a split page also moves the fast root.
 TEST(BtreeRedo, AnInsertThatMovesTheFastRootChangesPageChildAndMetapage) {
   const Bytes metadata = pack<uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint32_t, uint8_t>(4, 9, 3, 8, 2, 6, 1);
   TestRecord insert(Rmgr::kBtree, 0x20, pack<uint16_t>(2));
@@ -59,7 +59,7 @@ TEST(BtreeRedo, AnUnlinkedPageThatMovesTheFastRootStillHasALeftSibling) {
   EXPECT_EQ(pg::page_lsn(left), Lsn(0x2000));
 }
 
-// A page that a running VACUUM has passed must not look to a later one as if it had been split meanwhile.
+// A stale cycle id would make a later VACUUM think that the page was split while it was running.
 TEST(BtreeRedo, AVacuumTakesItsCycleIdOffThePageAndADeletionLeavesIt) {
   const auto cycle_id_after = [](const TestRecord& record) {
     PageBytes page = btree_page(kBtpLeaf, 0);

@@ -1,9 +1,9 @@
-// Btree pages and index tuples, as views over checked bytes.
+// Bounds-checked views of btree pages and index tuples.
 //
 // Special area of a page (16 bytes): prev u32, next u32, level u32, flags u16, cycle id u16.
-// A posting list tuple has kIndexAltTid in t_info and kIsPosting in t_tid's offset; then t_tid's block number is where its heap TIDs
-// begin, and the offset's low 12 bits are how many there are (6 bytes each).
-// Pure. Source: PostgreSQL 15 nbtree.h, itup.h.
+// A posting list tuple has kIndexAltTid set in t_info and kBtreeIsPosting set in the offset of t_tid. The block number
+// of t_tid is then the position of its heap TIDs (6 bytes each), and the low 12 bits of the offset are their count.
+// Source: PostgreSQL 15 nbtree.h, itup.h.
 
 #pragma once
 
@@ -52,7 +52,7 @@ inline Result<BtreeOpaque> btree_opaque(MutableByteView page) {
     return bad("special area at {}", pg::page_special(page));
   return BtreeOpaque(page.data() + pg::page_special(page));
 }
-// _bt_pageinit: an empty page.
+// Initializes an empty page, like _bt_pageinit.
 inline BtreeOpaque init_btree_page(MutableByteView page) {
   pg::page_init(page, kBtreeOpaqueSize);
   return BtreeOpaque(page.data() + pg::kBlockSize - kBtreeOpaqueSize);
@@ -67,7 +67,7 @@ inline bool is_posting(ByteView tuple) {
          (load<uint16_t>(tuple.data() + 4) & kBtreeIsPosting) != 0;
 }
 
-// The heap TIDs of a tuple that is no pivot: its posting list, or its own TID.
+// The heap TIDs of a non-pivot tuple: its posting list, or its own TID.
 struct TidList {
   ByteView tids;         // 6 bytes each
   uint32_t key_size = 0; // bytes of the tuple before its posting list; the whole tuple if it has none

@@ -10,7 +10,7 @@ namespace helium::redo {
 
 namespace {
 
-// Where a map has its content: behind the header, before the special area (which a visibility map has not).
+// Returns the content of a map page, between the header and the special area. A visibility map has no special area.
 std::span<std::byte> content(Bytes& page) {
   return std::span(page).subspan(pg::kPageHeaderSize, pg::page_special(page) - pg::kPageHeaderSize);
 }
@@ -22,7 +22,7 @@ Bytes full_page(bool is_visibility_map) {
   return page;
 }
 
-// All content of a map lies in the hole of an image that was logged as a standard page's.
+// Returns whether the image's hole covers all of a map's content, as it does when a map is logged as a standard page.
 bool lacks_content(const pg::BlockImage& image, uint32_t special_size) {
   return image.hole_offset == pg::kPageHeaderSize && image.hole_length == pg::kBlockSize - pg::kPageHeaderSize - special_size;
 }
@@ -48,7 +48,7 @@ void CopiedMaps::note(const pg::DecodedRecord& record, int pg_version, Lsn recor
   RedoContext context;
   context.record_end_lsn = record_end_lsn;
   context.pg_version = pg_version;
-  // What redo refuses decides nothing.
+  // Redo errors are ignored below. A rejected record leaves the page unchanged.
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.dbnode < pg::kFirstNormalObjectId) continue;
     const MapPage page{ref.rel, ref.blkno};
@@ -79,7 +79,7 @@ void CopiedMaps::note_image(const MapPage& page, const pg::BlockImage& image) {
   }
 }
 
-// A copy by files takes what is unknown with it; what is dropped is forgotten.
+// A database created by file copy inherits the unknown bits of its source. Entries of a dropped database are removed.
 void CopiedMaps::note_database(const pg::DecodedRecord& record, int pg_version) {
   const auto dbase = parse_dbase(record, pg_version);
   if (!dbase) return;
@@ -101,7 +101,7 @@ void CopiedMaps::note_database(const pg::DecodedRecord& record, int pg_version) 
   }
 }
 
-// Map pages that are cut off come back empty.
+// Truncated map pages are empty when they are created again, so they are fully known.
 void CopiedMaps::note_truncation(const pg::DecodedRecord& record) {
   const auto truncate = parse_smgr_truncate(record);
   if (!truncate || !truncate->vm) return;

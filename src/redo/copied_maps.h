@@ -1,13 +1,17 @@
-// CopiedMaps: what WAL does not tell of visibility maps and BRIN's revmaps.
+// CopiedMaps tracks which parts of visibility maps and BRIN revmaps cannot be derived from WAL, so that page
+// comparisons can ignore them.
 //
-// CREATE DATABASE … STRATEGY wal_log logs each page of the new database as a standard page, and all that a map has lies
-// where a standard page has its hole: who replays the WAL has zeros, PostgreSQL what the source has. From then on each
-// record that changes a bit or an entry makes it known again, an image of the whole page makes all so.
-// That is followed by a second copy of the page, which begins full instead of empty and gets the same redo: what WAL
-// tells is the same in both.
+// CREATE DATABASE … STRATEGY wal_log logs each page of the new database as a standard page. The entire content of a map
+// page lies in the hole of a standard page, which is not logged. Replay therefore produces zeros, while PostgreSQL has
+// the content of the source database. A bit or entry becomes known again when a later record changes it, and a
+// full-page image makes the whole page known.
 //
-// Memory: 8 kB for each such page, some bytes for each other map page of databases that users made. Not thread safe.
-// Source: PostgreSQL 15 bufmgr.c RelationCopyStorageUsingBuffer (18: the same), visibilitymap.c, brin_revmap.c.
+// To track this, the class keeps a second copy of the page that starts as all ones instead of zeros and receives the
+// same redo. A bit is known if it is equal in both copies.
+//
+// Memory use is 8 kB for each such page, and a few bytes for each other map page of a user-created database. Not thread
+// safe.
+// Source: PostgreSQL 15 bufmgr.c RelationCopyStorageUsingBuffer (the same in 18), visibilitymap.c, brin_revmap.c.
 
 #pragma once
 
@@ -28,15 +32,15 @@ struct MapPage {
 
 class CopiedMaps {
  public:
-  // Is the page from before the first record that was noted? Then a copy may have made it, and nothing of it counts as
-  // known yet. Asked once per page.
+  // Returns whether the page predates the first record passed to note(). Such a page may come from a database copy, so
+  // its whole content starts as unknown. Called once per page.
   using IsOlder = std::function<bool(const MapPage&)>;
 
-  // Each record, in order, before its pages are compared.
+  // Must be called for each record, in order, before the record's pages are compared.
   void note(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const IsOlder& is_older);
 
-  // Where WAL does not tell what the page has, `theirs` gets what `ours` has: PostgreSQL's page and the one that redo
-  // made, after the last record that was noted.
+  // Copies the unknown bits from `ours` (the result of redo) to `theirs` (PostgreSQL's page). Both pages must be as of
+  // the last record passed to note().
   void copy_unknown(const MapPage& page, ByteView ours, MutableByteView theirs) const;
 
  private:
@@ -45,7 +49,7 @@ class CopiedMaps {
   void note_truncation(const pg::DecodedRecord& record);
   void note_image(const MapPage& page, const pg::BlockImage& image);
 
-  std::map<MapPage, Bytes> full_;  // empty: all is known
+  std::map<MapPage, Bytes> full_;  // The second copy of each page. An empty value means that the page is fully known.
 };
 
 }  // namespace helium::redo

@@ -1,6 +1,6 @@
-// Goal: exactly those bits and entries of a map count as unknown that CREATE DATABASE copied outside of WAL and no record
-// has changed since.
-// Method: a map page comes as an image with or without its content; then one record after the other.
+// Goal: a bit or entry of a map is unknown exactly if CREATE DATABASE copied it without logging it and no record has
+// changed it since.
+// Method: each test logs a map page as an image, with or without its content, and then applies records one by one.
 
 #include "redo/copied_maps.h"
 
@@ -17,7 +17,7 @@ using testing::empty_page;
 using testing::pack;
 using testing::TestRecord;
 
-constexpr uint32_t kDatabase = 16400;  // made by a user
+constexpr uint32_t kDatabase = 16400;  // a user-created database
 constexpr MapPage page_of(uint32_t dbnode, uint32_t blkno = 0) { return {{1663, dbnode, 1259, pg::Fork::kVm}, blkno}; }
 const MapPage kPage = page_of(kDatabase);
 
@@ -26,7 +26,7 @@ bool always(const MapPage&) { return true; }
 
 class CopiedMapsTest : public ::testing::Test {
  protected:
-  // Our page gets the same record.
+  // Passes the record to CopiedMaps and also applies it to our page.
   void note(TestRecord& test, const CopiedMaps::IsOlder& is_older = never, uint32_t dbnode = kDatabase, int pg_version = 15) {
     const Lsn end(lsn_ += 8);
     for (pg::BlockRef& ref : test.record.blocks) {
@@ -47,7 +47,7 @@ class CopiedMapsTest : public ::testing::Test {
     const auto found = ours_.find({rel, blkno});
     return found == ours_.end() ? nullptr : &found->second;
   }
-  // As CREATE DATABASE logs a page: all but the header lies in the hole.
+  // Logs a page as CREATE DATABASE does, with everything except the header in the hole.
   void copy(uint32_t dbnode = kDatabase, uint32_t blkno = 0, uint16_t hole_length = pg::kBlockSize - pg::kPageHeaderSize) {
     TestRecord fpi(pg::Rmgr::kXlog, kXlogFpi, {});
     fpi.block(0, blkno, {}, false, pg::Fork::kVm);
@@ -66,7 +66,8 @@ class CopiedMapsTest : public ::testing::Test {
     lock.block(0, heap_blkno);
     note(lock, is_older, dbnode);
   }
-  // Set where PostgreSQL's content is not compared: there its opposite of ours becomes ours.
+  // Returns a mask of the unknown bits. It passes the inverse of our page as PostgreSQL's page and checks which bits
+  // copy_unknown() overwrites.
   PageBytes unknown_of(const MapPage& page) const {
     const auto found = ours_.find(page);
     const PageBytes ours = found == ours_.end() ? PageBytes{} : found->second;
@@ -106,7 +107,7 @@ TEST_F(CopiedMapsTest, AnImageThatHasTheBitsTellsThem) {
   fpi.block(0, 0, {}, false, pg::Fork::kVm).image(0, whole, true);
   note(fpi);
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
-  copy(kDatabase, 0, 100);  // another hole than all of the content
+  copy(kDatabase, 0, 100);  // The hole does not cover the whole content.
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
 }
 
@@ -177,7 +178,7 @@ TEST_F(CopiedMapsTest, OfAPageFromBeforeTheFirstRecordACopyIsPossibleInAUsersDat
   EXPECT_EQ(unknown_of(page_of(5)), PageBytes{});
 }
 
-// A revmap page: its entries, 6 bytes each, go and come alike.
+// The 6-byte entries of a revmap page become unknown and known in the same way as visibility map bits.
 class CopiedRevmaps : public CopiedMapsTest {
  protected:
   static MapPage revmap() {
@@ -198,13 +199,13 @@ class CopiedRevmaps : public CopiedMapsTest {
     fpi.record.blocks[0].image = pg::BlockImage{true, pg::ImageCompression::kNone, pg::kPageHeaderSize, kHole, bytes};
     note(fpi);
   }
-  // The summary of the range's first heap block is entry (blkno, 1).
+  // Applies a DESUMMARIZE record, which overwrites the revmap entry of `range`.
   void desummarize(uint32_t range, const CopiedMaps::IsOlder& is_older = never) {
     TestRecord record(pg::Rmgr::kBrin, kBrinDesummarize, pack<uint32_t, uint32_t, uint16_t>(4, range * 4, 1));
     record.block(0, 1);
     note(record, is_older);
   }
-  // Unknown bytes of an entry.
+  // Returns the number of unknown bytes in the entry of `range`.
   size_t unknown_bytes(uint32_t range) const {
     const PageBytes unknown = unknown_of(revmap());
     const auto entry = std::span(unknown).subspan(pg::kPageHeaderSize + 6 * range, 6);

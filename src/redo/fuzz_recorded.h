@@ -1,7 +1,8 @@
-// Fuzzing resource managers' redo from recorded WAL: each input picks a record of src/redo/testdata with the page as it
-// was before, and says which bytes of both to change. So every input is deep inside of redo from the start.
-// Input: u16 which record; u8 version (below 224: the record's own); then changes: u16 where (record first, then the
-// page), u8 value.
+// Fuzzes the redo of resource managers, starting from recorded WAL. Each input selects a record from src/redo/testdata
+// together with its old page, and changes some bytes of both. Every input therefore reaches deep into redo.
+//
+// Input format: u16 sample index, u8 version (a value below 224 selects the record's own version), then a list of
+// changes. Each change is a u16 position (in the record followed by the page) and a u8 value.
 
 #pragma once
 

@@ -1,5 +1,5 @@
-// Redo of RM_GENERIC_ID: byte ranges written into the page, then an empty hole. bloom, pgvector and other extensions.
-// Block data, until its end: offset u16, length u16, as many bytes.
+// Redo of RM_GENERIC_ID, which bloom, pgvector and other extensions use. It writes byte ranges into the page and then
+// zeroes the hole. The block data is a sequence of: offset u16, length u16, and that many bytes.
 // Source: PostgreSQL 15 generic_xlog.c; the same in 14 to 18.
 
 #include <algorithm>
@@ -18,7 +18,7 @@ Status redo_generic(const BlockRedo& redo) {
     if (offset + length > pg::kBlockSize) return bad("a change of {} bytes at {}", length, offset);
     std::ranges::copy(bytes, redo.page.begin() + offset);
   }
-  // The delta says nothing of what lies in the hole.
+  // The delta does not cover the hole, so zero it.
   const uint32_t lower = pg::page_lower(redo.page);
   const uint32_t upper = pg::page_upper(redo.page);
   if (lower < pg::kPageHeaderSize || lower > upper || upper > pg::kBlockSize)

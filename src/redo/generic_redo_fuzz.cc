@@ -1,4 +1,4 @@
-// Fuzzes redo of GENERIC records: fuzz_recorded.h.
+// Fuzzes redo of GENERIC records. See fuzz_recorded.h.
 
 #include "redo/fuzz_recorded.h"
 
@@ -10,7 +10,7 @@ const helium::redo::testing::RecordedFuzz& fuzz() {
 }  // namespace
 
 extern "C" int LLVMFuzzerInitialize(int*, char***) {
-  fuzz();  // not a part of the first input's time
+  fuzz();  // Load the samples now, so that loading does not count toward the first input's time.
   return 0;
 }
 

@@ -20,7 +20,7 @@ Result<uint64_t> tid_number(const std::byte* tid) {
   return uint64_t{tid_blkno(tid)} << kOffsetBits | offset;
 }
 
-// The difference that begins `bytes`, which move on.
+// Decodes the difference at the start of `bytes` and advances `bytes` past it.
 Result<uint64_t> take_difference(ByteView& bytes) {
   uint64_t value = 0;
   for (uint32_t shift = 0; shift < kTidBits && !bytes.empty(); shift += 7) {

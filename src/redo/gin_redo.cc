@@ -35,7 +35,7 @@ constexpr uint16_t kIncompleteSplit = 0x0040;
 constexpr uint16_t kCompressed = 0x0080;
 
 constexpr uint32_t kMetaSize = 56;  // GinMetaPageData
-// A data page: right bound (6 bytes, aligned up) behind the header, then lists or posting items.
+// On a data page, the header is followed by the right bound (6 bytes, aligned up) and then by lists or posting items.
 constexpr uint32_t kDataAt = pg::kPageHeaderSize + 8;
 constexpr uint32_t kMaxDataSize = pg::kBlockSize - kDataAt - kOpaqueSize;
 constexpr uint32_t kPostingItemSize = 10;  // child block (high u16, low u16), key TID
@@ -59,7 +59,7 @@ Result<Opaque> opaque_of(const BlockRedo& redo) {
   HELIUM_ASSIGN(std::byte* const at, special_area(redo.page, kOpaqueSize));
   return Opaque(at);
 }
-// The same, of a page that has these flags and lacks those.
+// Returns the special area after checking that the page has all flags in `with` and none in `without`.
 Result<Opaque> opaque_of(const BlockRedo& redo, uint16_t with, uint16_t without) {
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo));
   if (!opaque.has(with) || (opaque.flags() & without) != 0)
@@ -84,7 +84,7 @@ Status stamped(const BlockRedo& redo) {
   return {};
 }
 
-// The metapage, from GinMetaPageData at `at` in the main data.
+// Rebuilds the metapage from the GinMetaPageData at offset `at` of the main data.
 Status restore_meta(const BlockRedo& redo, size_t at) {
   HELIUM_TRY(redo.need_will_init(true));
   HELIUM_TRY(redo.need_main(at + kMetaSize));
@@ -94,7 +94,7 @@ Status restore_meta(const BlockRedo& redo, size_t at) {
   return stamped(redo);
 }
 
-// A left child whose right sibling now has a downlink.
+// Clears the incomplete-split flag of a left child whose right sibling now has a downlink.
 Status clear_incomplete_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   opaque.clear_flags(kIncompleteSplit);
@@ -116,7 +116,7 @@ Status redo_create_posting_tree(const BlockRedo& redo) {
 
 // ---- Posting tree leaves
 
-// Posting lists being written one after the other.
+// Concatenates posting lists, up to the capacity of a page.
 class ListWriter {
  public:
   Status append(ByteView list) {
@@ -132,7 +132,7 @@ class ListWriter {
   uint32_t size_ = 0;
 };
 
-// Before 9.4 a leaf held plain TIDs.
+// Converts a leaf from the format before PostgreSQL 9.4, which holds uncompressed TIDs.
 Status compress_leaf(const BlockRedo& redo, Opaque opaque) {
   const uint32_t count = opaque.maxoff();
   if (count > kMaxDataSize / kTidSize) return bad("{} heap TIDs on a page", count);
@@ -150,8 +150,8 @@ Status compress_leaf(const BlockRedo& redo, Opaque opaque) {
   return {};
 }
 
-// ginxlogRecompressDataLeaf: actions u16, then for each: list's number u8, what u8 and, to insert or replace, a list,
-// or to add items, their count u16 and TIDs. Lists between the ones that are named stay.
+// ginxlogRecompressDataLeaf: action count u16, then for each action: list number u8, action type u8, and its data. The
+// data is a list for insert and replace, and a u16 count plus TIDs for add items. Other lists stay unchanged.
 Status recompress_leaf(const BlockRedo& redo) {
   enum : uint8_t { kDelete = 1, kInsertList = 2, kReplace = 3, kAddItems = 4 };
   HELIUM_ASSIGN(const Opaque opaque, opaque_of(redo, kData | kLeaf, kDeleted));
@@ -204,7 +204,7 @@ Status recompress_leaf(const BlockRedo& redo) {
 
 // ---- Posting tree inner pages
 
-// Posting item `number` of the page, or where the next one goes.
+// Returns the address of posting item `number`, which may be one past the last item.
 std::byte* posting_item(MutableByteView page, uint32_t number) {
   return page.data() + kDataAt + (number - 1) * kPostingItemSize;
 }
@@ -216,7 +216,8 @@ Result<Opaque> inner_data_page(const BlockRedo& redo, uint32_t number) {
   return opaque;
 }
 
-// ginxlogInsertDataInternal: offset number u16, posting item. The item that was there leads to the right sibling now.
+// ginxlogInsertDataInternal: offset number u16, posting item. The item previously at that offset is redirected to the
+// right sibling.
 Status insert_posting_item(const BlockRedo& redo, uint32_t right_child) {
   if (redo.ref.data.size() < 2 + kPostingItemSize) return bad("block data of {} bytes", redo.ref.data.size());
   const uint32_t number = load<uint16_t>(redo.ref.data.data());
@@ -244,7 +245,7 @@ Status delete_posting_item(const BlockRedo& redo, uint32_t number) {
 
 // ---- Inserts
 
-// ginxlogInsertEntry: offset number u16, deletes the old tuple u8, padding, index tuple.
+// ginxlogInsertEntry: offset number u16, isDelete u8 (delete the old tuple first), padding, index tuple.
 Status insert_entry(const BlockRedo& redo, bool leaf, uint32_t right_child) {
   constexpr size_t kTupleAt = 4;
   if (redo.ref.data.size() < kTupleAt) return bad("block data of {} bytes", redo.ref.data.size());
@@ -261,8 +262,8 @@ Status insert_entry(const BlockRedo& redo, bool leaf, uint32_t right_child) {
   return stamped(redo);
 }
 
-// ginxlogInsert: flags u16 and, above the leaves, the left and the right child (high u16, low u16 each). Blocks 0: the
-// page, with what is inserted, 1: the left child.
+// ginxlogInsert: flags u16, and on inner pages the left and right child (high u16, low u16 each). Block 0 is the page,
+// with the inserted item as data. Block 1 is the left child.
 Status redo_insert(const BlockRedo& redo) {
   constexpr uint16_t kIsData = 0x01;
   constexpr uint16_t kIsLeaf = 0x02;
@@ -279,7 +280,7 @@ Status redo_insert(const BlockRedo& redo) {
   return leaf ? recompress_leaf(redo) : insert_posting_item(redo, right_child);
 }
 
-// All pages of a split come as images but the left child, whose split it completes.
+// All pages of a split are logged as images, except the left child whose earlier split this record completes.
 Status redo_split(const BlockRedo& redo) {
   if (redo.ref.id != 3) return bad("a split without image");
   return clear_incomplete_split(redo);
@@ -295,14 +296,14 @@ Status redo_delete_page(const BlockRedo& redo) {
     opaque.set_right_link(redo.main<uint32_t>(4));
   } else {
     opaque.set_flags(opaque.flags() | kDeleted);
-    pg::set_page_prune_xid(redo.page, redo.main<uint32_t>(8));  // where GIN keeps when the page may be used again
+    pg::set_page_prune_xid(redo.page, redo.main<uint32_t>(8));  // GIN stores the xid that controls page reuse here.
   }
   return stamped(redo);
 }
 
 // ---- Pending list
 
-// `count` index tuples of the block data behind the page's items.
+// Appends `count` index tuples from the block data after the page's existing items.
 Status append_tuples(const BlockRedo& redo, uint32_t count) {
   ByteView data = redo.ref.data;
   for (uint32_t i = 0; i < count; ++i) {
@@ -313,8 +314,8 @@ Status append_tuples(const BlockRedo& redo, uint32_t count) {
   return {};
 }
 
-// ginxlogUpdateMeta: relation (12 bytes), padding, GinMetaPageData at 16, previous tail u32, new right link u32, tuples
-// i32. Blocks 0: the metapage, 1: the tail, with tuples, or a tail that gets a right sibling.
+// ginxlogUpdateMeta: relation (12 bytes), padding, GinMetaPageData at 16, previous tail u32, new right link u32, tuple
+// count i32. Block 0 is the metapage. Block 1 is the tail page, which receives either tuples or a right sibling.
 Status redo_update_meta(const BlockRedo& redo) {
   constexpr size_t kMetaAt = 16;
   if (redo.ref.id == 0) return restore_meta(redo, kMetaAt);

@@ -1,6 +1,8 @@
-// Redo of RM_GIST_ID. A page that was split says *follow right* until its siblings have downlinks, and its NSN tells
-// scans of a split since they read the parent: both change on the left child when the downlinks come, behind its image.
-// Source: PostgreSQL 15 gistxlog.c, gistxlog.h, gist.h, gistutil.c; 14 to 18 write the same layouts but for DELETE (16).
+// Redo of RM_GIST_ID. A split page has the follow-right flag until its siblings have downlinks, and its NSN lets scans
+// detect a split that happened after they read the parent. Both change on the left child when the downlinks are
+// inserted, even if the record has an image of that child.
+// Source: PostgreSQL 15 gistxlog.c, gistxlog.h, gist.h, gistutil.c. Versions 14 to 18 write the same layouts, except
+// that DELETE changed in 16.
 
 #include "redo/index_tuple.h"
 #include "redo/rmgr_redo.h"
@@ -53,7 +55,7 @@ Opaque init_gist_page(MutableByteView page, uint16_t flags) {
   return opaque;
 }
 
-// Index tuples until the end of `data`, behind the page's items; their number.
+// Appends all index tuples in `data` after the page's existing items. Returns their number.
 Result<uint32_t> append_tuples(MutableByteView page, ByteView data) {
   uint32_t count = 0;
   for (; !data.empty(); ++count) {
@@ -63,7 +65,8 @@ Result<uint32_t> append_tuples(MutableByteView page, ByteView data) {
   return count;
 }
 
-// The left child whose split is complete now. Also behind its image: it was taken before.
+// Marks the split of a left child as complete. This also runs after restoring an image, because the image was taken
+// before the change.
 Status finish_split(const BlockRedo& redo) {
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));
   opaque.set_nsn(redo.context.record_end_lsn.bytes());
@@ -72,8 +75,8 @@ Status finish_split(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogPageUpdate: deleted u16, inserted u16. Blocks 0: the page (data: offset numbers u16, then tuples), 1: the left
-// child of a split that is complete with this.
+// gistxlogPageUpdate: deleted u16, inserted u16. Block 0 is the page (data: offset numbers u16, then tuples). Block 1
+// is the left child whose split this record completes.
 Status redo_page_update(const BlockRedo& redo) {
   if (redo.ref.id == 1) return finish_split(redo);
   HELIUM_TRY(redo.need_main(4));
@@ -111,8 +114,9 @@ Status redo_delete(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogPageSplit: right link u32, padding, NSN u64, leaf u8, padding, pages u16, follow right u8. Blocks 0: as block 1
-// of an update; 1 and on: the pages, all anew (data: tuples u32, then these).
+// gistxlogPageSplit: right link u32, padding, NSN u64, leaf u8, padding, pages u16, follow right u8. Block 0 is the
+// left child whose split this record completes. Blocks 1 and up are the resulting pages, which are all reinitialized
+// (data: tuple count u32, then the tuples).
 Status redo_page_split(const BlockRedo& redo) {
   if (redo.ref.id == 0) return finish_split(redo);
   HELIUM_TRY(redo.need_main(24));
@@ -144,7 +148,7 @@ Status redo_page_delete(const BlockRedo& redo) {
   if (redo.ref.id == 1) {
     HELIUM_TRY(delete_index_item(redo.page, redo.main<uint16_t>(8)));
   } else {
-    // An empty page; in place of items it holds the xid from which on nobody comes here.
+    // A deleted page has no items. It stores the xid after which no scan can reach it.
     constexpr uint16_t kContentsEnd = pg::kPageHeaderSize + 8;
     if (pg::page_upper(redo.page) < kContentsEnd) return bad("page pointers upper {}", pg::page_upper(redo.page));
     opaque.set_flags(kDeleted);

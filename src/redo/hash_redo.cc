@@ -1,6 +1,7 @@
-// Redo of RM_HASH_ID. Which references are absent has meaning: one page may play two roles, and is named once.
-// Source: PostgreSQL 15 hash_xlog.c, hash_xlog.h, hash.h, hashpage.c; 14 to 18 write the same layouts but for
-// VACUUM_ONE_PAGE (16).
+// Redo of RM_HASH_ID. The absence of a block reference is significant, because a page that has two roles in a record is
+// registered only once.
+// Source: PostgreSQL 15 hash_xlog.c, hash_xlog.h, hash.h, hashpage.c. Versions 14 to 18 write the same layouts, except
+// that VACUUM_ONE_PAGE changed in 16.
 
 #include <bit>
 #include <cmath>
@@ -43,7 +44,7 @@ constexpr uint16_t kNeedsSplitCleanup = 0x0040;
 constexpr uint16_t kHasDeadTuples = 0x0080;
 constexpr uint32_t kNoBucket = 0xFFFFFFFF;
 
-// HashMetaPageData, behind the page header.
+// Offsets in HashMetaPageData, which follows the page header.
 constexpr size_t kMagicAt = 0;
 constexpr size_t kVersionAt = 4;
 constexpr size_t kTuplesAt = 8;  // double
@@ -64,7 +65,7 @@ constexpr size_t kMapBlocksAt = kSparesAt + 4 * kMaxSplitPoints;
 constexpr uint32_t kMaxMaps = 1024;
 constexpr uint32_t kMetaSize = 4544;
 static_assert(pg::max_align(kMapBlocksAt + 4 * kMaxMaps) == kMetaSize);
-// What fits between header and special area.
+// The number of bytes between the header and the special area.
 constexpr uint32_t kMaxBitmapSize = pg::kBlockSize - pg::kPageHeaderSize - kOpaqueSize;
 
 Result<std::byte*> opaque_of(const BlockRedo& redo) { return special_area(redo.page, kOpaqueSize); }
@@ -84,7 +85,7 @@ std::byte* init_hash_page(MutableByteView page, uint32_t prev, uint32_t bucket, 
   return opaque;
 }
 
-// HashMetaPageData of a page that says it is one.
+// Returns the page's HashMetaPageData after checking that the page is flagged as a metapage.
 Result<std::byte*> meta_of(const BlockRedo& redo) {
   HELIUM_ASSIGN(const std::byte* const opaque, opaque_of(redo));
   if ((load<uint16_t>(opaque + kFlagsAt) & kMetaPage) == 0) return bad("not a metapage");
@@ -101,7 +102,7 @@ Status stamped(const BlockRedo& redo) {
   return {};
 }
 
-// ---- Where buckets come from: splitpoints double the table, from the tenth on in four phases each.
+// ---- Bucket allocation. Each splitpoint doubles the table. From the tenth on, it does so in four phases.
 
 constexpr uint32_t kGroupsWithOnePhase = 10;
 constexpr uint32_t kPhaseBits = 2;
@@ -120,7 +121,7 @@ uint32_t total_buckets(uint32_t phase) {
   return half + (half >> kPhaseBits) * ((behind & ((1u << kPhaseBits) - 1)) + 1);
 }
 
-// Initial buckets for so many tuples at a fill factor; at least two.
+// Returns the initial number of buckets, at least two, for a tuple count divided by the fill factor.
 uint32_t initial_buckets(double tuples_per_factor) {
   constexpr uint32_t kMost = 0x40000000;
   if (tuples_per_factor <= 2.0) return 2;
@@ -182,7 +183,7 @@ Status redo_init_bitmap(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(2));
   if (redo.ref.id == 0) return init_bitmap(redo, redo.main<uint16_t>(0));
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
-  HELIUM_TRY(append_bitmap(meta, load<uint32_t>(meta + kMaxBucketAt) + 2));  // behind the buckets
+  HELIUM_TRY(append_bitmap(meta, load<uint32_t>(meta + kMaxBucketAt) + 2));  // The bitmap follows the buckets.
   return stamped(redo);
 }
 
@@ -199,7 +200,7 @@ Status redo_insert(const BlockRedo& redo) {
   return stamped(redo);
 }
 
-// Bit `number` of a bitmap page, in words of 32.
+// Sets or clears the bit of a bitmap page whose number is in the block data. The bitmap consists of 32-bit words.
 Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   HELIUM_ASSIGN(const uint32_t number, block_u32(redo, 0));
   HELIUM_TRY(opaque_of(redo));
@@ -210,7 +211,7 @@ Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   return stamped(redo);
 }
 
-// The metapage after an overflow page was added: a bit that was free already costs no spare page.
+// Updates the metapage after an overflow page was added. Reusing a free bit does not allocate a spare page.
 Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
   HELIUM_ASSIGN(const uint32_t first_free, block_u32(redo, 0));
@@ -254,8 +255,9 @@ Status redo_add_overflow(const BlockRedo& redo) {
   }
 }
 
-// xl_hash_split_allocate_page: new bucket u32, old bucket's flags u16, new bucket's flags u16, flags u8. Blocks 0: the
-// old bucket, 1: the new one, 2: the metapage (data: masks u32, u32 and splitpoint u32, its spares u32, as flags tell).
+// xl_hash_split_allocate_page: new bucket u32, old bucket's flags u16, new bucket's flags u16, flags u8. Block 0 is the
+// old bucket, 1 the new bucket, and 2 the metapage. Depending on the flags, the metapage's data holds two u32 masks,
+// and a u32 splitpoint with its u32 spares.
 Status set_old_bucket(const BlockRedo& redo) {
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   store(opaque + kFlagsAt, redo.main<uint16_t>(4));
@@ -294,7 +296,7 @@ Status redo_split_allocate(const BlockRedo& redo) {
   return stamped(redo);
 }
 
-// xl_hash_split_complete: flags of the old and of the new bucket, u16 each. Blocks 0 and 1: these.
+// xl_hash_split_complete: flags of the old and new bucket, u16 each. Block 0 is the old bucket, 1 the new one.
 Status redo_split_complete(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(4));
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
@@ -325,8 +327,8 @@ Status delete_listed(const BlockRedo& redo) {
   return delete_index_items(redo.page, redo.ref.data.first(redo.ref.data.size() / 2 * 2));
 }
 
-// xl_hash_move_page_contents: tuples u16, target is the primary bucket page u8. Blocks 0: the primary bucket page,
-// only to be locked, 1: the target, 2: where the tuples go away.
+// xl_hash_move_page_contents: tuple count u16, and a u8 flag that the target is the primary bucket page. Block 0 is the
+// primary bucket page (only locked), 1 the target, and 2 the page from which the tuples are removed.
 Status redo_move(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(3));
   if (redo.ref.id == 0) return {};
@@ -337,9 +339,12 @@ Status redo_move(const BlockRedo& redo) {
   return stamped(redo);
 }
 
-// xl_hash_squeeze_page: prev u32, next u32, tuples u16, target is the primary bucket page u8, target is the page before
-// the freed one u8. Blocks 0: the primary bucket page, only to be locked, 1: the target, 2: the freed page, 3: the page
-// before it, 4: the one behind it, 5: the bitmap (data: bit), 6: the metapage (data: first free bit).
+// xl_hash_squeeze_page: prev u32, next u32, tuple count u16, and two u8 flags: the target is the primary bucket page,
+// and the target precedes the freed page. Blocks:
+//   0  the primary bucket page (only locked)    4  the page after the freed page
+//   1  the target                               5  the bitmap (data: bit)
+//   2  the freed page                           6  the metapage (data: first free bit)
+//   3  the page before the freed page
 Status redo_squeeze(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(12));
   const auto prev = redo.main<uint32_t>(0);
@@ -356,7 +361,7 @@ Status redo_squeeze(const BlockRedo& redo) {
     case 1:
       HELIUM_TRY(add_moved_tuples(redo, count));
       if (target_is_prev) return set_link(kNextAt, next);
-      if (count == 0 && redo.context.pg_version >= 17) return {};  // named for its lock
+      if (count == 0 && redo.context.pg_version >= 17) return {};  // The block was registered only for locking.
       return stamped(redo);
     case 2:
       init_hash_page(redo.page, kNoBlock, kNoBucket, kUnusedPage);
@@ -373,8 +378,8 @@ Status redo_squeeze(const BlockRedo& redo) {
   }
 }
 
-// xl_hash_delete: clear the dead-tuples hint u8, it is the primary bucket page u8. Blocks 0: the primary bucket page,
-// only to be locked, 1: the page.
+// xl_hash_delete: clear_dead_marking u8, is_primary_bucket_page u8. Block 0 is the primary bucket page (only locked).
+// Block 1 is the page to delete from.
 Status redo_delete(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(2));
   if (redo.ref.id == 0) return {};
@@ -458,7 +463,7 @@ Status redo_hash(const BlockRedo& redo) {
   }
 }
 
-// The image was taken before the bucket flags changed.
+// Updates the bucket flags after an image was restored, because the image was taken before they changed.
 Status finish_hash_image(const BlockRedo& redo) {
   const uint8_t op = redo.record.op();
   if (op == kSplitAllocatePage && redo.ref.id == 0) {

@@ -18,7 +18,7 @@ Status set_item(MutableByteView page, uint16_t number, uint16_t offset, ItemFlag
   return {};
 }
 
-// Line pointers of a pruned page become redirects, dead or unused.
+// Marks the line pointers of a pruned page as redirected, dead or unused.
 Status change_items(MutableByteView page, const HeapPrune& prune) {
   ByteReader redirects(prune.redirects);
   while (redirects.remaining() >= 4) {
@@ -63,7 +63,8 @@ Status redo_prune(const BlockRedo& redo) {
   return {};
 }
 
-// Block 1: the heap page. (Block 0, the map, is redo_vm_block()'s.) No LSN, unless hints are protected.
+// Updates block 1, the heap page. redo_vm_block() handles block 0, the visibility map. The page LSN changes only with
+// data checksums or wal_log_hints.
 Status redo_visible(const BlockRedo& redo) {
   if (redo.ref.id != 1) return bad("block {} has no meaning", redo.ref.id);
   HELIUM_TRY(check_page_pointers(redo.page));

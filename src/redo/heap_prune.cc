@@ -41,15 +41,15 @@ Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
   return prune;
 }
 
-// The tuples of all plans of 16 and later.
+// Returns the total number of tuples in all plans (version 16 and later).
 size_t count_frozen(const HeapPrune& prune) {
   size_t tuples = 0;
   for (uint32_t i = 0; i < prune.nplans; ++i) tuples += load<uint16_t>(prune.plans.data() + i * kFreezePlanSize + 10);
   return tuples;
 }
 
-// xl_heap_freeze_page up to 16: cutoff or conflict horizon u32, number of plans u16, 16 adds isCatalogRel. Block data:
-// the plans; in 16 the tuples' offsets behind them.
+// xl_heap_freeze_page up to 16: cutoff or conflict horizon u32, number of plans u16, and in 16 isCatalogRel. The block
+// data holds the plans. In 16, the offsets of the tuples follow them.
 Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
   HELIUM_TRY(redo.need_main(6));
   ByteReader data(redo.ref.data);

@@ -1,4 +1,5 @@
-// The records of each version that prune, vacuum and freeze: one page, the same result, but for what 14 keeps.
+// Tests that the prune, vacuum and freeze records of all versions give the same page, except that 14 keeps trailing
+// unused line pointers.
 
 #include "redo/heap_prune.h"
 
@@ -38,7 +39,7 @@ Bytes join(Bytes a, const Bytes& b) {
   return a;
 }
 
-// 1 becomes a redirect to 2, 3 is dead, 5 unused.
+// Redirects item 1 to item 2, marks item 3 dead, and marks item 5 unused.
 Status prune(int version, PageBytes& page) {
   if (version >= 17) {
     const Bytes data = pack<uint16_t, uint16_t, uint16_t, uint16_t, uint16_t, uint16_t, uint16_t>(1, 1, 2, 1, 3, 1, 5);
@@ -83,7 +84,7 @@ TEST(HeapPrune, AVacuumsSecondPassCutsUnusedLinePointersAndMovesNoTuple) {
   }
 }
 
-// Tuples 2 and 4 alike, tuple 5 otherwise; its xvac becomes the frozen xid.
+// Freezes tuples 2 and 4 with one plan, and tuple 5 with another that sets its xvac to the frozen xid.
 Status freeze(int version, PageBytes& page, bool one_offset_too_few = false) {
   Bytes data;
   if (version <= 15) {
@@ -129,7 +130,8 @@ TEST(HeapPrune, ARecordWhosePartsDoNotFitItsBytesIsRefused) {
     EXPECT_EQ(page, before);
   }
   PageBytes page = page_of_five_tuples();
-  // 18: a number of items but no items; bytes left over; redirects though tuples may not move; cut off horizon.
+  // Invalid records of version 18, in order: a count without items, leftover bytes, redirects without a cleanup lock,
+  // and a truncated conflict horizon.
   EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t>(1), page));
   EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x84), pack<uint16_t, uint16_t, uint16_t>(1, 5, 4), page));
   EXPECT_FALSE(apply_prune(18, kHeap2Prune, pack<uint8_t, uint8_t>(0, 0x20), pack<uint16_t, uint16_t, uint16_t>(1, 1, 2), page));

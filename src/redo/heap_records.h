@@ -9,7 +9,7 @@
 
 namespace helium::redo {
 
-// RM_HEAP_ID: info & 0x70; 0x80 = the first tuple of a page that redo initialises.
+// RM_HEAP_ID operations are info & 0x70. Bit 0x80 means that redo initializes the page before it inserts the tuple.
 inline constexpr uint8_t kHeapOpMask = 0x70;
 inline constexpr uint8_t kHeapInsert = 0x00;
 inline constexpr uint8_t kHeapDelete = 0x10;
@@ -20,7 +20,7 @@ inline constexpr uint8_t kHeapConfirm = 0x50;
 inline constexpr uint8_t kHeapLock = 0x60;
 inline constexpr uint8_t kHeapInplace = 0x70;
 inline constexpr uint8_t kHeapInitPage = 0x80;
-// RM_HEAP2_ID. 17 and later give 0x10 to 0x30 to one common prune and freeze format.
+// RM_HEAP2_ID operations. In 17 and later, 0x10 to 0x30 share one prune and freeze format.
 inline constexpr uint8_t kHeap2Rewrite = 0x00;
 inline constexpr uint8_t kHeap2Prune = 0x10;
 inline constexpr uint8_t kHeap2Vacuum = 0x20;

@@ -64,7 +64,7 @@ struct UpdateRecord {
   bool hot;
 };
 
-// The old version of the row: xmax, and t_ctid to the new one at `new_blkno`.
+// Updates the old row version: sets its xmax and points its t_ctid to the new version in `new_blkno`.
 Status update_old_tuple(const BlockRedo& redo, const UpdateRecord& update, uint32_t new_blkno) {
   HELIUM_ASSIGN(const MutableByteView bytes, get_heap_tuple(redo.page, update.old_offnum));
   HeapTuple tuple(bytes.data());
@@ -80,7 +80,8 @@ Status update_old_tuple(const BlockRedo& redo, const UpdateRecord& update, uint3
   return {};
 }
 
-// The new version, put together from block data and, on the same page, the old version's first and last bytes.
+// Inserts the new row version. It is built from the block data and, if both versions are on the same page, possibly
+// from a prefix and a suffix of the old version.
 Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool same_page) {
   ByteReader data(redo.ref.data);
   uint32_t prefix = 0;
@@ -126,7 +127,7 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
   return {};
 }
 
-// Block 0 is the new version's page; the old one's is block 1, or block 0 too when there is no block 1.
+// Block 0 holds the new row version. The old version is in block 1, or also in block 0 if there is no block 1.
 Status redo_update(const BlockRedo& redo, bool hot) {
   HELIUM_TRY(redo.need_main(kUpdateSize));
   const UpdateRecord update{redo.main<uint32_t>(0), redo.main<uint16_t>(4), redo.main<uint8_t>(6),

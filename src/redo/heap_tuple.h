@@ -1,4 +1,4 @@
-// Heap tuple headers on a page, and the flags that WAL carries for them.
+// Accessors for heap tuple headers on a page, and the flags that WAL carries for them.
 //
 //   offset  size  field         meaning
 //        0     4  t_xmin
@@ -9,7 +9,7 @@
 //       20     2  t_infomask
 //       22     1  t_hoff
 //
-// HeapTuple is a view of at least 23 bytes; its owner has checked that. Pure.
+// HeapTuple is a non-owning view. The caller must check that at least 23 bytes are available.
 // Source: PostgreSQL 15 htup_details.h, heapam_xlog.h.
 
 #pragma once
@@ -51,7 +51,7 @@ inline constexpr uint8_t kXlhlXmaxExclLock = 0x04;
 inline constexpr uint8_t kXlhlXmaxKeyshrLock = 0x08;
 inline constexpr uint8_t kXlhlKeysUpdated = 0x10;
 
-// An item pointer in six bytes.
+// Writes a six-byte item pointer.
 inline void store_tid(std::byte* at, uint32_t blkno, uint16_t offset) {
   store<uint16_t>(at, static_cast<uint16_t>(blkno >> 16));
   store<uint16_t>(at + 2, static_cast<uint16_t>(blkno));

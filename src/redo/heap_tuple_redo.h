@@ -1,4 +1,4 @@
-// What the redo of RM_HEAP_ID and RM_HEAP2_ID share: finding and inserting tuples. Errors: kRedo.
+// Helpers to find and insert tuples, shared by the redo of RM_HEAP_ID and RM_HEAP2_ID. They fail with kRedo.
 // Source: PostgreSQL 15 heapam.c.
 
 #pragma once
@@ -12,7 +12,7 @@
 
 namespace helium::redo {
 
-// A normal tuple with a whole header.
+// Returns the tuple at `offnum`, which must have a normal line pointer and a complete header.
 inline Result<MutableByteView> get_heap_tuple(MutableByteView page, uint16_t offnum) {
   HELIUM_ASSIGN(const pg::ItemId id, get_item_id(page, offnum));
   if (id.flags != pg::ItemFlags::kNormal) return bad("line pointer {} is not a tuple's", offnum);
@@ -21,7 +21,7 @@ inline Result<MutableByteView> get_heap_tuple(MutableByteView page, uint16_t off
   return bytes;
 }
 
-// PageInit if the record says that its tuple is the first of the page; WILL_INIT must say the same.
+// Initializes the page if the record has the INIT_PAGE flag. Fails if the block's WILL_INIT flag disagrees.
 inline Status init_heap_page_if_told(const BlockRedo& redo) {
   const bool init = (redo.record.info & kHeapInitPage) != 0;
   if (init != redo.ref.will_init) return bad("INIT_PAGE and WILL_INIT disagree");
@@ -35,7 +35,7 @@ struct TupleHeaderInWal {
   uint8_t hoff = 0;
 };
 
-// A new tuple of the record's transaction; `body` is what follows the 23 header bytes.
+// Inserts a tuple whose xmin is the record's transaction. `body` is the data after the 23 header bytes.
 inline Status insert_heap_tuple(const BlockRedo& redo, uint16_t offnum, TupleHeaderInWal header, ByteView body,
                                 uint32_t xmax = 0) {
   const size_t size = kHeapTupleHeaderSize + body.size();
@@ -59,7 +59,7 @@ inline void clear_all_visible(MutableByteView page) {
 }
 inline void set_all_visible(MutableByteView page) { pg::set_page_flags(page, pg::page_flags(page) | pg::kPdAllVisible); }
 
-// PageSetPrunable: pd_prune_xid becomes the older one.
+// Sets pd_prune_xid to `xid` unless it already holds an older xid, like PageSetPrunable.
 inline void set_prunable(MutableByteView page, uint32_t xid) {
   const uint32_t present = pg::page_prune_xid(page);
   if (present == 0 || static_cast<int32_t>(xid - present) < 0) pg::set_page_prune_xid(page, xid);

@@ -1,4 +1,5 @@
-// Records of index types that the recorded WAL does not have: the rare roles of blocks, and damage by name.
+// Tests index records that the recorded WAL does not contain: rare block roles, and the error messages for corrupt
+// input.
 
 #include "redo/gin_posting.h"
 #include "redo/index_tuple.h"
@@ -51,7 +52,7 @@ TEST(HashRedo, ANewOverflowPageMayNeedANewBitmap) {
   PageBytes meta = hash_page(0x0008);
   put<uint32_t>(meta, 24 + 36, 3);                    // splitpoint
   put<uint32_t>(meta, 24 + 44, 1);                    // bitmaps
-  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);           // spares there
+  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);           // spares at that splitpoint
   ASSERT_TRUE(add.redo(4, meta));
   EXPECT_EQ(at<uint32_t>(meta, 24 + 40), 32768u);
   EXPECT_EQ(at<uint32_t>(meta, 24 + 44), 2u);
@@ -132,7 +133,8 @@ TEST(GinRedo, PostingListsGoThereAndBackAndRefuseWhatDoesNotAscend) {
   EXPECT_FALSE(decode_gin_tids(tid(1, 2048)));
   const Bytes stuck = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0, 0);              // a difference of 0
   EXPECT_FALSE(decode_gin_list(stuck));
-  const Bytes endless = tid(1, 1) + pack<uint16_t, uint64_t>(8, UINT64_MAX);              // every byte says "more"
+  // Every byte has the continuation bit set.
+  const Bytes endless = tid(1, 1) + pack<uint16_t, uint64_t>(8, UINT64_MAX);
   EXPECT_FALSE(decode_gin_list(endless));
   const Bytes cut = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0x80, 0);
   EXPECT_FALSE(decode_gin_list(cut));
@@ -275,7 +277,7 @@ TEST(SpgistRedo, ANodeOrATupleThatIsNotThereIsRefused) {
   EXPECT_NE(refusal(*add_leaf(2, 0), 1, parent).find("offset 2 beyond line pointers 1"), std::string::npos);
   EXPECT_NE(refusal(*add_leaf(1, 0), 0, parent).find("item 1 is no placeholder"), std::string::npos);
   Bytes liar = inner_tuple(1);
-  store<uint32_t>(liar.data(), 3u << 3);  // three nodes, room for two
+  store<uint32_t>(liar.data(), 3u << 3);  // The header claims three nodes, but only two fit.
   EXPECT_NE(refusal(*add_leaf(1, 2), 1, spgist_page({liar})).find("index tuple of 0 bytes"), std::string::npos);
   store<uint32_t>(liar.data(), 3u << 3 | 0xFFF8u << 16);  // a prefix longer than the tuple
   EXPECT_NE(refusal(*add_leaf(1, 0), 1, spgist_page({liar})).find("outside of its tuple"), std::string::npos);

@@ -1,7 +1,7 @@
-// Index tuples as btree, hash, GIN and GiST share them, over untrusted bytes.
+// Parses the index tuple format that btree, hash, GIN and GiST share. The input is untrusted.
 //
-// t_tid (block high u16, block low u16, offset u16), t_info u16 (the size in 13 bits), key.
-// Pure. Source: PostgreSQL 15 itup.h, itemptr.h.
+// Layout: t_tid (block high u16, block low u16, offset u16), t_info u16 (the size in 13 bits), key.
+// Source: PostgreSQL 15 itup.h, itemptr.h.
 
 #pragma once
 
@@ -29,7 +29,7 @@ inline void set_tid(std::byte* tid, uint32_t blkno, uint16_t offset) {
   store(tid + 4, offset);
 }
 
-// The index tuple that begins `bytes`, cut to its own size. Errors: kRedo.
+// Returns the index tuple at the start of `bytes`. Returns kRedo if its size is invalid.
 inline Result<ByteView> index_tuple_at(ByteView bytes) {
   if (bytes.size() < kIndexTupleHeader) return bad("index tuple of {} bytes", bytes.size());
   const uint32_t size = index_tuple_size(bytes);
@@ -37,13 +37,13 @@ inline Result<ByteView> index_tuple_at(ByteView bytes) {
     return bad("index tuple of {} bytes with {} at hand", size, bytes.size());
   return bytes.first(size);
 }
-// The same, and `bytes` moves on behind it.
+// Like index_tuple_at(), and also advances `bytes` past the tuple.
 inline Result<ByteView> take_index_tuple(ByteView& bytes) {
   HELIUM_ASSIGN(const ByteView tuple, index_tuple_at(bytes));
   bytes = bytes.subspan(tuple.size());
   return tuple;
 }
-// Item `number` of the page as an index tuple (its own size, at most the item's length).
+// Returns item `number` of the page as an index tuple. The tuple's size must not exceed the item's length.
 inline Result<ByteView> get_index_tuple(MutableByteView page, uint16_t number) {
   HELIUM_ASSIGN(const MutableByteView item, get_item(page, number));
   return index_tuple_at(item);

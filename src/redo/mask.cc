@@ -57,7 +57,7 @@ void mask_line_pointer_flags(MutableByteView page) {
   }
 }
 
-// mask_page_content: nothing but the header's head and the special pointer stays.
+// Zeroes pd_lower, pd_upper and everything after the page header, like mask_page_content.
 void mask_content(MutableByteView page) {
   std::memset(page.data() + pg::kPageHeaderSize, 0, page.size() - pg::kPageHeaderSize);
   pg::set_page_lower(page, 0);
@@ -123,7 +123,8 @@ Status mask_gist(MutableByteView page) {
   HELIUM_ASSIGN(std::byte* const opaque, special_area(page, 16));
   store(opaque, uint64_t{0});  // NSN
   const auto flags = load<uint16_t>(opaque + 12);
-  // F_TUPLES_DELETED is a mark that nobody reads; minor versions differ in setting it (docs/redo.md), and so do we.
+  // F_TUPLES_DELETED is masked because it is never read and minor versions differ in when they set it (docs/redo.md).
+  // Our redo differs too.
   store(opaque + 12, static_cast<uint16_t>((flags | kGistFollowRight) & ~(kGistHasGarbage | kGistTuplesDeleted)));
   if (flags & kGistLeaf) mask_line_pointer_flags(page);
   return {};

@@ -1,7 +1,6 @@
-// Masking: what two copies of a page may differ in although both are right, set to fixed bytes, so that a page after
-// our redo and the check image of wal_consistency_checking can be compared byte by byte.
+// Masks the parts of a page in which two correct copies may differ, by setting them to fixed values. The result of
+// Helium's redo can then be compared byte by byte with the check image that wal_consistency_checking logs.
 //
-// Errors: kRedo: the page header is impossible. Pure.
 // Source: PostgreSQL 15 bufmask.c, heapam.c heap_mask, nbtxlog.c btree_mask, gistxlog.c, hash_xlog.c, ginxlog.c,
 // spgxlog.c, brin_xlog.c, sequence.c seq_mask, generic_xlog.c generic_mask.
 
@@ -16,11 +15,11 @@
 
 namespace helium::redo {
 
-// Masks in place, as the resource manager's rm_mask does, but stricter on a visibility map: there all bytes behind
-// the page header stay, since PostgreSQL's mask of the hole would hide them all.
+// Masks the page in place, like the resource manager's rm_mask. It is stricter for a visibility map and keeps all bytes
+// after the page header, which PostgreSQL would mask as the hole. Returns kRedo if the page header is invalid.
 Status mask_page(uint8_t rmgr, uint8_t info, const pg::RelTag& rel, uint32_t blkno, MutableByteView page);
 
-// Offset of the first byte that differs.
+// Returns the offset of the first byte that differs, or nullopt if the pages are equal.
 std::optional<uint32_t> compare_pages(ByteView a, ByteView b);
 
 }  // namespace helium::redo

@@ -64,7 +64,7 @@ Status Oracle::replay(const pg::WalRecordView& view) {
   HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(view.bytes, options_.pg_version));
   if (record.blocks.empty() && options_.on_record_without_block)
     options_.on_record_without_block(pg::record_type_name(record.rmgr, record.info, options_.pg_version), view.bytes);
-  // What the base directory has is whole, and so is what is adopted from an image.
+  // Older pages are fully known, because pages from the base directory and pages adopted from an image are complete.
   copied_maps_.note(record, options_.pg_version, view.end_lsn, [](const MapPage&) { return false; });
   replay_side_effects(record, view.end_lsn);
   for (const pg::BlockRef& ref : record.blocks) replay_block(view, record, ref);
@@ -132,14 +132,15 @@ void Oracle::compare(const pg::DecodedRecord& record, const pg::BlockRef& ref, P
   const Status mask_image = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, image_masked);
   const std::optional<uint32_t> offset = compare_pages(ours_masked, image_masked);
   if (mask_ours && mask_image && !offset) return;
-  // Clearing a bit is not ordered with the record that says so: the check image may lack bits that we still have.
+  // PostgreSQL does not order the clearing of a bit with its WAL record, so the check image may lack bits that are
+  // still set in our page.
   if (offset && ref.rel.forknum == Fork::kVm && vm_bits_are_subset(image, page)) return;
   ++counts.differences;
   note(counts, offset ? fmt::format("{}: differs at byte {}: ours {:#04x}, PostgreSQL's {:#04x}", where, *offset,
                                     static_cast<int>(ours_masked[*offset]), static_cast<int>(image_masked[*offset]))
                       : where + ": cannot be masked");
   pg::set_page_lsn(image, pg::page_lsn(page));
-  page = image;  // one difference, counted once
+  page = image;  // Continue from the image, so that the difference is counted only once.
 }
 
 void Oracle::forget_relation(const RelTag& main, uint32_t from_block, bool all_forks) {
@@ -267,7 +268,7 @@ std::string format_counts(const std::map<std::string, OracleCounts>& counts) {
 
 namespace {
 
-// Feeds segments in order; `done` when valid WAL has ended.
+// Feeds segments to the oracle in order. Sets `done` at the end of valid WAL.
 struct SegmentReplay {
   Oracle& oracle;
   std::optional<Lsn> start;

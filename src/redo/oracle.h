@@ -1,13 +1,14 @@
-// Oracle: replays WAL of a stock cluster with our redo and compares each page with PostgreSQL's own check image.
+// The oracle replays the WAL of a stock cluster with Helium's redo, and compares each page with PostgreSQL's check
+// image.
 //
-// The WAL must have been written with wal_consistency_checking = 'all': then each record carries the page after the
-// change. Redo runs on *our* page, the image serves only to compare, so errors would accumulate and show. A
-// comparison counts only where redo really ran: not for images that are applied, nor for resource managers whose
-// page is the check image itself.
+// The WAL must have been written with wal_consistency_checking = 'all', so that each record carries an image of the
+// page after the change. Redo runs on the oracle's own copy of the page and the image is used only for comparison, so
+// errors accumulate and become visible. A comparison is counted only if redo actually ran. That excludes applied
+// images, and resource managers whose page is taken from the check image.
 //
-// Pages that the WAL did not create come from a copy of the data directory from before (`base`), if there is one;
-// else they are adopted from their first check image, uncounted.
-// Memory: every page that the WAL touches, 8 kB each, until its relation is dropped. Not thread safe.
+// Pages that the WAL did not create are read from an earlier copy of the data directory (`base`). Without one, they are
+// adopted from their first check image, which does not count as a comparison.
+// The oracle keeps each page that the WAL touches in memory (8 kB) until its relation is dropped. Not thread safe.
 
 #pragma once
 
@@ -30,15 +31,15 @@ namespace helium::redo {
 
 using PageBytes = std::array<std::byte, 8192>;
 
-// What pages a data directory holds, read from its files.
+// Reads pages from the files of a data directory.
 class DataDirectory {
  public:
   explicit DataDirectory(std::filesystem::path path) : path_(std::move(path)) {}
-  // nullopt: no such file, or it ends before the page.
+  // Returns nullopt if the file does not exist or ends before the page.
   std::optional<PageBytes> read_block(const pg::RelTag& rel, uint32_t blkno) const;
   std::optional<PageBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page_in_segment) const;
   bool has_relation(const pg::RelTag& rel) const;
-  // The file of one segment of the fork.
+  // Returns the path of one segment file of the fork.
   std::filesystem::path relation_path(const pg::RelTag& rel, uint32_t segno) const;
 
  private:
@@ -50,8 +51,8 @@ struct OracleCounts {
   uint64_t differences = 0;
   uint64_t refused = 0;      // redo_block() failed
   uint64_t applied = 0;      // redo ran, but there is no image to compare with
-  uint64_t images = 0;       // the page came as an image
-  uint64_t adopted = 0;      // no old page was known: taken from the check image
+  uint64_t images = 0;       // the page was restored from an image
+  uint64_t adopted = 0;      // the old page was unknown, so the check image was used as the page
   std::string first_problem;
 };
 
@@ -60,10 +61,10 @@ struct OracleOptions {
   bool data_checksums_or_wal_log_hints = false;
   bool track_commit_timestamp = false;
   std::optional<std::filesystem::path> base;
-  // Called before each redo_block() on a page that is known: `block` of the record, and the page as it is. For fuzzing
-  // seeds and benchmarks.
+  // Called before each redo_block() on a known page, with the block reference and the page before redo. Used to collect
+  // fuzzing seeds and benchmark samples.
   std::function<void(const std::string& type, const pg::BlockRef& block, const PageBytes& page, ByteView record)> on_redo;
-  // Called for each record that names no block.
+  // Called for each record that has no block references.
   std::function<void(const std::string& type, ByteView record)> on_record_without_block;
 };
 
@@ -71,16 +72,17 @@ class Oracle {
  public:
   explicit Oracle(OracleOptions options);
 
-  // Errors: kCorrupt: the record cannot be decoded. What redo refuses is counted, not returned.
+  // Replays one record. Returns kCorrupt if it cannot be decoded. Redo errors are counted instead of returned.
   Status replay(const pg::WalRecordView& record);
 
-  // By record type and, for several blocks of one record, by block id: "BTREE/SPLIT_L blk 1".
+  // Returns the counts by record type. Blocks other than 0 are counted separately, as in "BTREE/SPLIT_L blk 1".
   const std::map<std::string, OracleCounts>& counts() const { return counts_; }
   OracleCounts total() const;
 
-  // Compares what we have with the files of the cluster after its clean shutdown, more strictly than check images do:
-  // visibility maps and SLRU pages byte by byte, PD_ALL_VISIBLE, GiST NSN and follow-right. By kind of page. Also that
-  // no map bit is set for a heap page without PD_ALL_VISIBLE.
+  // Compares the oracle's pages with the files of the cluster after a clean shutdown, and returns counts by kind of
+  // page. This is stricter than the check images. It compares visibility maps and SLRU pages byte by byte, and includes
+  // PD_ALL_VISIBLE and GiST's NSN and follow-right flag. It also checks that no visibility map bit is set for a heap
+  // page without PD_ALL_VISIBLE.
   std::map<std::string, OracleCounts> compare_with(const std::filesystem::path& data_directory) const;
 
  private:
@@ -106,25 +108,27 @@ class Oracle {
   std::optional<DataDirectory> base_;
   std::map<BlockKey, std::unique_ptr<PageBytes>> pages_;
   std::map<SlruKey, PageBytes> slru_pages_;
-  std::set<pg::RelTag> created_;                     // in this WAL: what is not known is zeros
-  std::map<pg::RelTag, uint32_t> base_limit_;        // blocks from here on are not the base directory's any more
-  std::map<std::pair<uint32_t, uint32_t>, std::pair<uint32_t, uint32_t>> copied_from_;  // (spc, db) ← (spc, db)
+  std::set<pg::RelTag> created_;                     // Relations created in this WAL. Their unknown pages are zeros.
+  std::map<pg::RelTag, uint32_t> base_limit_;        // Blocks from this number on are no longer read from `base`.
+  // Maps the (tablespace, database) of each copied database to that of its source.
+  std::map<std::pair<uint32_t, uint32_t>, std::pair<uint32_t, uint32_t>> copied_from_;
   CopiedMaps copied_maps_;
   std::map<std::string, OracleCounts> counts_;
 };
 
-// Whole WAL segment files of a directory, in order, through an Oracle; from `start` (a record boundary) on, or from
-// the first record that begins in the first segment. Stops at the end of valid WAL.
+// The LSN range and number of records that a replay covered.
 struct OracleRun {
   Lsn start;
   Lsn end;
   uint64_t records = 0;
 };
-// The same for the bytes of whole segments in memory (the last one may be cut).
+// Both functions replay WAL segments in order through the oracle, up to the end of valid WAL. replay_wal() takes whole
+// segments in memory, of which the last may be truncated. replay_wal_directory() reads segment files. Replay begins at
+// `start` (a record boundary) if given, and otherwise at the first record that begins in the first segment.
 Result<OracleRun> replay_wal(Oracle& oracle, ByteView segments);
 Result<OracleRun> replay_wal_directory(Oracle& oracle, const std::filesystem::path& directory, std::optional<Lsn> start);
 
-// One line per record type, aligned, totals last.
+// Formats the counts as a table with one line per record type and a final line of totals.
 std::string format_counts(const std::map<std::string, OracleCounts>& counts);
 
 }  // namespace helium::redo

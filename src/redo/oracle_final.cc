@@ -1,4 +1,4 @@
-// What is left of a cluster when it has stopped, against what redo made of its WAL.
+// Compares the files of a stopped cluster with the pages that redo produced from its WAL.
 
 #include <algorithm>
 #include <cstring>
@@ -16,7 +16,7 @@ using pg::Rmgr;
 
 namespace {
 
-// Which access method wrote a page: each marks its special area.
+// Identifies the access method of a page from its special area.
 Rmgr classify_page(ByteView page) {
   const uint32_t special = pg::page_special(page);
   if (special > pg::kBlockSize - 8) return Rmgr::kHeap;
@@ -35,8 +35,8 @@ Rmgr classify_page(ByteView page) {
   }
 }
 
-// Bytes that check images cannot prove, but a cluster at rest can: PD_ALL_VISIBLE, when a GIN page was deleted, GiST's
-// NSN and follow-right.
+// Compares the fields that are masked in check images but are reliable in a stopped cluster: PD_ALL_VISIBLE, the delete
+// xid of a GIN page, and GiST's NSN and follow-right flag.
 std::optional<std::string> compare_unproven(Rmgr kind, const PageBytes& ours, const PageBytes& theirs) {
   const auto all_visible = [](const PageBytes& page) { return (pg::page_flags(page) & pg::kPdAllVisible) != 0; };
   if (kind == Rmgr::kHeap && all_visible(ours) != all_visible(theirs))
@@ -49,14 +49,15 @@ std::optional<std::string> compare_unproven(Rmgr kind, const PageBytes& ours, co
   return std::nullopt;
 }
 
-// An empty SP-GiST page becomes a leaf or an inner page without WAL, until its first tuple comes.
+// PostgreSQL makes an empty SP-GiST page a leaf or inner page without logging it until the first tuple is inserted.
 bool is_empty_spgist(Rmgr kind, const PageBytes& ours, const PageBytes& theirs) {
   return kind == Rmgr::kSpgist && pg::page_item_count(ours) == 0 && pg::page_item_count(theirs) == 0;
 }
 
-// Content that PostgreSQL changes without WAL: its own standbys differ here too.
+// Returns whether PostgreSQL changes the page without logging it. Such pages differ on its own standbys too.
 bool is_never_logged(Rmgr kind, uint32_t blkno) {
-  // The position inside the 32 values that a sequence logs ahead; SP-GiST's cache of pages with free space.
+  // These are a sequence's position within the 32 values that it logs ahead, and SP-GiST's cache of pages with free
+  // space.
   return kind == Rmgr::kSeq || (kind == Rmgr::kSpgist && blkno == 0);
 }
 
@@ -67,7 +68,8 @@ void count_difference(OracleCounts& counts, std::string what) {
 
 }  // namespace
 
-// A bit of a map says that the heap page has PD_ALL_VISIBLE: else the next change of the page would leave the bit.
+// Checks that a map bit is set only if the heap page has PD_ALL_VISIBLE. Otherwise the next change to the page would
+// not clear the bit.
 OracleCounts Oracle::check_map_bits() const {
   OracleCounts counts;
   for (const auto& [key, map] : pages_) {
@@ -91,7 +93,7 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
   std::map<std::string, OracleCounts> result;
   std::map<pg::RelTag, bool> exists;
   for (const auto& [key, page] : pages_) {
-    if (key.rel.forknum == pg::Fork::kFsm) continue;  // never logged as a whole
+    if (key.rel.forknum == pg::Fork::kFsm) continue;  // The free space map is not fully WAL-logged.
     auto [known, fresh] = exists.try_emplace(key.rel);
     if (fresh) known->second = final_state.has_relation(key.rel);
     if (!known->second) continue;  // dropped in a way that this oracle does not follow (DROP DATABASE)
@@ -99,7 +101,7 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
     const std::string where = fmt::format("{} blk {}", pg::to_string(key.rel), key.blkno);
     const std::optional<PageBytes> theirs = final_state.read_block(key.rel, key.blkno);
     if (!theirs) {
-      // A page of zeros that a side effect asked for does not exist for PostgreSQL.
+      // The oracle may have created an all-zero page for a side effect. PostgreSQL does not have such a page.
       if (!pg::page_is_new(*page)) count_difference(result["(pages that PostgreSQL does not have)"], where);
       continue;
     }

@@ -1,9 +1,9 @@
-// redo_oracle: replays a pg_wal directory through our redo and compares it with PostgreSQL's check images.
+// redo_oracle replays a pg_wal directory with Helium's redo and compares the pages with PostgreSQL's check images.
 //
 //   redo_oracle --wal DIR [--base DATADIR] [--final DATADIR] [--start LSN] [--pg-version N] [--hints] [--commit-ts]
 //               [--fuzz-seeds DIR]
 //
-// Exit code: 0 when nothing differs and nothing was refused, 1 when something was, 2 for a bad call.
+// The exit code is 0 if no page differs and no record was rejected, 1 otherwise, and 2 for invalid arguments or input.
 
 #include <algorithm>
 #include <cstdio>
@@ -32,7 +32,7 @@ Result<pg::ControlFile> read_control_file(const std::string& data_directory, int
   return pg::ControlFile::parse(as_bytes(text), pg_version);
 }
 
-// One input of redo_fuzz per record type, as small as the first of 20 allows.
+// Writes one redo_fuzz input per record type, using the smallest of the first 20 records of that type.
 struct FuzzSeeds {
   std::filesystem::path directory;
   std::map<std::string, std::pair<int, size_t>> seen;  // type → count, size of the smallest

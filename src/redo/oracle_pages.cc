@@ -1,4 +1,4 @@
-// Pages from a data directory's files, and what kind of page a page is.
+// Implements DataDirectory, which reads pages from the files of a data directory.
 
 #include <fcntl.h>
 #include <unistd.h>

@@ -11,7 +11,7 @@
 namespace helium::redo {
 namespace {
 
-// Replays a recorded WAL of src/redo/testdata; adds to `compared` how often each kind of block was.
+// Replays a recorded WAL from src/redo/testdata, and adds the number of comparisons per kind of block to `compared`.
 void replay_without_a_difference(const std::string& name, int version, std::map<std::string, uint64_t>& compared) {
   const Bytes wal = testing::recorded_wal(name);
   ASSERT_FALSE(wal.empty()) << name;
@@ -29,18 +29,19 @@ void replay_without_a_difference(const std::string& name, int version, std::map<
 
 bool is_index_type(const std::string& type) { return !type.starts_with("HEAP") && !type.starts_with("BTREE") && type != "SEQ/LOG"; }
 
-// Kinds that no recorded WAL shows, each with a directed test: btree_redo_test.cc,
-// index_redo_test.cc, vm_redo_test.cc.
+// Kinds of blocks that no recorded WAL contains. Each has a dedicated test in btree_redo_test.cc, index_redo_test.cc or
+// vm_redo_test.cc.
 const std::set<std::string> kNotRecorded = {
     "BTREE/INSERT_META", "BTREE/INSERT_META blk 1", "BTREE/INSERT_META blk 2", "BTREE/UNLINK_PAGE_META blk 1",
     "HASH/ADD_OVFL_PAGE blk 2", "HASH/ADD_OVFL_PAGE blk 3", "HASH/SQUEEZE_PAGE blk 4", "GIN/SPLIT blk 3",
     "GIST/PAGE_SPLIT", "SPGIST/ADD_NODE blk 1", "SPGIST/ADD_NODE blk 2",
     "HEAP2/LOCK_UPDATED blk 1"};
 
-// Goal: redo agrees with PostgreSQL, for every kind of block that records change.
-// Method: WAL of a stock cluster of each version (tests/redo_oracle/fixture*.sql), each page compared
-// with its check image after masking. Pages that were there before are adopted, so a kind counts only where redo ran.
-// Index types of 14 have the layouts of 15, those of 17 the ones of 18. Map pages as blocks: of 17.12 and 18.6.
+// Goal: redo agrees with PostgreSQL for every kind of block that records change.
+// Method: replay the WAL of a stock cluster of each version (tests/redo_oracle/fixture*.sql), and compare each page
+// with its check image after masking. Pages that predate the WAL are adopted, so a kind counts only if redo ran.
+// The index records of 14 have the same layouts as 15, and those of 17 the same as 18. The WAL that registers
+// visibility map pages as blocks comes from 17.12 and 18.6.
 class RecordedWal : public ::testing::TestWithParam<int> {};
 INSTANTIATE_TEST_SUITE_P(Oracle, RecordedWal, ::testing::Values(14, 15, 16, 17, 18));
 TEST_P(RecordedWal, ReplaysWithoutADifferenceAndShowsEveryKindOfBlock) {
@@ -56,8 +57,8 @@ TEST_P(RecordedWal, ReplaysWithoutADifferenceAndShowsEveryKindOfBlock) {
   }
 }
 
-// Goal: a map bit whose heap page is not all-visible is seen. Method: VISIBLE sets both; then a damaged INSERT, without
-// the flag that clears the map's bit, replaces the page.
+// Goal: the oracle detects a visibility map bit whose heap page is not all-visible.
+// Method: VISIBLE sets both. A corrupt INSERT then reinitializes the page without the flag that clears the map bit.
 TEST(Oracle, AMapBitWithoutItsPagesFlagIsSeen) {
   const auto record = [](uint8_t rmgr, uint8_t info, std::initializer_list<std::pair<uint8_t, uint8_t>> blocks, ByteView data,
                          ByteView main) {
@@ -101,7 +102,7 @@ TEST(Oracle, AMapBitWithoutItsPagesFlagIsSeen) {
   EXPECT_EQ(map_bits().differences, 1u);
 }
 
-// Goal: the oracle sees a wrong page. Method: after half of the WAL one byte of a page is not what it should be.
+// Goal: the oracle detects a wrong page. Method: one byte of a record's check image is altered.
 TEST(Oracle, AWrongByteIsSeen) {
   PageBytes image = testing::empty_page();
   testing::TestRecord first(pg::Rmgr::kHeap, 0x80, testing::pack<uint16_t, uint8_t>(1, 0));
@@ -119,7 +120,7 @@ TEST(Oracle, AWrongByteIsSeen) {
   wal.u8(0x80);                   // info: INSERT+INIT
   wal.u8(static_cast<uint8_t>(pg::Rmgr::kHeap));
   wal.u16(0);
-  wal.u32(0);                     // CRC: not decode_record()'s business
+  wal.u32(0);                     // CRC, which decode_record() does not check
   wal.u8(0);                      // block 0
   wal.u8(0x10 | 0x20 | 0x40);     // image, data, WILL_INIT; main fork
   wal.u16(static_cast<uint16_t>(data.size()));

@@ -1,4 +1,5 @@
-// Fuzzes what the other redo fuzzers leave: sequences, full-page images, SLRU pages, cut visibility maps: fuzz_recorded.h.
+// Fuzzes what the other redo fuzzers do not cover: sequences, full-page images, SLRU pages and truncation of visibility
+// maps. See fuzz_recorded.h.
 
 #include "redo/fuzz_recorded.h"
 
@@ -11,7 +12,7 @@ const helium::redo::testing::RecordedFuzz& fuzz() {
 }  // namespace
 
 extern "C" int LLVMFuzzerInitialize(int*, char***) {
-  fuzz();  // not a part of the first input's time
+  fuzz();  // Load the samples now, so that loading does not count toward the first input's time.
   return 0;
 }
 

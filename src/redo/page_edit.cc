@@ -38,14 +38,15 @@ Result<MutableByteView> get_item(MutableByteView page, uint16_t number) {
 
 namespace {
 
-// Makes room for one more item id at `number`.
+// Shifts item ids up to free the slot at `number`.
 void shift_item_ids_up(MutableByteView page, uint16_t number, uint32_t count) {
   std::byte* at = page.data() + kPageHeaderSize + (number - 1u) * kItemIdSize;
   std::memmove(at + kItemIdSize, at, (count + 1 - number) * kItemIdSize);
 }
 
-// Moves the tuples listed in `ids` (in the order of the numbers, each with storage inside [upper, special)) against
-// the special area, the first one last, and sets their item ids. `numbers[i]` is the item id of ids[i].
+// An item for compact(), with its new item number and its current item id. compact() packs the items against the
+// special area, the first at the highest address, and updates their item ids. The items must be ordered by number and
+// have storage within [upper, special).
 struct Compaction {
   uint16_t number;
   ItemId id;
@@ -63,7 +64,7 @@ void compact(MutableByteView page, std::span<const Compaction> items) {
   pg::set_page_upper(page, static_cast<uint16_t>(upper));
 }
 
-// What index page edits demand of an item: in bounds and aligned.
+// Returns an item id after checking that the item is in bounds and aligned, as index page edits require.
 Result<ItemId> get_index_item_id(ByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_item_id(page, number));
   if (!pg::item_in_bounds(page, id) || id.offset != max_align(id.offset) ||
@@ -72,7 +73,7 @@ Result<ItemId> get_index_item_id(ByteView page, uint16_t number) {
   return id;
 }
 
-// Tuples that lie at or below `offset` moved up by `delta` bytes.
+// Adjusts the item ids after the tuples at or below `offset` were moved up by `delta` bytes.
 void shift_item_offsets(MutableByteView page, uint32_t offset, int delta, bool only_with_storage) {
   const uint32_t count = pg::page_item_count(page);
   for (uint32_t i = 1; i <= count; ++i) {
@@ -200,7 +201,7 @@ Status delete_index_item_keep_numbers(MutableByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_index_item_id(page, number));
   const uint32_t size = max_align(id.length);
   const uint32_t upper = pg::page_upper(page);
-  // An item in the middle leaves its number unused; the last one's goes.
+  // The last item's line pointer is removed. Any other is marked unused.
   if (number < pg::page_item_count(page))
     pg::set_page_item_id(page, number, ItemId{});
   else
@@ -214,7 +215,7 @@ Status delete_index_item_keep_numbers(MutableByteView page, uint16_t number) {
 Status delete_index_items(MutableByteView page, ByteView numbers) {
   const size_t ndelete = numbers.size() / 2;
   const auto number_at = [&](size_t i) { return load<uint16_t>(numbers.data() + 2 * i); };
-  if (ndelete <= 2) {  // PostgreSQL's short cut, which leaves tuples in another order than compaction would
+  if (ndelete <= 2) {  // PostgreSQL's shortcut, which orders the tuples differently than compaction would.
     for (size_t i = ndelete; i-- > 0;) HELIUM_TRY(delete_index_item(page, number_at(i)));
     return {};
   }

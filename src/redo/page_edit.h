@@ -1,8 +1,8 @@
-// Checked edits of a PostgreSQL page: the primitives that redo is made of, with bufpage.c's exact results.
+// Bounds-checked primitives for editing a PostgreSQL page during redo. They give exactly the same results as bufpage.c.
 //
-// Pages and arguments are untrusted. Each function checks before it writes; on kRedo the page may nevertheless be
-// half changed: see redo_block() and redo_block_in_place(). Nothing allocates but Scratch on the stack.
-// Pure. Source: PostgreSQL 15 bufpage.c.
+// Pages and arguments are untrusted, and each function checks before it writes. After a kRedo error the page may still
+// be partly modified (see redo_block() and redo_block_in_place()). Scratch space is on the stack, not the heap.
+// Source: PostgreSQL 15 bufpage.c.
 
 #pragma once
 
@@ -17,7 +17,7 @@
 
 namespace helium::redo {
 
-// "page pointers lower … upper … special …" and the like; the caller adds record, page and LSN.
+// Returns a kRedo error that states only the cause. The caller adds the record, page and LSN.
 template <typename... Args>
 std::unexpected<Error> bad(fmt::format_string<Args...> text, Args&&... args) {
   return fail(ErrorCode::kRedo, fmt::format(text, std::forward<Args>(args)...));
@@ -27,38 +27,40 @@ inline constexpr uint32_t kMaxItemIds = (pg::kBlockSize - pg::kPageHeaderSize) /
 inline constexpr uint32_t kMaxHeapTuplesPerPage = 291;
 inline constexpr uint32_t kMaxHeapTupleSize = 8160;
 
-// 24 ≤ lower ≤ upper ≤ special ≤ 8192, special aligned. False for a new page: it has no items to edit.
+// Checks that 24 ≤ lower ≤ upper ≤ special ≤ 8192 and that special is aligned. Fails for a new (all-zero) page, which
+// has no items to edit.
 Status check_page_pointers(ByteView page);
 
-// Item `number` of the page, which must exist.
+// Returns the line pointer of item `number`. Fails if it does not exist.
 Result<pg::ItemId> get_item_id(ByteView page, uint16_t number);
-// The bytes of item `number`, which must exist, have storage and lie within the page's tuple space.
+// Returns the bytes of item `number`. Fails unless it exists, has storage and lies within the page's tuple space.
 Result<MutableByteView> get_item(MutableByteView page, uint16_t number);
 
 enum class AddMode : uint8_t {
   kHeap,       // PAI_OVERWRITE | PAI_IS_HEAP: the item id must be unused, or one past the last
-  kOverwrite,  // PAI_OVERWRITE: the same without heap's limit on the number of items
-  kIndex,      // items from `number` on move one up
+  kOverwrite,  // PAI_OVERWRITE: like kHeap, but without the heap's limit on the number of items
+  kIndex,      // items from `number` on are shifted up by one
 };
-// PageAddItemExtended with an explicit offset number.
+// Adds an item at an explicit offset number, like PageAddItemExtended.
 Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mode);
 
-// The special area of a page whose pointers hold together, if it has this size.
+// Returns the special area. Fails unless the page pointers are valid and the area has exactly `size` bytes.
 Result<std::byte*> special_area(MutableByteView page, uint32_t size);
 
-// PageInit with the special area of `from` copied.
+// Initializes an empty page and copies the special area of `from` into it.
 Status init_like(MutableByteView page, ByteView from);
 
-// PageRepairFragmentation: heap tuples are packed against the special area in reverse order of their item ids. Unused
-// item ids at the end go, or stay as before 15.
+// Packs heap tuples against the special area in reverse order of their item ids, like PageRepairFragmentation. Trailing
+// unused item ids are removed if `cut_unused_end` is true. PostgreSQL before 15 keeps them.
 Status repair_fragmentation(MutableByteView page, bool cut_unused_end = true);
-// PageTruncateLinePointerArray.
+// Removes trailing unused line pointers, like PageTruncateLinePointerArray.
 void truncate_line_pointers(MutableByteView page);
 
-// PageIndexTupleDelete, PageIndexTupleDeleteNoCompact, PageIndexMultiDelete, PageIndexTupleOverwrite.
+// The next four functions correspond to PageIndexTupleDelete, PageIndexTupleDeleteNoCompact, PageIndexMultiDelete and
+// PageIndexTupleOverwrite.
 Status delete_index_item(MutableByteView page, uint16_t number);
 Status delete_index_item_keep_numbers(MutableByteView page, uint16_t number);
-// `numbers`: u16 item numbers, ascending, unaligned.
+// `numbers` holds ascending u16 item numbers and may be unaligned.
 Status delete_index_items(MutableByteView page, ByteView numbers);
 Status overwrite_index_item(MutableByteView page, uint16_t number, ByteView item);
 

@@ -1,4 +1,4 @@
-// The WAL in src/redo/testdata, for tests and fuzzers.
+// Loads the recorded WAL in src/redo/testdata for tests and fuzzers.
 
 #pragma once
 
@@ -13,7 +13,8 @@
 
 namespace helium::redo::testing {
 
-// The WAL of tests/redo_oracle/fixture.sql ("workload_15"), fixture_indexes.sql ("indexes_15") and fixture_maps.sql ("maps_18").
+// Returns the decompressed WAL, or no bytes on error. The files were recorded from tests/redo_oracle/fixture.sql (for
+// example "workload_15"), fixture_indexes.sql ("indexes_15") and fixture_maps.sql ("maps_18").
 inline Bytes recorded_wal(const std::string& name) {
   std::ifstream file(source_path("src/redo/testdata/" + name + ".wal.zst"), std::ios::binary);
   const std::string packed((std::istreambuf_iterator<char>(file)), {});

@@ -12,7 +12,7 @@ using pg::Rmgr;
 
 namespace {
 
-// Resource managers whose pages came from check images before they had redo of their own.
+// Returns whether earlier Helium versions had no redo for this resource manager and used its check images instead.
 bool was_not_native(uint8_t rmgr) {
   switch (static_cast<Rmgr>(rmgr)) {
     case Rmgr::kGin:
@@ -33,7 +33,7 @@ Status restore(const pg::BlockImage& image, MutableByteView page) {
   return {};
 }
 
-// An image that counts as the page: the LSN is ours, but an all-zero (new) page has none.
+// Restores the image as the page and sets its LSN to the record's end. An all-zero (new) page gets no LSN.
 Status redo_image(const BlockRedo& redo) {
   HELIUM_TRY(restore(*redo.ref.image, redo.page));
   if (pg::page_is_new(redo.page)) return {};

@@ -1,5 +1,6 @@
-// Fuzzes redo with a page and a record: nothing may be read or written outside, a refused page stays as it was.
-// Input: version u8, page (8192 bytes), then one whole WAL record; its total length and rmgr range are made right.
+// Fuzzes redo with a page and a record. Redo must not access memory outside them, and must leave the page unchanged on
+// error.
+// Input: version u8, page (8192 bytes), then one whole WAL record, whose total length and rmgr id are made valid.
 
 #include <cstdint>
 #include <cstdlib>

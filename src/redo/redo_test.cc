@@ -111,7 +111,7 @@ TEST(Redo, CustomResourceManagersTakeTheirCheckImageAndSayWhatIsMissing) {
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
 }
 
-// Storage from before native redo begins a page's history at any record with a check image.
+// Data stored before these index types had native redo can begin a page's history at any record with a check image.
 TEST(Redo, AnIndexPageThatDoesNotExistComesFromItsCheckImageAndOneThatDoesIsReplayed) {
   PageBytes image = empty_page(8);
   pg::set_page_lsn(image, Lsn(5));
@@ -137,7 +137,7 @@ TEST(Redo, AGistChildsImageStillGetsItsNsnAndLosesFollowRight) {
     EXPECT_EQ(load<uint32_t>(page.data() + 8192 - 12), 0x33u);
     EXPECT_EQ(load<uint16_t>(page.data() + 8192 - 4), 0x0001);
     page = image;
-    ASSERT_TRUE(update.redo(0, page));  // the page itself is final
+    ASSERT_TRUE(update.redo(0, page));  // Block 0 is not the child, so its flags do not change.
     EXPECT_EQ(load<uint16_t>(page.data() + 8192 - 4), 0x0009);
   }
 }
@@ -169,7 +169,7 @@ TEST(Redo, AnUpdateMayNotTakeAPrefixFromAnotherPage) {
   EXPECT_NE(status.error().message.find("another page"), std::string::npos);
 }
 
-// Every refusal names record type, page and LSN before its cause.
+// Checks that the error message gives the record type, page and LSN before the cause.
 void expect_named(const Status& status) {
   static const std::regex kForm(
       R"(redo: [A-Z0-9_]+/\S+ at (\d+/\d+/\d+(_fsm|_vm|_init)? blk \d+|pg_\S+ page \d+), LSN [0-9A-F]+/[0-9A-F]+: \S.*)");
@@ -177,7 +177,7 @@ void expect_named(const Status& status) {
   EXPECT_TRUE(std::regex_match(status.error().message, kForm)) << status.error().message;
 }
 
-// Damages a record and its page, and replays it; counts how it went.
+// Corrupts a record and its page, replays the record, and counts the outcomes.
 struct DamagedReplay {
   int version;
   std::mt19937 random{15};
@@ -185,7 +185,7 @@ struct DamagedReplay {
 
   void check(const Status& status) {
     if (status) ++replayed;
-    if (status || ++refused % 32 != 0) return;  // a regular expression costs more than a redo
+    if (status || ++refused % 32 != 0) return;  // Check only a sample, because the regex costs more than redo.
     expect_named(status);
   }
 
@@ -214,10 +214,11 @@ struct DamagedReplay {
   }
 };
 
-// Goal: no record and no page, however damaged, reads or writes outside; a refused page is untouched and its error named.
-// Method: the recorded WAL with bytes of records and pages overwritten at random, after CRC checks; on the page as it was
-// before the record, so that damage comes as deep as can be. The sanitizer build of CI makes this a memory check;
-// the fuzzers go on from here.
+// Goal: no corrupt record or page makes redo access memory out of bounds. On error, the page is unchanged and the
+// message identifies the record.
+// Method: overwrite random bytes of recorded records (after their CRC check) and pages. Each record is replayed on its
+// real old page, so that the corruption reaches as deep into redo as possible. CI's sanitizer build detects memory
+// errors, and the fuzzers extend this test.
 class DamagedWal : public ::testing::TestWithParam<std::pair<const char*, int>> {};
 INSTANTIATE_TEST_SUITE_P(Redo, DamagedWal,
                          ::testing::Values(std::pair{"workload_14", 14}, std::pair{"workload_15", 15},

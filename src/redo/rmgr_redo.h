@@ -1,7 +1,8 @@
-// The resource managers' redo functions, one file each; redo.cc picks the one.
+// Declares the redo function of each resource manager. Each has its own file, and redo.cc dispatches to them.
 //
-// `page` is the page as it was (or zeros), and counts only if the function succeeds. The function stamps the page LSN,
-// since not every record does. Errors: kRedo, the cause alone: redo.cc adds record and page.
+// On entry, `page` is the old page or zeros. Its content is valid afterwards only if the function succeeds. Each
+// function sets the page LSN itself, because not every record changes it. Errors are kRedo and state only the cause.
+// redo.cc adds the record and page.
 
 #pragma once
 
@@ -21,7 +22,7 @@ struct BlockRedo {
     if (ref.will_init != expected) return bad("block {} has the wrong WILL_INIT", ref.id);
     return {};
   }
-  // Bytes of a fixed struct at the head of the record's main data.
+  // Fails unless the record's main data has at least `size` bytes. Call it before main().
   Status need_main(size_t size) const {
     if (record.main_data.size() < size) return bad("main data of {} bytes, {} needed", record.main_data.size(), size);
     return {};
@@ -42,13 +43,14 @@ Status redo_hash(const BlockRedo& redo);    // hash_redo.cc
 Status redo_gin(const BlockRedo& redo);     // gin_redo.cc
 Status redo_gist(const BlockRedo& redo);    // gist_redo.cc
 Status redo_spgist(const BlockRedo& redo);  // spgist_redo.cc
-// A map page that a heap record names as a block (17 and later), or HEAP2/VISIBLE's map: vm_redo.cc.
+// Applies a record to a visibility map page that it references as a block: HEAP2/VISIBLE, or a heap record of 17 and
+// later. Defined in vm_redo.cc.
 Status redo_vm_block(const BlockRedo& redo);
 
-// "redo: HEAP/INSERT at 1663/5/16385 blk 3, LSN 0/1A2B3C4: " before the cause: redo.cc.
+// Prefixes the error with text like "redo: HEAP/INSERT at 1663/5/16385 blk 3, LSN 0/1A2B3C4: ". Defined in redo.cc.
 Error with_redo_context(Error error, const pg::DecodedRecord& record, const RedoContext& context);
 
-// What a record still changes after its page's image was restored (rule 19).
+// These apply the changes that a record still makes after the page's image was restored (rule 19).
 Status finish_hash_image(const BlockRedo& redo);  // hash_redo.cc
 Status finish_gist_image(const BlockRedo& redo);  // gist_redo.cc
 

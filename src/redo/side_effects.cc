@@ -36,8 +36,8 @@ uint64_t read_slru_page_number(ByteReader& reader, int pg_version) {
 
 bool precedes(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
 
-// Do all entries of page `a` come before those of page `b`, in the order that wraps around at 2^32? `first` is
-// added to keep clear of special ids.
+// Returns whether all entries of page `a` precede those of page `b` in the order that wraps around at 2^32. `first` is
+// added to avoid the special ids.
 bool page_precedes(uint32_t a, uint32_t b, uint32_t per_page, uint32_t first) {
   const uint32_t entry_a = a * per_page + first;
   const uint32_t entry_b = b * per_page + first;
@@ -175,7 +175,7 @@ Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg
 }
 
 bool slru_segment_is_before(pg::SlruSegment segment, uint64_t cutoff_page, int pg_version) {
-  (void)pg_version;  // 17 widened page numbers, but their order still wraps around with the 32-bit ids behind them
+  (void)pg_version;  // 17 widened page numbers, but their order still wraps around with the underlying 32-bit ids.
   const auto cutoff = static_cast<uint32_t>(cutoff_page);
   const uint32_t first = segment.segno * pg::kSlruSegPages;
   const uint32_t last = first + pg::kSlruSegPages - 1;
@@ -246,7 +246,8 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
   RunningXacts running;
   const auto xcnt = static_cast<int32_t>(reader.u32());
   const auto subxcnt = static_cast<int32_t>(reader.u32());
-  running.subxid_overflow = (reader.u32() & 0xFF) != 0;  // a bool and padding; from 18 on an enum, 0 = all are there
+  // A bool plus padding. Since 18 it is an enum, where 0 means that no subtransaction is missing.
+  running.subxid_overflow = (reader.u32() & 0xFF) != 0;
   running.next_xid = reader.u32();
   running.oldest_running_xid = reader.u32();
   running.latest_completed_xid = reader.u32();
@@ -325,7 +326,7 @@ void for_each_assigned_xid(const pg::DecodedRecord& record, int pg_version,
 uint64_t widen_xid(uint32_t xid, uint64_t next_full_xid) {
   const auto distance = static_cast<int32_t>(xid - static_cast<uint32_t>(next_full_xid));
   const uint64_t full = next_full_xid + static_cast<uint64_t>(static_cast<int64_t>(distance));
-  // Before the first epoch there is nothing: an xid "behind" the start is ahead of it.
+  // There is no epoch before the first, so an xid that would be negative is taken to lie in the future.
   if (distance < 0 && full > next_full_xid) return full + (uint64_t{1} << 32);
   return full;
 }

@@ -1,9 +1,10 @@
-// Records with effects outside of blocks: files, databases, counters. Pure parsers, one struct per record type.
+// Parsers for WAL records that affect something other than blocks, such as files, databases and counters.
 //
-// All views point into the record's bytes. Each parser takes a record of its own type (rmgr and op) and returns
-// kRedo for another type or a malformed one. Transactions: redo/xact_record.h. Checkpoints: pg/control_file.h.
-// Pure. Source: PostgreSQL 15 pg_control.h, storage_xlog.h, dbcommands_xlog.h, tablespace.h, relmapper.h, clog.h,
-// multixact.h, commit_ts.h, standbydefs.h, origin.h, message.h; 17 widens SLRU page numbers to 64 bits.
+// All views point into the record's bytes. Each parser is pure, accepts only its own record type (rmgr and op), and
+// returns kRedo for another type or a malformed record. See redo/xact_record.h for transaction records and
+// pg/control_file.h for checkpoints.
+// Source: PostgreSQL 15 pg_control.h, storage_xlog.h, dbcommands_xlog.h, tablespace.h, relmapper.h, clog.h,
+// multixact.h, commit_ts.h, standbydefs.h, origin.h, message.h. Version 17 widens SLRU page numbers to 64 bits.
 
 #pragma once
 
@@ -56,9 +57,9 @@ inline constexpr uint8_t kReplOriginSet = 0x00;
 inline constexpr uint8_t kReplOriginDrop = 0x10;
 inline constexpr uint8_t kLogicalMessage = 0x00;
 
-// XLOG/NEXTOID: sets nextOid.
+// Returns the new nextOid from an XLOG/NEXTOID record.
 Result<uint32_t> parse_next_oid(const pg::DecodedRecord& record);
-// XLOG/FPW_CHANGE: checkpoint.fullPageWrites.
+// Returns the new checkpoint.fullPageWrites from an XLOG/FPW_CHANGE record.
 Result<bool> parse_fpw_change(const pg::DecodedRecord& record);
 // XLOG/PARAMETER_CHANGE.
 struct ParameterChange {
@@ -73,9 +74,9 @@ struct ParameterChange {
 };
 Result<ParameterChange> parse_parameter_change(const pg::DecodedRecord& record);
 
-// SMGR/CREATE: the fork exists with size 0.
+// Returns the fork that an SMGR/CREATE record creates with size 0.
 Result<pg::RelTag> parse_smgr_create(const pg::DecodedRecord& record);
-// SMGR/TRUNCATE. `nblocks` is of the main fork; map sizes by vm_truncation().
+// SMGR/TRUNCATE. `nblocks` is the new size of the main fork. vm_truncation() gives the size of the visibility map.
 struct SmgrTruncate {
   pg::RelTag rel;                   // forknum kMain
   uint32_t nblocks = 0;
@@ -85,13 +86,13 @@ struct SmgrTruncate {
 };
 Result<SmgrTruncate> parse_smgr_truncate(const pg::DecodedRecord& record);
 
-// DBASE. The version tells FILE_COPY/WAL_LOG/DROP (15) from CREATE/DROP (14).
+// DBASE. The operation codes depend on the version: 14 has CREATE and DROP, 15 has FILE_COPY, WAL_LOG and DROP.
 enum class DbaseOp : uint8_t { kCreateFileCopy, kCreateWalLog, kDrop };
 struct DbaseRecord {
   DbaseOp op = DbaseOp::kDrop;
   uint32_t dbnode = 0;
-  uint32_t spcnode = 0;             // of the create
-  uint32_t src_dbnode = 0;          // of a file copy
+  uint32_t spcnode = 0;             // only for a create
+  uint32_t src_dbnode = 0;          // only for a file copy
   uint32_t src_spcnode = 0;
   std::vector<uint32_t> drop_spcnodes;
 };
@@ -101,7 +102,7 @@ Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version)
 struct TblspcRecord {
   bool create = false;
   uint32_t spcnode = 0;
-  std::string_view path;            // of a create
+  std::string_view path;            // only for a create
 };
 Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record);
 
@@ -113,7 +114,7 @@ struct RelmapUpdate {
 };
 Result<RelmapUpdate> parse_relmap_update(const pg::DecodedRecord& record);
 
-// CLOG/ZEROPAGE, COMMIT_TS/ZEROPAGE, MULTIXACT/ZERO_OFF_PAGE, ZERO_MEM_PAGE: the page number.
+// Returns the page number from CLOG/ZEROPAGE, COMMIT_TS/ZEROPAGE, MULTIXACT/ZERO_OFF_PAGE or MULTIXACT/ZERO_MEM_PAGE.
 Result<uint64_t> parse_slru_zero_page(const pg::DecodedRecord& record, int pg_version);
 
 // CLOG/TRUNCATE and COMMIT_TS/TRUNCATE: pages before `cutoff_page` (in wrap-around order) are not needed.
@@ -123,7 +124,8 @@ struct SlruTruncate {
   uint32_t oldest_xid_db = 0;       // CLOG only
 };
 Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg_version);
-// SimpleLruTruncate's choice: may a segment go when pages before cutoff_page do? Wrap-around order of `kind`.
+// Returns whether the segment lies entirely before `cutoff_page` and can be removed, as SimpleLruTruncate decides it.
+// The comparison uses the wraparound order of the segment's SLRU.
 bool slru_segment_is_before(pg::SlruSegment segment, uint64_t cutoff_page, int pg_version);
 
 // MULTIXACT/CREATE_ID. nextMulti becomes > mid, nextMultiOffset ≥ offset + members.size().
@@ -143,13 +145,13 @@ Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record);
 // MULTIXACT/TRUNCATE_ID.
 struct MultixactTruncate {
   uint32_t oldest_multi_db = 0;
-  uint32_t start_off = 0;           // multixact ids; [start, end) goes; end_off is the new oldest multi
+  uint32_t start_off = 0;  // Multixact ids in [start_off, end_off) are removed. end_off is the new oldest multixact.
   uint32_t end_off = 0;
   uint32_t start_memb = 0;          // member offsets
   uint32_t end_memb = 0;
 };
 Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& record);
-// True if the segment (members or offsets) goes with this record.
+// Returns whether the record removes this segment of the members or offsets SLRU.
 bool multixact_segment_goes(const MultixactTruncate& truncate, pg::SlruSegment segment);
 
 // STANDBY/RUNNING_XACTS.
@@ -164,10 +166,10 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record);
 
 // REPLORIGIN.
 struct ReplOriginRecord {
-  bool set = false;                 // else drop
+  bool set = false;                 // True for SET, false for DROP.
   uint16_t origin_id = 0;
-  Lsn remote_lsn;                   // of a set
-  bool backward = false;            // of a set: also to a position before the one that is known
+  Lsn remote_lsn;                   // Only for SET.
+  bool backward = false;            // Only for SET: the origin may also move to an earlier position.
 };
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record);
 
@@ -180,19 +182,20 @@ struct LogicalMessage {
 };
 Result<LogicalMessage> parse_logical_message(const pg::DecodedRecord& record);
 
-// Records of tables, indexes and sequences, which is nearly all: they change no SLRU page, and of the counters only nextXid, by the xids
-// in their headers.
+// Returns true for records of tables, indexes and sequences, which are nearly all records. They change no SLRU page.
+// The only counter that they affect is nextXid, through the xids in their headers.
 constexpr bool changes_only_blocks(const pg::DecodedRecord& record) {
   const auto rmgr = static_cast<pg::Rmgr>(record.rmgr);
   return (rmgr >= pg::Rmgr::kHeap2 && rmgr <= pg::Rmgr::kBrin) || rmgr == pg::Rmgr::kGeneric;
 }
 
-// Every transaction id that the record proves to have been assigned (rule 12): nextXid moves past each of them.
-// xl_xid, subtransactions, multixact members, prepared and assigned xids, RUNNING_XACTS. Special xids (below 3) are
-// left out. A malformed record names what can be read.
+// Calls `callback` for each transaction id that the record shows to be assigned (rule 12). nextXid must advance past
+// each of them. This covers xl_xid, subtransactions, multixact members, prepared and assigned xids, and RUNNING_XACTS.
+// Special xids (below 3) are omitted. For a malformed record, reports the xids that can be read.
 void for_each_assigned_xid(const pg::DecodedRecord& record, int pg_version,
                            const std::function<void(uint32_t xid)>& callback);
-// `xid` as a full id, the one nearest to next_full_xid; and max(next_full_xid, that + 1), past the special ids.
+// widen_xid() returns the 64-bit form of `xid` that is nearest to `next_full_xid`. advance_next_xid() returns the
+// maximum of `next_full_xid` and that value plus 1, skipping the special xids.
 uint64_t widen_xid(uint32_t xid, uint64_t next_full_xid);
 uint64_t advance_next_xid(uint64_t next_full_xid, uint32_t xid);
 

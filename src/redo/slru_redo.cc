@@ -1,8 +1,9 @@
-// Pages of clog, multixact offsets and members, and commit timestamps. They carry no LSN: the key's version does.
+// Redo for the pages of clog, multixact offsets and members, and commit timestamps. These pages contain no LSN. Only
+// the stored version of the key has one.
 //
 //   clog                2 bits per transaction, 4 in a byte: 1 committed, 2 aborted
 //   multixact offsets   u32 per multixact: where its members start
-//   multixact members   groups of 4: four bytes of flags, then four xids; 409 groups, 12 bytes over
+//   multixact members   groups of 4: four bytes of flags, then four xids; 409 groups, 12 bytes unused
 //   commit timestamps   10 bytes per transaction: time i64, origin u16; 819 entries
 //
 // Source: PostgreSQL 15 clog.c, multixact.c, commit_ts.c.
@@ -32,7 +33,7 @@ SlruEffect effect(SlruKind kind, uint64_t page, bool will_init) {
 
 using Callback = std::function<void(const SlruEffect&)>;
 
-// The pages of a transaction and its subtransactions, each once.
+// Reports each page of a transaction and its subtransactions once.
 void name_xid_pages(const XactEnd& end, SlruKind kind, uint32_t per_page, const Callback& callback) {
   if (end.subxids.empty()) return callback(effect(kind, end.xid / per_page, false));
   std::set<uint32_t> pages{end.xid / per_page};
@@ -112,10 +113,11 @@ void set_multixact_members(const MultixactCreate& create, uint32_t page_number, 
   }
 }
 
-// ZERO_OFF_PAGE may come after the CREATE_ID of the last multixact of the page before, which writes this page's
-// first entry. Nothing else can be on a page that is not zeroed yet.
+// Zeroes the page except for its first entry. The CREATE_ID of the previous page's last multixact writes that entry,
+// and may precede ZERO_OFF_PAGE in the WAL. Nothing else can be written to a page before it is zeroed.
 void zero_offsets_page(uint32_t page_number, MutableByteView page) {
-  const size_t kept = (page_number == 0 ? 2 : 1) * sizeof(uint32_t);  // multixact 0 does not exist: 1 follows the last
+  // Multixact 0 does not exist, so the first entry of page 0 is that of multixact 1.
+  const size_t kept = (page_number == 0 ? 2 : 1) * sizeof(uint32_t);
   std::memset(page.data() + kept, 0, page.size() - kept);
 }
 

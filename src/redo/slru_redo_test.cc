@@ -101,7 +101,7 @@ TEST(Slru, AMultixactWritesItsOffsetTheNextOnesAndItsMembers) {
   ASSERT_TRUE(apply(create, {SlruKind::kMultixactOffsets, 0, 1, false}, next));
   EXPECT_EQ(load<uint32_t>(next.data()), 1638u);
 
-  // The zero page record of the next page comes after: what CREATE_ID wrote stays, anything else goes.
+  // The next page's ZERO_OFF_PAGE arrives later. It must keep the entry that CREATE_ID wrote and zero the rest.
   store<uint32_t>(next.data() + 400, 99);
   TestRecord zero(pg::Rmgr::kMultixact, 0x00, pack<uint32_t>(1));
   EXPECT_EQ(effects(zero), (std::vector<Named>{{SlruKind::kMultixactOffsets, 0, 1, false}}));

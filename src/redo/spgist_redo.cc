@@ -1,7 +1,8 @@
-// Redo of RM_SPGIST_ID. Offset numbers of tuples are links, so a tuple that goes leaves another in its place: a redirect
-// to where it went, a dead one, or a placeholder that the next tuple replaces. Which links point where stands in the
-// record, by block reference. Source: PostgreSQL 15 spgxlog.c, spgxlog.h, spgist_private.h, spgdoinsert.c; 14 to 18
-// write the same layouts but for VACUUM_REDIRECT.
+// Redo of RM_SPGIST_ID. Tuples link to each other by offset number, so a removed tuple is replaced by a redirect to its
+// new location, a dead tuple, or a placeholder that a later tuple can reuse. The record's block references give the
+// targets of the links.
+// Source: PostgreSQL 15 spgxlog.c, spgxlog.h, spgist_private.h, spgdoinsert.c. Versions 14 to 18 write the same
+// layouts, except for VACUUM_REDIRECT.
 
 #include <algorithm>
 #include <array>
@@ -31,9 +32,10 @@ constexpr uint16_t kNulls = 0x0008;
 // The low two bits of every tuple's first word.
 enum class State : uint8_t { kLive = 0, kRedirect = 1, kDead = 2, kPlaceholder = 3 };
 
-// Inner tuple: state 2 bits, all the same 1, nodes 13, prefix size 16; size u16, padding; prefix, then as many nodes,
-// index tuples whose TID leads down. Leaf tuple: state 2 bits, size 30; next in chain u16 (14 bits), heap TID, …
-// Dead tuple: a leaf tuple's head, its TID a redirect's target; xid u32.
+// Inner tuple: state (2 bits), allTheSame (1), node count (13), prefix size (16), size u16, padding, prefix, nodes.
+// Each node is an index tuple whose TID is a downlink.
+// Leaf tuple: state (2 bits), size (30), next offset in the chain u16 (14 bits used), heap TID, …
+// Dead tuple: the header of a leaf tuple, whose TID is the target of a redirect, then xid u32.
 constexpr uint32_t kInnerHeader = 8;
 constexpr uint32_t kLeafHeader = 12;
 constexpr uint32_t kDeadSize = 16;
@@ -42,7 +44,7 @@ constexpr uint16_t kNextOffsetMask = 0x3FFF;
 class Opaque {
  public:
   explicit Opaque(std::byte* at) : at_(at) {}
-  // Counts wrap around as PostgreSQL's do: nothing depends on them here.
+  // The counts wrap around as in PostgreSQL. Redo does not depend on their values.
   void add_redirects(int n) { store(at_ + 2, static_cast<uint16_t>(load<uint16_t>(at_ + 2) + n)); }
   void add_placeholders(int n) { store(at_ + 4, static_cast<uint16_t>(load<uint16_t>(at_ + 4) + n)); }
 
@@ -63,7 +65,7 @@ void init_spgist_page(MutableByteView page, uint16_t flags) {
   store(at + 6, kPageId);
 }
 
-// The page starts anew if its reference and the record both say so, else it must be one.
+// Initializes the page if `init` is set, which must match WILL_INIT. Otherwise checks that it is an SP-GiST page.
 Status open_page(const BlockRedo& redo, bool init, uint16_t flags) {
   HELIUM_TRY(redo.need_will_init(init));
   if (init) init_spgist_page(redo.page, flags);
@@ -75,7 +77,7 @@ Result<ByteView> tuple_of_size(ByteView bytes, size_t size, size_t least) {
   if (size < least || size > bytes.size()) return bad("tuple of {} bytes with {} at hand", size, bytes.size());
   return bytes.first(size);
 }
-// The tuple that begins `bytes`, cut to its size.
+// Returns the inner tuple at the start of `bytes`.
 Result<ByteView> inner_tuple_at(ByteView bytes) {
   if (bytes.size() < kInnerHeader) return bad("inner tuple of {} bytes", bytes.size());
   return tuple_of_size(bytes, load<uint16_t>(bytes.data() + 4), kInnerHeader);
@@ -91,7 +93,7 @@ Result<MutableByteView> get_tuple(MutableByteView page, uint16_t number, uint32_
   return item;
 }
 
-// Puts a tuple in a placeholder's place, or behind the last one.
+// Replaces the placeholder at `number` with the tuple, or appends the tuple after the last item.
 Status add_or_replace(MutableByteView page, ByteView tuple, uint16_t number) {
   HELIUM_ASSIGN(Opaque opaque, opaque_of(page));
   if (number <= pg::page_item_count(page)) {
@@ -110,13 +112,13 @@ Status replace(MutableByteView page, ByteView tuple, uint16_t number) {
   return add_item(page, tuple, number, AddMode::kIndex);
 }
 
-// Where a link leads.
+// The target of a link.
 struct Place {
   uint32_t blkno = kNoBlock;
   uint16_t offset = 0;
 };
 
-// Node `node` of the inner tuple `number` leads to `target`.
+// Points node `node` of the inner tuple at offset `number` to `target`.
 Status set_downlink(MutableByteView page, uint16_t number, uint16_t node, Place target) {
   HELIUM_TRY(opaque_of(page));
   HELIUM_ASSIGN(const MutableByteView tuple, get_tuple(page, number, kInnerHeader));
@@ -148,7 +150,7 @@ void count_dead(Opaque opaque, State state) {
   if (state == State::kPlaceholder) opaque.add_placeholders(1);
 }
 
-// The numbers of an array in the record; unaligned.
+// A view of an unaligned u16 array in the record.
 class Numbers {
  public:
   explicit Numbers(ByteView bytes) : bytes_(bytes) {}
@@ -160,7 +162,8 @@ class Numbers {
   ByteView bytes_;
 };
 
-// spgPageIndexMultiDelete: each of the tuples becomes a dead one, the first listed with a state of its own.
+// Arguments of bury(), which replaces tuples with dead tuples like spgPageIndexMultiDelete. The first listed tuple gets
+// the state `first`, and the others get `rest`.
 struct Burial {
   State first;
   State rest;
@@ -184,7 +187,7 @@ Status bury(MutableByteView page, const Numbers& numbers, const Burial& how) {
   return {};
 }
 
-// spgxlogState: xid u32, is a build u8, padding. A build leaves no redirects: nobody can be on his way.
+// spgxlogState: xid u32, isBuild u8, padding. An index build leaves no redirects, because no scan can be running.
 struct BuildState {
   uint32_t xid;
   bool is_build;
@@ -224,7 +227,7 @@ Status redo_add_leaf(const BlockRedo& redo) {
   HELIUM_ASSIGN(const ByteView tuple, leaf_tuple_at(redo.record.main_data.subspan(10)));
   HELIUM_TRY(open_page(redo, redo.main<uint8_t>(0) != 0, leaf_flags(redo.main<uint8_t>(1) != 0)));
   if (leaf == head) {
-    HELIUM_TRY(replace(redo.page, tuple, leaf));  // a dead tuple
+    HELIUM_TRY(replace(redo.page, tuple, leaf));  // replaces a dead tuple
     return stamped(redo);
   }
   HELIUM_TRY(add_or_replace(redo.page, tuple, leaf));
@@ -238,9 +241,9 @@ Status redo_add_leaf(const BlockRedo& redo) {
 
 // ---- MOVE_LEAFS
 
-// spgxlogMoveLeafs: moves u16, new page u8, replaces a dead tuple u8, nulls u8, padding, offset number of the parent
-// tuple u16, node u16, padding, state; then numbers of deleted and of inserted tuples, then these. Blocks 0: the source,
-// 1: the destination, 2: the parent.
+// spgxlogMoveLeafs: move count u16, newPage u8, replaceDead u8, storesNulls u8, padding, offset number of the parent
+// tuple u16, node u16, padding, state. Then follow the offset numbers of the deleted and inserted tuples, and the
+// inserted tuples. Block 0 is the source, 1 the destination, and 2 the parent.
 Status redo_move_leafs(const BlockRedo& redo) {
   constexpr size_t kHead = 20;
   HELIUM_TRY(redo.need_main(kHead));
@@ -274,9 +277,9 @@ Status redo_move_leafs(const BlockRedo& redo) {
 
 // ---- ADD_NODE
 
-// spgxlogAddNode: offset numbers of the old and of the new tuple u16 each, new page u8, block with the parent i8 (-1:
-// stays), offset number of the parent tuple u16, node u16, padding, state; then the inner tuple. Blocks 0: the old
-// tuple's page, 1: the new one's, if another, 2: the parent's, if another.
+// spgxlogAddNode: offset numbers of the old and new tuple (u16 each), newPage u8, id of the block with the parent i8
+// (-1 if it is not updated), offset number of the parent tuple u16, node u16, padding, state, then the inner tuple.
+// Block 0 holds the old tuple. Blocks 1 and 2 hold the new tuple and the parent, if those are on other pages.
 Status redo_add_node(const BlockRedo& redo) {
   constexpr size_t kHead = 20;
   HELIUM_TRY(redo.need_main(kHead));
@@ -307,8 +310,8 @@ Status redo_add_node(const BlockRedo& redo) {
 
 // ---- SPLIT_TUPLE
 
-// spgxlogSplitTuple: offset numbers of the prefix and of the postfix tuple u16 each, new page u8, same page u8; then
-// both. Blocks 0: the prefix tuple's page, 1: the postfix tuple's, if another.
+// spgxlogSplitTuple: offset numbers of the prefix and postfix tuple (u16 each), newPage u8, postfixBlkSame u8, then
+// both tuples. Block 0 holds the prefix tuple. Block 1 holds the postfix tuple, if that is on another page.
 Status redo_split_tuple(const BlockRedo& redo) {
   constexpr size_t kHead = 6;
   HELIUM_TRY(redo.need_main(kHead));
@@ -330,11 +333,11 @@ Status redo_split_tuple(const BlockRedo& redo) {
 
 // ---- PICKSPLIT
 
-// spgxlogPickSplit: root u8, padding, deleted u16, inserted u16, new source u8, new destination u8, offset number of the
-// inner tuple u16, new inner page u8, nulls u8, inner page is the parent u8, padding, offset number of the parent tuple
-// u16, node u16, padding, state; then numbers of deleted and of inserted tuples, one byte for each of these (it goes to
-// the destination), the inner tuple, the leaf tuples. Blocks 0: the source, 1: the destination, 2: the inner tuple's
-// page, 3: the parent's.
+// spgxlogPickSplit: root u8, padding, deleted u16, inserted u16, new source u8, new destination u8, offset number of
+// the inner tuple u16, new inner page u8, nulls u8, inner page is the parent u8, padding, offset number of the parent
+// tuple u16, node u16, padding, state. Then follow the offset numbers of the deleted and inserted tuples, one byte per
+// inserted tuple (nonzero if it goes to the destination), the inner tuple, and the leaf tuples. Block 0 is the source,
+// 1 the destination, 2 the inner tuple's page, and 3 the parent's page.
 struct PickSplit {
   static constexpr size_t kHead = 28;
   bool root, new_source, new_destination, new_inner, nulls, inner_is_parent;
@@ -378,7 +381,7 @@ Status redo_picksplit(const BlockRedo& redo) {
   const Place inner{split.inner_blkno, split.inner_offset};
   switch (redo.ref.id) {
     case 0: {
-      if (split.root) return bad("block 0 has no meaning");  // the root comes as the inner page alone
+      if (split.root) return bad("block 0 has no meaning");  // A split root is logged only as the inner page.
       HELIUM_TRY(open_page(redo, split.new_source, leaf_flags(split.nulls)));
       if (!split.new_source) {
         const State first = split.state.is_build ? State::kPlaceholder : State::kRedirect;
@@ -402,8 +405,8 @@ Status redo_picksplit(const BlockRedo& redo) {
 
 // ---- Vacuum
 
-// spgxlogVacuumLeaf: numbers of dead, of placeholders, of moves and of changed links u16 each, state; then the offset
-// numbers: dead, placeholders, moves from, moves to, links at, links to.
+// spgxlogVacuumLeaf: counts of dead tuples, placeholders, moves and changed links (u16 each), state. Then follow arrays
+// of offset numbers: dead tuples, placeholders, move sources, move targets, link sources, link targets.
 Status redo_vacuum_leaf(const BlockRedo& redo) {
   constexpr size_t kHead = 16;
   HELIUM_TRY(redo.need_main(kHead));
@@ -445,8 +448,8 @@ Status redo_vacuum_root(const BlockRedo& redo) {
   return stamped(redo);
 }
 
-// spgxlogVacuumRedirect: redirects u16, first placeholder to go u16, xid u32 (from 16 on a flag follows); then the
-// redirects' offset numbers. Placeholders go from there to the last item.
+// spgxlogVacuumRedirect: redirect count u16, first placeholder to remove u16, xid u32 (followed by a flag since 16),
+// then the offset numbers of the redirects. All items from the first placeholder to the last item are removed.
 Status redo_vacuum_redirect(const BlockRedo& redo) {
   const size_t offsets_at = redo.context.pg_version >= 16 ? 10 : 8;
   HELIUM_TRY(redo.need_main(offsets_at));

@@ -1,4 +1,4 @@
-// Small things that the tests of this folder share: records put together by hand, pages.
+// Helpers that the tests in this directory share to build records and pages by hand.
 
 #pragma once
 
@@ -13,7 +13,7 @@ namespace helium::redo::testing {
 
 inline const pg::RelTag kRel{1663, 5, 16385, pg::Fork::kMain};
 
-// A record with bytes of its own.
+// A decoded record that owns its bytes.
 struct TestRecord {
   Bytes main;
   std::array<Bytes, 8> block_data;
@@ -40,7 +40,7 @@ struct TestRecord {
     record.blocks.push_back(ref);
     return *this;
   }
-  // An uncompressed image of a whole page, without a hole; `bytes` must outlive the record.
+  // Attaches an uncompressed full-page image without a hole. `bytes` must outlive the record.
   TestRecord& image(uint8_t id, const PageBytes& bytes, bool apply) {
     for (pg::BlockRef& ref : record.blocks)
       if (ref.id == id) ref.image = pg::BlockImage{apply, pg::ImageCompression::kNone, 0, 0, bytes};
@@ -55,7 +55,7 @@ struct TestRecord {
   }
 };
 
-// Little-endian fields of the given types, one after the other.
+// Serializes the fields in order, little-endian and without padding.
 template <typename... Fields>
 Bytes pack(Fields... fields) {
   ByteWriter writer;
@@ -69,7 +69,7 @@ inline PageBytes empty_page(uint32_t special = 0) {
   return page;
 }
 
-// A heap INSERT of `body` at `offnum` in block `blkno`.
+// Returns the block data of a heap INSERT record for a tuple that contains `body`.
 inline Bytes heap_tuple_data(std::string_view body) {
   Bytes data = pack<uint16_t, uint16_t, uint8_t>(2, 0x0802, 24);
   data.push_back(std::byte{0});  // padding up to t_hoff

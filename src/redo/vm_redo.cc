@@ -1,6 +1,7 @@
-// The visibility map: bits of heap blocks, and the records that change them with and without naming the map page.
+// Redo for the visibility map. A record may change a map page with or without a block reference to it.
 //
-// A map page: header (24 bytes), then 2 bits per heap block, all-visible below all-frozen, 4 blocks per byte.
+// A map page has a 24-byte header, then 2 bits per heap block (4 blocks per byte). All-visible is the low bit and
+// all-frozen the high bit.
 // Source: PostgreSQL 15 visibilitymap.c, heapam.c; 17.11 and 18.6 for map pages that are registered blocks.
 
 #include <cstring>
@@ -40,7 +41,7 @@ uint8_t flags_at(const pg::DecodedRecord& record, size_t offset) {
   return offset < record.main_data.size() ? load<uint8_t>(record.main_data.data() + offset) : 0;
 }
 
-// What the record's flags say, whether or not the map is registered.
+// Returns the bits that the record clears according to its flags, whether or not it registers the map page.
 VmClears vm_clears(const pg::DecodedRecord& record) {
   VmClears clears;
   const auto all_if = [](bool condition) { return condition ? kVmAllBits : uint8_t{0}; };
@@ -88,8 +89,8 @@ pg::RelTag vm_of(pg::RelTag heap) {
   return heap;
 }
 
-// Clears what the record says about heap blocks of this map page; true if a bit was set. Which relation is not
-// compared: a record changes one heap, and on a copied database the map has another name.
+// Clears the record's bits that lie on this map page, and returns whether any was set. The relation is not compared,
+// because a record changes only one heap and the map of a copied database has a different tag.
 bool clear_on_map_page(const pg::DecodedRecord& record, uint32_t map_blkno, MutableByteView page) {
   bool changed = false;
   for (const VmClear& clear : vm_clears(record).view())
@@ -132,7 +133,7 @@ VmTruncation vm_truncation(uint32_t heap_nblocks) {
 }
 
 void for_each_vm_effect(const pg::DecodedRecord& record, int pg_version, const std::function<void(VmPage)>& callback) {
-  (void)pg_version;  // decided by the references that are there: minor versions differ
+  (void)pg_version;  // Minor versions differ, so the block references decide instead of the version.
   if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kSmgr)) {
     if (record.op() != kSmgrTruncate) return;
     const Result<SmgrTruncate> truncate = parse_smgr_truncate(record);

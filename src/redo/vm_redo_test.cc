@@ -80,7 +80,7 @@ TEST(VisibilityMap, AnUpdateMayClearBitsOnTwoMapPages) {
   EXPECT_EQ(get_vm_bits(page, 7), 0);
   EXPECT_EQ(get_vm_bits(page, 8), 0);
 
-  TestRecord hot(pg::Rmgr::kHeap, 0x40, main);  // one page: the flags are both about block 0
+  TestRecord hot(pg::Rmgr::kHeap, 0x40, main);  // A HOT update has one page, so both flags refer to block 0.
   hot.block(0, 9);
   EXPECT_EQ(vm_effects(hot), (std::vector<VmPage>{{vm_rel(), 0}}));
 }
@@ -101,7 +101,8 @@ TEST(VisibilityMap, AMapPageThatIsNamedIsAnOrdinaryBlockAndCoversTheOldBlockToo)
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x10)) << "no bit was set: the LSN stays";
 }
 
-// 17.11, 18.6 and later: each record that clears bits may name the map page. Block ids and flags of heapam_xlog.h.
+// Since 17.11 and 18.6, each record that clears bits may register the map page. The block ids and flags are from
+// heapam_xlog.h.
 TEST(VisibilityMap, EachRecordThatClearsBitsMayNameItsMapPage) {
   const auto update = [](uint8_t flags) {
     return pack<uint32_t, uint16_t, uint8_t, uint8_t, uint32_t, uint16_t>(700, 1, 0, flags, 0, 1);
@@ -111,9 +112,9 @@ TEST(VisibilityMap, EachRecordThatClearsBitsMayNameItsMapPage) {
     pg::Rmgr rmgr;
     uint8_t info;
     Bytes main;
-    bool other_page;     // the update's old version is on a page of its own, block 7
+    bool other_page;     // The old row version is on a different page, block 7.
     uint8_t map_ref;
-    uint8_t left_of_7;   // bits after
+    uint8_t left_of_7;   // The expected bits of block 7 after redo.
     uint8_t left_of_8;
   } records[] = {
       {pg::Rmgr::kHeap, 0x00, pack<uint16_t, uint8_t>(1, 0x01), false, 1, kVmAllBits, 0},
@@ -157,7 +158,7 @@ TEST(VisibilityMap, WithoutTheFlagNothingHappensAndAnEmptyPageStaysEmpty) {
 TEST(VisibilityMap, VisibleSetsTheMapsBitsAndThePagesFlag) {
   TestRecord visible(pg::Rmgr::kHeap2, 0x40, pack<uint32_t, uint8_t>(700, 0x03));
   visible.block(0, 1, {}, false, pg::Fork::kVm).block(1, kPerPage + 2);
-  PageBytes map{};  // not there yet
+  PageBytes map{};  // The map page does not exist yet.
   ASSERT_TRUE(visible.redo(0, map, Lsn(0x2000)));
   EXPECT_EQ(get_vm_bits(map, kPerPage + 2), kVmAllBits);
   EXPECT_EQ(pg::page_lower(map), 24);

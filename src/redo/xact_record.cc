@@ -25,7 +25,7 @@ constexpr size_t kInvalSize = 16;  // SharedInvalidationMessage
 
 bool is_xact(const pg::DecodedRecord& record) { return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact); }
 
-// A count from the record, checked against the bytes that are left, so that memory stays bounded by the record.
+// Reads an item count and checks it against the remaining bytes, so that the record's size bounds memory use.
 size_t read_count(ByteReader& reader, size_t item_size, bool& valid) {
   const auto count = static_cast<int32_t>(reader.u32());
   valid = valid && count >= 0 && static_cast<size_t>(count) <= reader.remaining() / item_size;
@@ -43,7 +43,7 @@ std::string_view read_c_string(ByteReader& reader, ByteView whole) {
   size_t size = 0;
   while (size < rest.size() && rest[size] != std::byte{0}) ++size;
   const std::string_view text = as_text(rest.first(size));
-  reader.raw(size + 1);  // with its zero; missing: failed
+  reader.raw(size + 1);  // Includes the terminating zero. The reader fails if it is missing.
   return text;
 }
 
@@ -131,7 +131,8 @@ Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_v
   prepare.dbnode = load<uint32_t>(data.data() + 12);
   prepare.prepared_at = load<int64_t>(data.data() + 16);
   prepare.origin_id = record.origin_id;
-  prepare.origin_lsn = Lsn(load<uint64_t>(data.data() + header_size - 16));  // origin_lsn, origin_timestamp end it
+  // origin_lsn and origin_timestamp are the last fields of the header.
+  prepare.origin_lsn = Lsn(load<uint64_t>(data.data() + header_size - 16));
   prepare.state = data;
   const auto nsubxacts = load<int32_t>(data.data() + 28);
   const size_t gidlen = load<uint16_t>(data.data() + gidlen_at);
