@@ -14,7 +14,7 @@ bool is_one_of(std::string_view name, std::initializer_list<std::string_view> na
   return std::ranges::find(names, name) != names.end();
 }
 
-// What stands behind `before`, up to one of `ends`; empty without it.
+// Returns the text after `before`, up to the first character in `ends`. The result is empty if `before` is absent.
 std::string_view text_behind(std::string_view text, std::string_view before, std::string_view ends) {
   const size_t at = text.find(before);
   if (at == text.npos) return "";
@@ -76,7 +76,7 @@ Result<Lsn> parse_backup_label(std::string_view text) {
   return *start;
 }
 
-// "OID LOCATION" in each line; a backslash takes the next character as it is.
+// Each line is "OID LOCATION". A backslash escapes the next character.
 Result<Locations> parse_tablespace_map(std::string_view text) {
   const auto damaged = [] { return fail(ErrorCode::kInvalid, "tablespace_map is damaged: take the backup again"); };
   Locations locations;
@@ -102,7 +102,7 @@ std::optional<ManifestFile> parse_manifest_line(std::string_view line) {
   if (!bytes || path.contains('\\') || !compute::is_safe_relative_path(path)) return std::nullopt;
   ManifestFile file{std::string(path), *bytes, std::nullopt};
   if (const auto sum = number_of<uint32_t>(text_behind(line, R"("CRC32C", "Checksum": ")", "\""), 16))
-    file.crc32c = __builtin_bswap32(*sum);  // its bytes as they lie in memory
+    file.crc32c = __builtin_bswap32(*sum);  // The manifest prints the bytes in memory order.
   return file;
 }
 

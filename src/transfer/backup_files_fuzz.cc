@@ -1,5 +1,5 @@
-// Goal: no text of a backup makes its readers read outside, and no name that they accept leads out of the data directory.
-// Method: each reader gets the bytes; paths are judged by std::filesystem.
+// Goal: no input makes the parsers read out of bounds, and no accepted name leads outside the data directory.
+// Method: pass the input to each parser, and check the resulting paths with std::filesystem.
 
 #include <filesystem>
 

@@ -28,13 +28,14 @@ Status write_at(const fs::path& path, ByteView bytes, uint64_t offset) {
   return {};
 }
 
-// A fork in storage, and the one whose files it fills.
+// Maps a fork in storage to the fork whose files it is written to.
 struct ForkCopy {
   wire::RelSize from;
   pg::RelTag to;
 };
 
-// An unlogged relation is its init fork, twice: what PostgreSQL makes of it after a crash.
+// Adds the forks to `plan`. For an unlogged relation, the init fork is written as both the init and the main fork, as
+// PostgreSQL does after a crash.
 void plan_forks(const std::vector<wire::RelSize>& ascending, std::vector<ForkCopy>& plan) {
   for (const wire::RelSize& fork : ascending) {
     const auto as_fork = [&](pg::Fork other) { return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other}; };
@@ -51,7 +52,8 @@ struct DirectoryWriter {
   wire::BootstrapReply bootstrap;
   pg::ControlFile control;
 
-  // The location of a tablespace may be another cluster's, as after an import.
+  // Creates the directories. Tablespaces are placed inside the export, because their recorded location may belong to
+  // another cluster, for example after an import.
   Status make_all_folders() {
     HELIUM_TRY(compute::make_data_folders(pgdata, pg_version));
     HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
@@ -77,7 +79,7 @@ struct DirectoryWriter {
     std::vector<ForkCopy> plan;
     for (const std::string& folder : folders) {
       const auto any_file = pg::parse_rel_path(folder + "/1");
-      if (!any_file) continue;  // a tablespace's own folder
+      if (!any_file) continue;  // This is the top directory of a tablespace, not a database.
       HELIUM_ASSIGN(const wire::ListRelsReply listed, reader.list_rels(any_file->rel.spcnode, any_file->rel.dbnode));
       plan_forks(listed.rels, plan);
     }
@@ -109,7 +111,8 @@ struct DirectoryWriter {
     return reader.finish_pages();
   }
 
-  // Not the slots: they would need WAL from before the export.
+  // Writes the two-phase state files. Replication slots are omitted, because they would need WAL from before the
+  // export.
   Result<compute::FileNeeds> write_prepared_transactions() {
     compute::BootstrapFiles files(pgdata);
     Bytes cursor;
@@ -140,7 +143,7 @@ struct DirectoryWriter {
     return settings;
   }
 
-  // It is another cluster from here on: its WAL must never be taken for the branch's.
+  // The export gets a new system identifier, so that its WAL can never be mistaken for the branch's WAL.
   Status write_control_and_wal() {
     HELIUM_ASSIGN(const compute::FileNeeds needs, write_prepared_transactions());
     HELIUM_ASSIGN(const compute::PgSettings settings, stock_settings(needs));
@@ -151,7 +154,7 @@ struct DirectoryWriter {
     const int64_t now = std::time(nullptr);
     const pg::SyntheticCheckpoint checkpoint = compute::make_start_checkpoint(bootstrap, settings, now);
     HELIUM_TRY(compute::write_data_directory(pgdata, {bootstrap, checkpoint, settings, now}));
-    // PostgreSQL counts on the room of the segment that it goes on in.
+    // PostgreSQL assumes that the segment in which it continues writing is fully allocated.
     const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
     HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
     if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("make room for " + name, error);
@@ -159,7 +162,7 @@ struct DirectoryWriter {
   }
 };
 
-// cloud_admin may have no password: who owns the files gets in as that role, over the socket.
+// Lets the owner of the files log in as cloud_admin over the Unix socket, because that role may have no password.
 Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
   std::string rules = compute::make_backup_pg_hba();
   rules.replace(0, rules.find('\n'), "local all cloud_admin peer map=owner");
@@ -188,13 +191,14 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   HELIUM_TRY(write_access_rules(pgdata, owner));
   HELIUM_TRY(pwrite_all(version_file, as_bytes(fmt::format("{}\n", source.pg_version)), 0));
   fmt::print(stderr, "Syncing ...\n");
-  // By a descriptor that was open before the first write: it is told of every write that failed since.
+  // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
   if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("publish PG_VERSION", errno);
   return sync_folder(pgdata);
 }
 
-// Into the working directory: the folders above it may be closed to its owner, or be renamed by him.
+// Exports into the working directory. An absolute path is not used, because the owner may lack access to the parent
+// directories or may rename them.
 Status export_here(const ExportSource& source, const std::string& owner, const std::atomic<bool>& interrupted) {
   HELIUM_ASSIGN(const Fd version_file, open_file(kUnfinishedVersion, O_CREAT | O_EXCL | O_WRONLY, 0600));
   Status done = fill_and_publish(source, owner, version_file, interrupted);
@@ -205,7 +209,8 @@ Status export_here(const ExportSource& source, const std::string& owner, const s
   return done;
 }
 
-// The owner can put links into the folder meanwhile, so root writes with no more than his rights.
+// When run as root, writes with the owner's privileges, because the owner could put symlinks into the directory
+// meanwhile.
 Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
   struct stat before {};
   if (::stat(".", &before) != 0) return fail_errno("look at the folder", errno);
@@ -221,7 +226,8 @@ Result<std::string> export_as_owner(const ExportSource& source, const std::atomi
   return fail(done.error());
 }
 
-// Root gives the folder away: by a link somebody else could choose which.
+// Changes into the directory, which must be empty. Root does not follow a symlink here. It later changes the
+// directory's owner, and a symlink would let another user choose which directory that is.
 Status enter_empty_folder(const fs::path& folder) {
   const int no_link = ::geteuid() == 0 ? O_NOFOLLOW : 0;
   const Result<Fd> opened = open_file(folder, O_RDONLY | O_DIRECTORY | no_link);

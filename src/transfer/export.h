@@ -1,7 +1,9 @@
-// A timeline at an LSN as a stock data directory: what a compute would start from there, with every block in it.
+// Exports a timeline at an LSN as a stock data directory. It is the directory that a compute would start from at that
+// LSN, with all blocks filled in.
 //
-// The folder is new or empty. It has PG_VERSION.unfinished from the first moment, and that becomes PG_VERSION when all else is
-// durable: no PostgreSQL starts on half of it. After an error it is as it was. Errors: for the user. Threads: one.
+// The target directory must be new or empty. The export first creates PG_VERSION.unfinished and renames it to
+// PG_VERSION once everything else is durable, so PostgreSQL cannot start on a partial export. After an error the
+// directory is restored to its previous state. Error messages are meant for the user. Not thread safe.
 
 #pragma once
 
@@ -11,8 +13,8 @@
 
 namespace helium::transfer {
 
-// The name of the user that it belongs to: the folder's owner, or in the place of root the one that PostgreSQL runs as.
-// The process works in that folder from then on.
+// Writes the export and returns the name of the user that owns it, which is the directory's owner. If root owns the
+// directory, the export goes to the user that runs PostgreSQL. Changes the process's working directory to `folder`.
 Result<std::string> export_timeline(const ExportSource& source, const std::filesystem::path& folder,
                                     const std::atomic<bool>& interrupted);
 

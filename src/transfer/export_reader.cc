@@ -12,10 +12,10 @@ namespace {
 
 constexpr size_t kRunsInFlight = 8;
 constexpr auto kAnswerPatience = std::chrono::minutes(2);
-constexpr auto kRenewalPeriod = std::chrono::minutes(1);  // a lease lasts for ten
+constexpr auto kRenewalPeriod = std::chrono::minutes(1);  // A lease lasts ten minutes.
 static_assert(pg::kRelSegBlocks % wire::kMaxPagesPerRequest == 0);
 
-// `keep` copies what is wanted of the reply, whose views end with the call.
+// Sends a request. `keep` copies the needed data out of the reply, whose views are valid only during the callback.
 template <typename Reply, typename Value = Reply, typename Request, typename Keep = std::identity>
 std::future<Result<Value>> ask(compute::PageClient& client, Request request, Keep keep = {}) {
   const auto answer = std::make_shared<std::promise<Result<Value>>>();

@@ -1,8 +1,9 @@
-// ExportReader: a timeline at one leased LSN, read over the page service.
+// ExportReader reads a timeline at one leased LSN over the page service.
 //
-// It renews the lease while it is used, and outlasts a restart of the pageserver. Should the lease be lost, reads fail: they
-// are never of another LSN. Memory: a few requests of a megabyte.
-// Errors: the pageserver's; kTimeout: no answer for two minutes; kCanceled: `interrupted`. Threads: one.
+// It renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads fail
+// and never return data from another LSN. It buffers a few responses of one megabyte each.
+// Errors: those of the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is
+// set. Not thread safe.
 
 #pragma once
 
@@ -18,8 +19,10 @@ struct ExportSource {
   HostPort page_service, http;
   TenantTimelineId timeline;
   int pg_version = 0;
-  Lsn lsn;          // as the lease named it
-  Lsn renewal_lsn;  // the same; or what was asked for, where that was rounded down into an ancestor's WAL
+  Lsn lsn;          // The LSN that the lease was granted for.
+  // The LSN to renew the lease with. It equals `lsn`, unless the requested LSN was rounded down into an ancestor's WAL.
+  // In that case it is the requested LSN.
+  Lsn renewal_lsn;
 };
 
 class ExportReader {
@@ -32,8 +35,8 @@ class ExportReader {
   Result<wire::BootstrapFilesReply> files(const Bytes& cursor);
   Result<wire::ListRelsReply> list_rels(uint32_t spcnode, uint32_t dbnode);
 
-  // All pages of a fork or SLRU segment, in runs that cross no segment file's end. `take` is called on this thread, by this or
-  // a later call, at the latest by finish_pages().
+  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `take` receives
+  // each run on the calling thread, during this call, a later one, or at the latest finish_pages().
   Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const TakePages& take);
   Status finish_pages();
 

@@ -17,9 +17,9 @@ namespace {
 
 using Findings = std::map<std::string, std::vector<std::string>>;  // names by kind
 
-constexpr size_t kDatabasesExamined = 100;  // each needs a start of PostgreSQL
+constexpr size_t kDatabasesExamined = 100;  // Limited because each database needs a start of PostgreSQL.
 
-// Rows of a kind and a name. {0} is compute::kIsSuperuser, {1} the query for the catalog.
+// The query returns (kind, name) rows. {0} is compute::kIsSuperuser, and {1} is the catalog query.
 constexpr const char* kClusterFindings = R"(
   WITH logins AS (SELECT r.*, {0} AS is_super FROM pg_authid r WHERE rolcanlogin AND rolname <> 'cloud_admin')
   SELECT 'catalog', ({1})::text

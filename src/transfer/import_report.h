@@ -1,8 +1,9 @@
-// Reads from an imported cluster what will stop working or become dangerous under Helium, and its roles and databases.
+// Inspects an imported cluster. Lists its roles and databases, and reports what will stop working or become dangerous
+// under Helium.
 //
-// The settled copy is the working directory. Queries run in single-user mode, which applies no settings of roles or
-// databases and fires no event triggers. Errors: as run_single_user. Threads: in a process that has one, and is not
-// root.
+// The working directory must be the copy that settle() prepared. Queries run in single-user mode, which applies no
+// settings of roles or databases and fires no event triggers. Errors are those of run_single_user(). The process must
+// be single-threaded and must not run as root.
 
 #pragma once
 

@@ -1,10 +1,11 @@
-// helium_transfer: the work of 'helium timeline import' and 'export', which give it its arguments.
+// helium_transfer does the work of 'helium timeline import' and 'helium timeline export', which run it with these
+// arguments:
 //
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR
-//       makes the empty folder PGDATA a cluster that the pageserver can import. On stdout: a line of JSON with
-//       its roles and databases, then notes for the user; or with status 1 the error
+//       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
+//       JSON with its roles and databases, then notes for the user. On failure, prints the error and exits with 1.
 //   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
-//       speaks to the user itself
+//       Exports a timeline. Its output goes directly to the user.
 
 #include <fmt/format.h>
 #include <sys/prctl.h>
@@ -44,8 +45,8 @@ Status enter_as_postgres_user(const fs::path& pgdata) {
   if (!user) return {};
   HELIUM_TRY(give_folder(".", *user));
   HELIUM_TRY(step_down(*user));
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // which a change of user forgets
-  ::prctl(PR_SET_DUMPABLE, 0);         // our environment has root's passwords and keys
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
+  ::prctl(PR_SET_DUMPABLE, 0);         // The environment contains root's passwords and keys.
   return {};
 }
 

@@ -1,4 +1,5 @@
-// What long writes share: a line for people every two seconds, on stderr, and an eye on the disk. Threads: one.
+// Helpers for long copies: a progress line on stderr every two seconds, and a check for free disk space. Not thread
+// safe.
 
 #pragma once
 
@@ -34,7 +35,8 @@ class Progress {
   Clock::time_point told_at_ = Clock::now();
 };
 
-// kNoSpace unless some room is left behind so many more bytes: safekeepers and endpoints may live on the same disk.
+// Returns kNoSpace unless 128 MB would remain free after writing `bytes`. Safekeepers and endpoints may use the same
+// disk.
 inline Status check_room_for(const std::filesystem::path& folder, uint64_t bytes) {
   const uint64_t needed = bytes + (uint64_t{128} << 20);
   HELIUM_ASSIGN(const uint64_t free, compute::free_disk_bytes(folder));

@@ -110,7 +110,8 @@ Result<Locations> ScratchCopy::finish() {
                                      "a finished backup's base.tar, or a tar made by 'tar -C DATADIR -cf FILE .'");
   }
   const fs::path map = pgdata_ / "tablespace_map";
-  const bool is_backup = is_there(pgdata_ / "backup_label");  // else map and manifest are of an earlier life
+  // Without a label, any tablespace map or manifest is left over from an earlier restore.
+  const bool is_backup = is_there(pgdata_ / "backup_label");
   if (is_backup && is_there(map)) {
     HELIUM_ASSIGN(const std::string text, read_text_file(map));
     HELIUM_ASSIGN(Locations mapped, parse_tablespace_map(text));

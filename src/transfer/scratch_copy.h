@@ -1,8 +1,11 @@
-// ScratchCopy: the data directory that a source is copied into, for PostgreSQL to recover and the pageserver to read.
+// ScratchCopy is the temporary data directory that an import copies its source into. PostgreSQL recovers it, and the
+// pageserver then reads it.
 //
-// It has plain files and folders only, so nothing leads out of it: a tablespace is the folder pg_tblspc/OID, and its location
-// is only noted. Paths are relative and stay inside (CHECK). Nothing is synced: an import does not outlive a crash.
-// Memory: a piece, and the names of a manifest. Errors: kIo, kNoSpace; kCorrupt and kInvalid are for the user. Threads: one.
+// It contains only regular files and directories, so no path leads outside it. A tablespace is stored as the directory
+// pg_tblspc/OID, and its original location is only recorded. Paths must be relative and stay inside (CHECK). Nothing is
+// synced, because an import does not resume after a crash.
+// Memory: one chunk of a file, and the file names of a manifest. Errors: kIo, kNoSpace, and kCorrupt or kInvalid with a
+// message for the user. Not thread safe.
 
 #pragma once
 
@@ -16,7 +19,7 @@
 
 namespace helium::transfer {
 
-// The next piece of a file or stream, valid until the next call; empty at the end.
+// Returns the next chunk of a file or stream, which is valid until the next call. The chunk is empty at the end.
 using NextBytes = std::function<Result<ByteView>()>;
 inline constexpr size_t kPieceBytes = 256 * 1024;
 Result<NextBytes> pieces_of_file(const std::filesystem::path& path, int more_flags = 0);
@@ -24,7 +27,8 @@ NextBytes pieces_of(Fd opened, const std::filesystem::path& path);
 
 class ScratchCopy {
  public:
-  explicit ScratchCopy(std::filesystem::path pgdata) : pgdata_(std::move(pgdata)) {}  // an empty folder
+  // `pgdata` must be an empty directory.
+  explicit ScratchCopy(std::filesystem::path pgdata) : pgdata_(std::move(pgdata)) {}
 
   const std::filesystem::path& path() const { return pgdata_; }
   Status add_folder(const std::string& path);
@@ -34,8 +38,9 @@ class ScratchCopy {
   Status add_config_file(const std::string& name, const NextBytes& next);
   SourceConfig& config() { return config_; }
 
-  // After the last file: all tablespaces came, and a backup is what its manifest says. Takes tablespace_map away, by which
-  // PostgreSQL would link to the source's own folders.
+  // Must be called after the last file. Checks that all tablespaces are present and that a backup matches its manifest,
+  // and returns the tablespace locations. Removes tablespace_map, which would make PostgreSQL link to the source's own
+  // directories.
   Result<Locations> finish();
 
  private:

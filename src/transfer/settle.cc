@@ -24,7 +24,7 @@ namespace {
 namespace fs = std::filesystem;
 using CatalogFacts = std::multimap<std::string, std::string>;
 
-// It needs shared catalogs only, so any database does.
+// The script uses only shared catalogs, so it can run in any database.
 constexpr const char* kAdoptionScript = R"(
 COPY (SELECT 'locale', unnest(ARRAY[datcollate::text, datctype::text]) FROM pg_database
       UNION SELECT 'tablespace', oid::text FROM pg_tablespace WHERE oid NOT IN (1663, 1664)
@@ -54,7 +54,7 @@ Result<pg::ControlFile> read_control_file(int pg_version) {
                                               : ": import an undamaged cluster of a released PostgreSQL, or use pg_dump"));
 }
 
-// Replaying it would link the copy to the source's own folder, and go on to write there.
+// Rejects a CREATE TABLESPACE record. Replaying it would link the copy to the source's own directory and write there.
 Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
   const auto record = pg::decode_record(view.bytes, pg_version);
   if (!record || record->rmgr != static_cast<uint8_t>(pg::Rmgr::kTblspc)) return {};
@@ -64,7 +64,7 @@ Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
                                                "'{}': take the backup again, or start the source and stop it cleanly", tablespace.path));
 }
 
-// Of each PostgreSQL timeline, where the last segment begins that was written under its name, and not only recycled.
+// Maps each PostgreSQL timeline to the start LSN of its last written segment. Recycled segments do not count.
 using LastSegments = std::map<uint32_t, Lsn>;
 
 Result<LastSegments> find_last_segments() {
@@ -76,7 +76,7 @@ Result<LastSegments> find_last_segments() {
     const auto pg_timeline = static_cast<uint32_t>(std::strtoul(name.substr(0, 8).c_str(), nullptr, 16));
     HELIUM_ASSIGN(const Fd file, open_file(it->path(), O_RDONLY));
     Bytes address(sizeof(uint64_t));
-    if (!pread_exact(file, address, kPageAddressAt)) continue;  // no segment
+    if (!pread_exact(file, address, kPageAddressAt)) continue;  // Too short to be a segment.
     const Lsn start(load<uint64_t>(address.data()));
     if (name == pg::wal_segment_name(pg_timeline, pg::wal_segment_number(start))) found[pg_timeline] = std::max(found[pg_timeline], start);
   }
@@ -86,10 +86,11 @@ Result<LastSegments> find_last_segments() {
 
 struct WalEnd {
   Lsn record_end_lsn;
-  Lsn read_lsn;  // no segment from here on was reached
+  Lsn read_lsn;  // No segment at or after this LSN was read.
 };
 
-// The end of the WAL that a recovery would replay on these PostgreSQL timelines: of each segment the latest one's file.
+// Scans the WAL that recovery would replay on these PostgreSQL timelines, and returns its end. For each segment, it
+// reads the file of the latest timeline that has one.
 Result<WalEnd> look_through_wal(Lsn from, const LastSegments& pg_timelines, int pg_version) {
   pg::WalStreamDecoder decoder(from, pg_version);
   while (true) {
@@ -110,8 +111,9 @@ Result<WalEnd> look_through_wal(Lsn from, const LastSegments& pg_timelines, int 
   }
 }
 
-// Whichever PostgreSQL timeline recovery will take, it is looked through. The bytes to replay.
-// After a crash PostgreSQL takes any damage for the end of WAL. But it syncs a segment before it begins the next.
+// Scans the WAL of every PostgreSQL timeline that recovery might follow, and returns the number of bytes to replay.
+// After a crash, PostgreSQL treats any corruption as the end of WAL. It syncs each segment before starting the next, so
+// a later written segment proves that WAL is missing or corrupt, and the source is rejected.
 Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timelines, bool has_crashed, int pg_version) {
   Lsn from = control.checkpoint().redo;
   if (is_there("backup_label")) {
@@ -134,7 +136,8 @@ Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timel
                                                "segments into pg_wal, or take the backup with '-X stream'", to_string(from)));
 }
 
-// Without standby.signal a recovery follows no failover that pg_control has not heard of.
+// Checks that recovery reached `pg_timeline`. Without standby.signal, recovery does not follow a failover that is not
+// yet recorded in pg_control.
 Status check_recovered_to(uint32_t pg_timeline, int pg_version) {
   HELIUM_ASSIGN(const pg::ControlFile recovered, read_control_file(pg_version));
   if (recovered.checkpoint().this_tli >= pg_timeline) return {};
@@ -142,7 +145,8 @@ Status check_recovered_to(uint32_t pg_timeline, int pg_version) {
                                                "let it replay that, and stop it cleanly", pg_timeline));
 }
 
-// Room for the prepared transactions, their locks and the replication origins that the source may have.
+// Returns the postgresql.conf for recovery. Its limits cover the prepared transactions, their locks and the replication
+// origins that the source may have.
 std::string recovery_settings(const pg::ControlFile& control, int pg_version) {
   std::string text = fmt::format(
       "fsync = off\nwal_init_zero = off\nexit_on_error = on\nlock_timeout = 10s\nsearch_path = pg_catalog\njit = off\n"
@@ -211,7 +215,8 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
 Result<std::vector<std::string>> settle(const fs::path& postgres, int pg_version, const Locations& locations) {
   HELIUM_ASSIGN(const pg::ControlFile control, read_control_file(pg_version));
   HELIUM_TRY(compute::make_data_folders(".", pg_version));
-  const bool has_crashed = !control.is_shut_down() && !is_there("backup_label");  // or is a standby: nothing says where its WAL ends
+  // Also true for a standby. In both cases, the end of the WAL is not recorded anywhere.
+  const bool has_crashed = !control.is_shut_down() && !is_there("backup_label");
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
@@ -220,7 +225,7 @@ Result<std::vector<std::string>> settle(const fs::path& postgres, int pg_version
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));
   for (const auto& [oid, location] : locations) {
-    if (compute::is_tablespace_location(location))  // else it stays in place
+    if (compute::is_tablespace_location(location))  // Otherwise it remains an in-place tablespace.
       HELIUM_TRY(write_durable(fmt::format("pg_tblspc/{}.location", oid), as_bytes(location)));
   }
   return notes_on(control, facts);

@@ -1,7 +1,8 @@
-// Makes a scratch copy, which is the working directory, a cleanly stopped cluster that an endpoint can serve.
+// Turns the scratch copy in the working directory into a cleanly stopped cluster that an endpoint can serve.
 //
-// Stock PostgreSQL replays its WAL with a configuration of ours. Then it has the superuser cloud_admin and a database
-// postgres, and its subscriptions are disabled. Errors: for the user. Threads: in a process that has one, and is not root.
+// Stock PostgreSQL replays the copy's WAL with a configuration that Helium writes. Afterwards the cluster has the
+// superuser cloud_admin and a database named postgres, and its subscriptions are disabled. Error messages are meant for
+// the user. The process must be single-threaded and must not run as root.
 
 #pragma once
 
@@ -13,7 +14,7 @@
 
 namespace helium::transfer {
 
-// What the user should know of the result, a sentence each.
+// Returns notes about the result for the user, one sentence each.
 Result<std::vector<std::string>> settle(const std::filesystem::path& postgres, int pg_version, const Locations& locations);
 
 }  // namespace helium::transfer

@@ -18,10 +18,11 @@ namespace {
 
 constexpr const char* kSingleUserLog = "postgres.log";
 
-// Folders above the data directory may be closed to this user: it is named by a descriptor, as a compute's is.
+// Executes postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
+// lack access to its parent directories.
 [[noreturn]] void become_single_user(const char* postgres, const char* database, const Fd& script, const Fd& log, pid_t parent) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  ::setsid();  // away from the terminal, which may be root's
+  ::setsid();  // Detach from the terminal, which may belong to root.
   const std::string pgdata = fmt::format("/proc/self/fd/{}", ::open(".", O_RDONLY | O_DIRECTORY));
   std::vector<std::string> environment = compute::clean_environment();
   std::vector<char*> pointers;
@@ -47,7 +48,7 @@ Result<int> wait_and_tell(pid_t child) {
   }
 }
 
-// In one line, without the hint: that would speak of the copy.
+// Returns PostgreSQL's last error as one line. The hint is omitted, because it would refer to the copy.
 std::string last_complaint(int status) {
   std::string text = compute::last_lines(kSingleUserLog, 30);
   if (const size_t at = std::min(text.find("FATAL:"), text.find("PANIC:")); at != text.npos) text.erase(0, at);

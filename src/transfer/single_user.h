@@ -1,7 +1,8 @@
-// Stock PostgreSQL in single-user mode on the working directory: it recovers, runs statements, and stops cleanly.
+// Runs stock PostgreSQL in single-user mode on the working directory. It recovers, runs statements, and stops cleanly.
 //
-// That mode listens nowhere and has no archiver, no workers and no autovacuum. It dies with the calling thread.
-// Errors: kNotFound: no such database; kInvalid: what PostgreSQL complained of; kIo. Threads: in a process that has one.
+// In that mode PostgreSQL has no listening sockets, archiver, workers or autovacuum. It is killed if the calling thread
+// exits. The calling process must be single-threaded.
+// Errors: kNotFound if the database does not exist, kInvalid with PostgreSQL's error message, and kIo.
 
 #pragma once
 
@@ -12,7 +13,7 @@
 
 namespace helium::transfer {
 
-// A statement of `script` ends with ";\n\n". Leaves the files script.sql and postgres.log.
+// Each statement in `script` must end with ";\n\n". Leaves script.sql and postgres.log in the working directory.
 Status run_single_user(const std::filesystem::path& postgres, const std::string& database, const std::string& script);
 
 }  // namespace helium::transfer

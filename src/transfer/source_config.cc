@@ -10,7 +10,7 @@
 namespace helium::transfer {
 namespace {
 
-// Each rule up to its first option, because an option may be a password.
+// Returns each rule up to its first option, because an option may contain a password.
 std::vector<std::string> access_rules(const std::string& text) {
   std::vector<std::string> rules;
   std::istringstream lines(text);

@@ -1,6 +1,8 @@
-// What an import learns of its source's configuration, which it does not take over, and what it tells the user of it.
+// Holds the configuration of an import's source and turns it into notes for the user. The configuration itself is not
+// imported.
 //
-// Pure; the texts are untrusted. Notes name settings and rules, but quote no value that may hold a password.
+// The functions are pure and treat the file contents as untrusted. Notes name settings and rules, but never quote a
+// value that may contain a password.
 // Source: PostgreSQL 14 to 18 guc-file.l, hba.c.
 
 #pragma once
@@ -17,14 +19,14 @@ inline constexpr const char* kConfigFiles[] = {"postgresql.conf", "postgresql.au
 inline constexpr size_t kConfigFileBytes = 256 << 10;  // the rest of a file is not read
 
 struct SourceConfig {
-  std::map<std::string, std::string> files;  // those of kConfigFiles that the source's data directory has
-  std::set<std::string> slots;               // a base backup has none
+  std::map<std::string, std::string> files;  // Contents of those kConfigFiles that exist in the source, by name.
+  std::set<std::string> slots;               // Names of replication slots. A base backup has none.
 };
 
-// One note for each subject: access rules, settings, preloaded libraries, replication slots.
+// Returns one note per subject: access rules, settings, preloaded libraries and replication slots.
 std::vector<std::string> notes_on_config(const SourceConfig& config);
 
-// "a, b, c" for a note. Control characters are replaced, and what goes beyond `most` names is only counted.
+// Formats names as "a, b, c" for a note. Control characters are replaced, and names beyond `most` are only counted.
 std::string list_for_note(const std::vector<std::string>& names, size_t most = 100);
 
 }  // namespace helium::transfer

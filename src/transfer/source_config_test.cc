@@ -1,4 +1,4 @@
-// Goal: the notes name what is lost, and repeat no secret.
+// Goal: the notes list what is not imported, and reveal no secrets.
 
 #include "transfer/source_config.h"
 

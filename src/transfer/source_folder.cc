@@ -1,4 +1,5 @@
-// A folder as a source. It is listed before and after the copy: a server in another container has no process that we could see.
+// Imports from a directory. The directory is listed before and after the copy to detect a running server, because the
+// process of a server in another container is not visible.
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -39,7 +40,8 @@ struct FolderListing {
     return {};
   }
 
-  // Only the links that PostgreSQL makes are followed: by others the source's owner could have root read any file for him.
+  // Follows only the symlinks that PostgreSQL itself creates. Other links could let the source's owner make root read
+  // any file.
   Status add(const std::string& path) {
     const fs::path whole = top / path;
     struct stat status {};
@@ -55,21 +57,23 @@ struct FolderListing {
     } else if (!S_ISDIR(status.st_mode) && path != "pg_wal") {
       return fail(ErrorCode::kInvalid, fmt::format("'{}' is no plain file or folder: put what it stands for in its place", whole.string()));
     }
-    if (!tablespace_of(path)) entries[path].is_folder = true;  // an empty location, as of a disk that is not mounted, is missing
+    // A tablespace gets no entry of its own, so an empty location (such as an unmounted disk) counts as missing.
+    if (!tablespace_of(path)) entries[path].is_folder = true;
     return add_all_in(path);
   }
 };
 
 Status check_no_server(const fs::path& folder) {
   const std::string lock = read_text_file(folder / "postmaster.pid").value_or("");
-  const size_t from = lock.starts_with('-') ? 1 : 0;  // in single-user mode
+  const size_t from = lock.starts_with('-') ? 1 : 0;  // The pid is negative in single-user mode.
   const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
   if (pid <= 0 || vfs::has_ended({static_cast<uint32_t>(pid), 0})) return {};
   return fail(ErrorCode::kInvalid, fmt::format("a server runs in '{}' (process {}, says postmaster.pid): stop it, or use --from-server",
                                                folder.string(), pid));
 }
 
-// The source's owner decides where its links lead, and may put one in a folder's place at any time: only the open file tells.
+// Opens a file and, when run as root, checks its owner. The check uses the open descriptor, because the source's owner
+// controls its symlinks and can replace a directory with one at any time.
 Result<NextBytes> pieces_of_owned_file(const fs::path& path, uid_t owner) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
   struct stat status {};
@@ -99,7 +103,7 @@ Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
   return {};
 }
 
-// Only for the report, so what cannot be read is left out.
+// Reads the configuration and slot names. They are needed only for the report, so unreadable files are skipped.
 void read_source_config(const fs::path& folder, ScratchCopy& copy) {
   struct stat top {};
   if (::stat(folder.c_str(), &top) != 0) return;

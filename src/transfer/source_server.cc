@@ -1,8 +1,10 @@
-// A running server as a source: BASE_BACKUP, spoken here because a pg_basebackup refuses servers newer than itself.
+// Imports from a running server. This file implements the BASE_BACKUP client, because pg_basebackup rejects servers
+// newer than itself.
 //
-// The answer: a row with the start; a row for each tablespace (oid, location, kB), the data directory last; their tars; a row with
-// the end. In 14 each tar is a COPY. From 15 on there is one COPY, whose messages begin with a letter: 'n' the next tar, 'd' its
-// bytes, 'p' progress. Source: PostgreSQL 14 and 15, "Streaming Replication Protocol".
+// The response consists of a row with the start position, a row per tablespace (oid, location, kB) with the data
+// directory last, their tars, and a row with the end position. In 14, each tar is a separate COPY. From 15 on there is
+// a single COPY whose messages start with a type letter: 'n' for a new tar, 'd' for its data, and 'p' for progress.
+// Source: PostgreSQL 14 and 15, "Streaming Replication Protocol".
 
 #include <libpq-fe.h>
 
@@ -24,7 +26,7 @@ std::string first_line_of_error(PGconn* server) {
   return text.empty() ? "an unexpected answer" : std::string(text.substr(0, text.find('\n')));
 }
 
-// No message repeats the string: it may hold a password.
+// Error messages do not include the connection string, because it may contain a password.
 Result<ServerConnection> connect_for_replication(const std::string& connection_string) {
   PQconninfoOption* parsed = PQconninfoParse(connection_string.c_str(), nullptr);
   if (!parsed) return fail(ErrorCode::kInvalid, "--from-server takes a connection string: 'host=HOST port=PORT user=USER', or a URI");
@@ -37,7 +39,8 @@ Result<ServerConnection> connect_for_replication(const std::string& connection_s
                                        "and let a role with REPLICATION in by a 'replication' line of pg_hba.conf");
 }
 
-// The WAL comes last, and must still be there then. The slot ends with the connection.
+// Tries to create a temporary slot, so that the WAL still exists when the server sends it at the end of the backup. The
+// slot is dropped when the connection closes.
 void keep_wal(PGconn* server) {
   const std::string command = fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
@@ -68,7 +71,7 @@ class BaseBackup {
     progress_.emplace("Receiving a base backup", bytes);
     for (const std::string& place : places) HELIUM_TRY(receive_tar(place, copy));
     HELIUM_TRY(expect(PGRES_TUPLES_OK));
-    HELIUM_TRY(expect(PGRES_COMMAND_OK));  // wrong checksums are told only here
+    HELIUM_TRY(expect(PGRES_COMMAND_OK));  // The server reports checksum failures only here.
     return {};
   }
 
@@ -90,7 +93,8 @@ class BaseBackup {
     in_tar_ = true;
     const Result<bool> unpacked = unpack_tar([this] { return next_piece(); }, place, copy);
     if (unpacked) return skip_to_next_tar();
-    if (!in_copy_) HELIUM_TRY(expect(PGRES_TUPLES_OK));  // the server knows better why it broke off
+    // Prefer the server's error, which explains why the stream ended.
+    if (!in_copy_) HELIUM_TRY(expect(PGRES_TUPLES_OK));
     return fail(unpacked.error());
   }
 

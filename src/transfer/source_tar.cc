@@ -1,4 +1,4 @@
-// Tars as a source. libarchive only reads: what is written, and where, is decided here.
+// Imports from tar files. libarchive only reads them. This file decides what is written and where.
 
 #include <archive.h>
 #include <archive_entry.h>
@@ -99,7 +99,7 @@ Status unpack_file(const fs::path& file, const std::string& place, ScratchCopy& 
   return fail(ErrorCode::kCorrupt, fmt::format("'{}' is cut short: take the backup again", file.string()));
 }
 
-// By their places.
+// Returns the backup's tar files, keyed by place_of_tar().
 Result<std::map<std::string, fs::path>> tars_in(const fs::path& folder) {
   std::map<std::string, fs::path> tars;
   std::error_code error;

@@ -1,5 +1,5 @@
-// Where an import comes from. Each writes what is needed (backup_files.h) into the copy, and only reads its source.
-// Progress goes to stderr. Errors: for the user. Threads: one.
+// The sources of an import. Each function writes the needed files (see backup_files.h) into the copy and never modifies
+// its source. Progress is printed to stderr, and error messages are meant for the user. Not thread safe.
 
 #pragma once
 
@@ -7,18 +7,20 @@
 
 namespace helium::transfer {
 
-// Asked as soon as the major version is known: nobody should wait for a copy that cannot be used.
+// Called as soon as the major version is known, so that an unsupported source fails before the long copy.
 using CheckVersion = std::function<Status(int pg_version)>;
 
-// A data directory in which no server runs, or a plain backup.
+// Copies a data directory with no running server, or a plain-format backup.
 Status copy_folder(const std::filesystem::path& folder, const CheckVersion& check_version, ScratchCopy& copy);
 
-// One tar of a whole data directory; or pg_basebackup's tars, by their folder or by base.tar.
+// Unpacks one tar of a whole data directory, or pg_basebackup's tars. For the latter, `source` is their directory or
+// base.tar.
 Status copy_tars(const std::filesystem::path& source, ScratchCopy& copy);
-// One tar, compressed or not, to `place` (backup_files.h). Whether it had its end mark: PostgreSQL 14 sends none.
+// Unpacks one tar, which may be compressed, to `place` (see place_of_tar()). Returns whether the tar had an
+// end-of-archive marker. PostgreSQL 14 does not send one.
 Result<bool> unpack_tar(const NextBytes& next, const std::string& place, ScratchCopy& copy);
 
-// A base backup with its WAL, over one replication connection.
+// Takes a base backup, including its WAL, over one replication connection.
 Status copy_server(const std::string& connection_string, const CheckVersion& check_version, ScratchCopy& copy);
 
 }  // namespace helium::transfer
