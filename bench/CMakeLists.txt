@@ -1,4 +1,4 @@
-# Built on demand: cmake --build --preset release --target wal_bench. Runs real safekeepers, hence the test support.
+# Built on demand: cmake --build --preset release --target wal_bench. It needs the test support to run real safekeepers.
 if(TARGET safekeeper_bin)
   add_executable(wal_bench EXCLUDE_FROM_ALL wal_bench.cc)
   target_link_libraries(wal_bench PRIVATE safekeeper source_dir GTest::gtest nlohmann_json::nlohmann_json)
@@ -15,7 +15,7 @@ find_package(CLI11 REQUIRED)
 add_executable(wal_replay EXCLUDE_FROM_ALL wal_replay.cc)
 target_link_libraries(wal_replay PRIVATE redo io nlohmann_json::nlohmann_json CLI11::CLI11)
 
-# cmake --build --preset release --target pageserver_bench. Its records are made by the test support.
+# cmake --build --preset release --target pageserver_bench. It needs the test support to build WAL records.
 add_executable(pageserver_bench EXCLUDE_FROM_ALL pageserver_bench.cc)
 target_link_libraries(pageserver_bench PRIVATE pageserver source_dir GTest::gtest)
 target_compile_options(pageserver_bench PRIVATE -O1)

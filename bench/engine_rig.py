@@ -1,4 +1,4 @@
-"""What bench/engine measures with: a cluster, a client of the page service, WAL without a compute, plots."""
+"""Fixtures for bench/engine: a cluster, a page service client, a WAL source without a compute, and plots."""
 
 import contextlib
 import pathlib
@@ -52,7 +52,7 @@ def new_branch(cluster, ancestor, lsn):
 
 
 class PageClient:
-    """docs/protocols/page_service.md"""
+    """A page service client. See docs/protocols/page_service.md."""
 
     def __init__(self, cluster, timeline=None):
         self.socket = socket.create_connection(("127.0.0.1", cluster.pageserver_port))
@@ -73,8 +73,8 @@ class PageClient:
 
 
 class Replayer(socketserver.ThreadingTCPServer):
-    """Stands in for compute and safekeeper of branches: each writes what main wrote from the same position on.
-    It keeps streams open as a safekeeper does. docs/protocols/wal_commit.md"""
+    """Simulates the compute and safekeeper of branches. Each branch receives main's WAL from the same position on.
+    It keeps streams open as a safekeeper does. See docs/protocols/wal_commit.md."""
 
     daemon_threads = True
 
@@ -86,7 +86,7 @@ class Replayer(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def write(self, timeline, upto):
-        """Returns when the pageserver has it, and has made a bootstrap there."""
+        """Returns once the pageserver has ingested the WAL up to `upto` and built a bootstrap at that LSN."""
         self.ends[timeline] = upto
         address = f"127.0.0.1:{self.server_address[1]}".encode()
         PageClient(self.cluster, timeline).ask(18, struct.pack("<QQI", 1, upto, len(address)) + address)
@@ -113,7 +113,7 @@ class Replayer(socketserver.ThreadingTCPServer):
 
 
 def plot(path, x_label, places, lines):
-    """`lines`: microseconds at each of the places, by title."""
+    """`lines` maps the title of each curve to its microseconds at each of `places`."""
     data = "\n".join(" ".join(map(str, row)) for row in zip(places, *lines.values()))
     curves = ", ".join(f"$data using 0:{i}:xtic(1) with linespoints lw 2 pt 7 title '{title}'" for i, title in enumerate(lines, 2))
     subprocess.run("gnuplot", check=True, text=True, input=f"""$data << END\n{data}\nEND

@@ -1,4 +1,6 @@
-// pageserver_bench [ingest] [reads] [depth] [neighbours]: what they cost, in elapsed and in processor time. See README.md.
+// Measures the elapsed and CPU time of pageserver operations. See README.md.
+//
+// Usage: pageserver_bench [ingest] [reads] [depth] [neighbours]
 
 #include "base/log.h"
 #include "layer/background.h"
@@ -16,7 +18,7 @@ double seconds_of(clockid_t clock) {
 }
 
 struct Cost {
-  double elapsed, processor, own;  // seconds; own: of processor time, this thread's
+  double elapsed, processor, own;  // Seconds of elapsed time, process CPU time, and this thread's CPU time.
 };
 
 Cost cost_of(const std::function<void()>& work) {
@@ -53,7 +55,7 @@ void write_durably(const Rig& rig, ByteView bytes) {
   must(file->sync());
 }
 
-// MB/s. The better of two: the first may get memory that the kernel, or its host, has to find first.
+// Returns the better of two runs in MB/s. The first run may be slowed by the kernel or its host allocating memory.
 double sequential_write_rate(const Rig& rig, const MadeUpWal& wal) {
   double best = 0;
   for (int i = 0; i < 2; ++i) {
@@ -65,7 +67,7 @@ double sequential_write_rate(const Rig& rig, const MadeUpWal& wal) {
 
 void bench_ingest(const char* what, const MadeUpWal& wal, double aim) {
   std::vector<double> written, elapsed, per_core, alone;
-  Rig rig({});  // one for all rounds: a pageserver that runs keeps the memory of flushed layers for the next
+  Rig rig({});  // All rounds share one pageserver, because a running pageserver reuses the memory of flushed layers.
   for (int round = 0; round < 5; ++round) {
     written.push_back(sequential_write_rate(rig, wal));
     const std::shared_ptr<Timeline> timeline = rig.branch(*rig.ours);
@@ -83,7 +85,7 @@ void bench_ingest(const char* what, const MadeUpWal& wal, double aim) {
 
 // --- reads
 
-// Each page is an image and two records.
+// Ingests a table in which each page consists of an image and two records.
 MadeUpWal load_table(Timeline& timeline) {
   MadeUpWal wal;
   for (uint32_t blkno = 0; blkno < kTablePages; ++blkno) wal.image(blkno);
@@ -113,7 +115,7 @@ void print_page_cost(const std::string& what, const Timeline& timeline, uint32_t
   fmt::print("a page, {}: {:.2f} us elapsed, {:.2f} of processor\n", what, cost.elapsed * scale, cost.own * scale);
 }
 
-// In microseconds.
+// Returns the latency of each request in microseconds.
 std::vector<double> latencies(BenchClient& client, int count, uint32_t pages = 1, std::chrono::microseconds pause = {}) {
   std::vector<double> all;
   for (int i = 0; i < count; ++i) {
@@ -186,7 +188,7 @@ void bench_depth() {
 
 // --- neighbours
 
-// Takes the same WAL into one new branch after the other, as fast as it can.
+// Generates background load by ingesting the same WAL into one new branch after another, as fast as possible.
 class Loader {
  public:
   Loader(Rig& rig, const MadeUpWal& wal, bool fills_disk) : rig_(rig) {
@@ -197,7 +199,7 @@ class Loader {
       for (loaded_ = {first}; bytes_ += wal.feed(*loaded_.back(), stop_), !stop_;) loaded_.push_back(rig_.branch(*rig_.theirs));
     });
   }
-  // Megabytes a second.
+  // Stops the load and returns its rate in MB/s.
   double stop() {
     const double seconds = seconds_of(CLOCK_MONOTONIC) - begun_;
     stop_ = true;
@@ -220,7 +222,7 @@ class Loader {
 };
 
 void bench_neighbours(const char* what, Rig::Sizes sizes, const MadeUpWal& wal) {
-  sizes.layer_bytes = 16 << 20;  // so jobs run, too
+  sizes.layer_bytes = 16 << 20;  // Small layers make compaction jobs run too.
   Rig rig(sizes);
   const std::shared_ptr<Timeline> unread = rig.branch(*rig.theirs);
   load_table(*unread);

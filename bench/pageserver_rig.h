@@ -1,5 +1,5 @@
-// What pageserver_bench stands on: made-up WAL, a pageserver in this process, and a client of its page service.
-// Any error ends the program.
+// Fixtures for pageserver_bench: synthetic WAL, an in-process pageserver, and a page service client. Any error
+// terminates the program.
 
 #pragma once
 
@@ -25,17 +25,17 @@ T must(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
-// A stream with page headers and checksums, about one table.
+// Builds a synthetic WAL stream for one table, including page headers and checksums.
 class MadeUpWal {
  public:
-  // 8 kB: an empty heap page, whose free space is rows.
+  // Adds an 8 kB image of an empty heap page whose free space is filled with row-like data.
   void image(uint32_t blkno) {
     Bytes page(pg::kBlockSize);
     pg::page_init(page, 0);
     fill(MutableByteView(page).subspan(pg::kPageHeaderSize));
     add(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, kRel, blkno, page));
   }
-  // 100 bytes: a row. A full page begins anew.
+  // Adds a 100-byte record that inserts a row. A full page is reinitialized.
   void insert(uint32_t blkno, bool has_image = false) {
     rows_.resize(std::max<size_t>(rows_.size(), blkno + 1));
     const auto offnum = static_cast<uint8_t>(rows_[blkno]++ % 100 + 1);
@@ -53,7 +53,7 @@ class MadeUpWal {
   double megabytes() const { return static_cast<double>(bytes_.size()) / 1e6; }
   ByteView bytes() const { return bytes_; }
 
-  // As the WAL receiver does it, in messages of 128 kB. Returns how many bytes it was.
+  // Ingests the WAL in 128 kB messages, as the WAL receiver does. Returns the number of bytes ingested.
   size_t feed(Timeline& timeline, const std::atomic<bool>& stop = false) const {
     CHECK(must(timeline.start_ingest()) == start_);
     pg::WalStreamDecoder decoder(start_, 15);
@@ -65,7 +65,7 @@ class MadeUpWal {
   }
 
  private:
-  // A third is random, so it shrinks about as tables do.
+  // Randomizes a third of the bytes, so that they compress about as well as real tables.
   void fill(MutableByteView bytes) {
     for (size_t i = 0; i + 16 <= bytes.size(); i += 48) store(&bytes[i], std::array{random_(), random_()});
   }
@@ -98,7 +98,7 @@ struct FillableDisk : Disk {
   Status sync_folder(const std::filesystem::path& path) override { return real_disk()->sync_folder(path); }
 };
 
-// Two tenants with an empty timeline each, in $TMPDIR.
+// A pageserver in $TMPDIR with two tenants, each with one empty timeline.
 class Rig {
  public:
   struct Sizes {
@@ -158,7 +158,7 @@ class BenchClient {
     must(send_all(socket_, wire::encode(wire::Hello{timeline.id(), 0, false})));
     must(recv_exact(socket_, MutableByteView(answers_).first(wire::encode(wire::HelloAck{}).size())));
   }
-  // So many requests at once, each for a run of pages from a random one on.
+  // Sends `requests` requests at once. Each is for `pages` consecutive pages, starting at a random one.
   void ask(uint32_t requests, uint32_t pages, uint32_t table_pages) {
     ByteWriter frames;
     for (uint32_t i = 0; i < requests; ++i) {
@@ -168,7 +168,7 @@ class BenchClient {
     }
     must(send_all(socket_, frames.view()));
   }
-  // An answer with an error has another length.
+  // Receives the responses. Only their length is checked, because an error response has a different length.
   void take(uint32_t requests, uint32_t pages) {
     const size_t each = wire::kFrameHeaderSize + 12 + pages * (2 + pg::kBlockSize);
     for (size_t got = 0, checked = 0; got < requests * each;) {

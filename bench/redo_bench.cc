@@ -1,9 +1,9 @@
-// Microseconds per record by type, for all types in the recorded WAL, and for a page rebuilt from an image and 128 heap
-// inserts.
+// Measures microseconds per record for each record type in the recorded WAL, and the time to rebuild a page from an
+// image and 128 heap inserts.
 //
-// Goal: the cost of redo itself, decoding included, as the pageserver pays it when it rebuilds a page.
-// Method: records and old pages of src/redo/testdata, each replayed many times on a copy of its page; processor time of
-// this thread, the least of several rounds, so that other load on the machine hardly shows.
+// Goal: measure the cost of redo itself, including decoding, which the pageserver pays when it rebuilds a page.
+// Method: each record from src/redo/testdata is replayed many times on a copy of its old page. The result is the
+// minimum CPU time of this thread over several rounds, so other load on the machine has little effect.
 
 #include <ctime>
 
@@ -28,7 +28,7 @@ double cpu_us() {
   return static_cast<double>(now.tv_sec) * 1e6 + static_cast<double>(now.tv_nsec) / 1e3;
 }
 
-// Microseconds of one run of `work`, the least of some rounds.
+// Returns the microseconds for one call of `work`, as the minimum over several rounds.
 template <typename Work>
 double least_us(int times, const Work& work) {
   double least = 1e18;
@@ -40,7 +40,7 @@ double least_us(int times, const Work& work) {
   return least;
 }
 
-// A record and the page that it changes; without one where the record has no block.
+// A record and the page that it changes. `block` is empty if the record has no blocks.
 struct Sample {
   Bytes record;
   std::optional<uint8_t> block;
@@ -48,7 +48,7 @@ struct Sample {
 };
 struct Type {
   uint64_t records = 0;
-  std::vector<Sample> samples;  // of its blocks; else of its records
+  std::vector<Sample> samples;  // One sample per block, or per record if the type has no blocks.
 };
 using Types = std::map<std::string, Type>;
 
@@ -83,8 +83,8 @@ void collect(const std::string& name, Types& types) {
   }
 }
 
-// All samples of a type, one after the other: decode, copy the page, replay the block; of a record without blocks, all
-// SLRU pages that it writes.
+// Returns the mean microseconds per sample to decode the record, copy the page and replay the block. For a record
+// without blocks, replays all SLRU pages that it writes.
 double us_per_sample(const std::vector<Sample>& samples) {
   const double all = least_us(20, [&] {
     for (const Sample& sample : samples) {
@@ -104,11 +104,11 @@ double us_per_sample(const std::vector<Sample>& samples) {
   return all / static_cast<double>(samples.size());
 }
 
-// A heap INSERT of 24 + 16 bytes at `offset`, as it stands in WAL.
+// Returns the WAL bytes of a heap INSERT of 24 + 16 bytes at `offset`.
 Bytes heap_insert(uint16_t offset) {
   ByteWriter wal;
   const Bytes body(16, std::byte{7});
-  wal.u32(0);  // total length, below
+  wal.u32(0);  // total length, patched below
   wal.u32(700);
   wal.u64(0);
   wal.u8(0x00);

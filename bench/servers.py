@@ -14,7 +14,7 @@ COMMON = {"shared_buffers": "256MB", "max_connections": "60", "max_wal_size": "4
 
 
 def as_user(command):
-    """PostgreSQL refuses root."""
+    """PostgreSQL refuses to run as root."""
     if os.geteuid() != 0:
         return [str(part) for part in command]
     return ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", *(str(part) for part in command)]
@@ -61,7 +61,7 @@ class Stock:
             time.sleep(0.1)
 
     def launch(self):
-        """Also again, behind stop()."""
+        """Starts the server. It may be called again after stop()."""
         self.processes = [subprocess.Popen(self.command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL)]
 
     def stop(self):
@@ -106,7 +106,7 @@ def seconds_of(action, *arguments):
 
 
 def processes(server):
-    """{kind: pids} of a Stock or of an endpoint with its cluster."""
+    """Returns {kind: pids} of a Stock or of an endpoint with its cluster."""
     if isinstance(server, Stock):
         postmaster, *receivers = (process.pid for process in server.processes)
         children = subprocess.run(["pgrep", "-P", str(postmaster)], capture_output=True, text=True).stdout.split()
@@ -117,7 +117,7 @@ def processes(server):
 
 
 def threads_of(pid):
-    """None of a process that has just ended."""
+    """Returns the threads of a process, or an empty list if it has exited."""
     try:
         return list(pathlib.Path(f"/proc/{pid}/task").iterdir())
     except FileNotFoundError:
@@ -129,7 +129,7 @@ def processor_seconds(pid):
 
 
 def usage(pids):
-    """{pid: (seconds of processor time, context switches)} so far, of those that live."""
+    """Returns {pid: (CPU seconds, context switches)} so far, for the processes that are still running."""
     found = {}
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -139,7 +139,7 @@ def usage(pids):
 
 
 def usage_per_second(server, seconds):
-    """{kind: (processor seconds, context switches)}, watched for so long."""
+    """Returns {kind: (CPU seconds, context switches)} per second, measured over `seconds`."""
     kinds = processes(server)
     before = {kind: usage(pids) for kind, pids in kinds.items()}
     took = seconds_of(time.sleep, seconds)
@@ -149,7 +149,7 @@ def usage_per_second(server, seconds):
 
 
 def put_apart(servers):
-    """Computes and clients on one half of the cores, storage and receivers on the other. What they start stays with them."""
+    """Pins computes and clients to half of the cores, and storage and receivers to the rest. Children inherit this."""
     cores = sorted(os.sched_getaffinity(0))
     compute, storage = cores[:len(cores) // 2], cores[len(cores) // 2:]
     os.sched_setaffinity(0, compute)

@@ -1,10 +1,10 @@
-// wal_bench: what the WAL service costs beside the disk and the network that it stands on, as ratios in one run.
+// wal_bench measures the WAL service relative to the underlying disk and network, as ratios within one run.
 //
-//   wal_bench [ROUNDS [JSON_FILE]]     in $TMPDIR, which should be the disk of interest
+//   wal_bench [ROUNDS [JSON_FILE]]     runs in $TMPDIR, which should be on the disk of interest
 //
-// Real safekeeper processes, loopback, the proposer that computes use. Each round takes a short sample of everything in
-// turn, so that a noisy neighbour hits all; a figure is the median of its samples, a ratio that of two medians.
-// What is compared with what: bench/README.md.
+// It uses real safekeeper processes over loopback, and the same proposer as computes. Each round takes a short sample
+// of every measurement in turn, so that other load on the machine affects all of them equally. Each result is the
+// median of its samples, and each ratio divides two medians. bench/README.md describes the comparisons.
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -38,12 +38,12 @@ double median(std::vector<double> samples) {
   return samples[samples.size() / 2];
 }
 
-// Name → samples, in a unit that the name tells.
+// Samples by measurement name. The unit depends on the measurement.
 using Samples = std::map<std::string, std::vector<double>>;
 
-// -- what it stands on ----------------------------------------------------------------------------------------------------
+// -- disk and network baselines --
 
-// Sequential writes into a file that was written with zeros and synced before, an fdatasync behind each.
+// Writes sequentially into a file that was zero-filled and synced beforehand, with an fdatasync after each write.
 class LocalWrites {
  public:
   explicit LocalWrites(const std::filesystem::path& folder) : folder_(folder) {
@@ -54,14 +54,14 @@ class LocalWrites {
     for (size_t at = 0; at < kFileBytes; at += zeros.size()) CHECK(pwrite_all(file_, zeros, at).has_value());
     fsync_or_die(file_, "wal_bench");
   }
-  // Bytes per second.
+  // Returns bytes per second.
   double throughput(size_t batch) {
     const auto begin = Clock::now();
     size_t written = 0;
     for (; Clock::now() - begin < kSample; written += batch) write(batch);
     return static_cast<double>(written) / seconds_since(begin);
   }
-  // The same into a new file that grows, as dd does it.
+  // Like throughput(), but writes into a new, growing file, as dd does.
   double throughput_into_new_file(size_t batch) {
     const std::filesystem::path path = folder_ / "new";
     std::filesystem::remove(path);
@@ -75,7 +75,7 @@ class LocalWrites {
     }
     return static_cast<double>(written) / seconds_since(begin);
   }
-  // Seconds each.
+  // Appends the duration of each write to `out`, in seconds.
   void latencies(size_t size, int count, std::vector<double>& out) {
     for (int i = 0; i < count; ++i) {
       const auto begin = Clock::now();
@@ -98,7 +98,7 @@ class LocalWrites {
   const Bytes data_ = Bytes(1 << 20, std::byte{'x'});
 };
 
-// A message of `size` bytes to another process over TCP on the loopback, and back.
+// Measures round trips of `size` bytes to another process over loopback TCP.
 class Echo {
  public:
   Echo() {
@@ -134,9 +134,9 @@ class Echo {
   Fd socket_;
 };
 
-// -- the WAL service ------------------------------------------------------------------------------------------------------
+// -- the WAL service --
 
-// A number from a daemon's metrics.
+// Returns the value of one metric of a daemon.
 double metric(const HostPort& address, const std::string& name) {
   const auto body = http::expect_ok(http::request(address, "GET", "/metrics"));
   CHECK(body.has_value());
@@ -145,7 +145,7 @@ double metric(const HostPort& address, const std::string& name) {
   return std::stod(body->substr(at + name.size() + 2));
 }
 
-// Safekeepers and a proposer that has won its term.
+// A set of safekeepers and an elected proposer.
 class Service {
  public:
   explicit Service(int safekeepers) : cluster_(safekeepers), proposer_((cluster_.create_timeline(), cluster_.proposer_options())) {
@@ -156,9 +156,10 @@ class Service {
     }
   }
 
-  // Bytes per second. Batches of whole records; one is on its way while the one before it is synced, never more.
+  // Returns bytes per second when appending batches of whole records. At most one batch is in transit while the
+  // previous one is being synced.
   double throughput(size_t batch, size_t record, bool record_by_record) {
-    std::vector<Bytes> records;  // made beforehand: that is PostgreSQL's work
+    std::vector<Bytes> records;  // Built before the timing starts, because that is PostgreSQL's work.
     size_t total = 0;
     const size_t wanted = sample_bytes_[{batch, record}];
     const Lsn start = maker_.end();
@@ -180,7 +181,7 @@ class Service {
     sample_bytes_[{batch, record}] = static_cast<size_t>(std::min(rate * std::chrono::duration<double>(kSample).count(), 256e6));
     return rate;
   }
-  // One record at a time, each committed before the next: seconds each.
+  // Commits one record at a time and appends each duration to `out`, in seconds.
   void latencies(size_t size, int count, std::vector<double>& out) {
     const walclient::WalProposer::Loop loop(proposer_, -1);  // as the agent does
     for (int i = 0; i < count; ++i) {
@@ -201,7 +202,7 @@ class Service {
   const std::filesystem::path& folder() const { return folder_; }
 
  private:
-  // A record that takes `size` bytes of WAL, but for page headers.
+  // Returns a record that occupies `size` bytes of WAL, not counting page headers.
   Bytes exact_record(size_t size) { return maker_.record(size - pg::kWalRecordHeader - 5); }
   Bytes exact_records(size_t bytes, size_t record) {
     Bytes all;
@@ -217,13 +218,13 @@ class Service {
   const std::filesystem::path folder_ = cluster_.folder();
   walclient::WalProposer proposer_;
   test::WalMaker maker_{test::kStart};
-  std::map<std::pair<size_t, size_t>, size_t> sample_bytes_;  // so that a sample takes about kSample
+  std::map<std::pair<size_t, size_t>, size_t> sample_bytes_;  // Adjusted so that a sample takes about kSample.
 };
 
-// -- the figures ----------------------------------------------------------------------------------------------------------
+// -- results --
 
 void run(int rounds, const char* json_file) {
-  Echo echo;  // first: forks
+  Echo echo;  // Created first, because it forks.
   Service one(1), three(3);
   LocalWrites local(one.folder());
   Samples samples;
@@ -236,7 +237,7 @@ void run(int rounds, const char* json_file) {
     into.syncs += after.syncs - before.syncs;
   };
   for (int round = -1; round < rounds; ++round) {
-    if (round == 0) {  // the first one warms up
+    if (round == 0) {  // Discard the warm-up round.
       samples.clear();
       batches = streamed = {};
     }

@@ -1,14 +1,16 @@
-// wal_replay: all of a crashed cluster's WAL applied by our redo in one thread, and what that took.
+// wal_replay applies all WAL of a crashed cluster with Helium's redo in one thread, and reports the time taken.
 //
 //   wal_replay --base DATADIR --wal DIR [--final DATADIR]
 //
-// Goal: the work of PostgreSQL's own crash recovery, for bench/redo_recovery to hold the two side by side. It starts at
-// the checkpoint that the control file of `base` names, checks every record's CRC, reads a page from the files of `base`
-// when a record needs the one from before, keeps each page that it touches in memory, and ends at the end of valid WAL:
-// then every page is at its final version. Relations, their forks, visibility maps, SLRU pages, truncations, drops and
-// the next transaction id follow the WAL as well. Nothing is written; PostgreSQL's buffers hold all as well.
-// `final` is what PostgreSQL made of the same: each of its pages must have our LSN and page pointers.
-// Prints one line of JSON. Exit code 1: a record was refused, or a page differs.
+// It does the same work as PostgreSQL's crash recovery, so that bench/redo_recovery can compare the two. It starts at
+// the checkpoint in the control file of `base` and checks the CRC of every record. It reads a page from `base` when a
+// record needs the old version, and keeps every page that it touches in memory. It stops at the end of valid WAL, where
+// every page has its final version. It also tracks relations, their forks, visibility maps, SLRU pages, truncations,
+// drops and the next transaction id. It writes nothing, and in the benchmark PostgreSQL also keeps all pages in its
+// buffers.
+//
+// `final` is the result of PostgreSQL's recovery of the same WAL. Its pages must have the same LSN and page pointers as
+// ours. The output is one line of JSON. The exit code is 1 if a record was rejected or a page differs.
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -43,14 +45,14 @@ using pg::RelTag;
 
 // -- pages ----------------------------------------------------------------------------------------------------------------
 
-// Zeroed pages, never given back.
+// Allocates zeroed pages and never frees them.
 class PageArena {
  public:
   std::byte* page() {
     if (left_ == 0) {
       void* chunk = ::mmap(nullptr, kChunk, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
       CHECK(chunk != MAP_FAILED);
-      (void)::madvise(chunk, kChunk, MADV_HUGEPAGE);  // where the kernel allows it
+      (void)::madvise(chunk, kChunk, MADV_HUGEPAGE);  // Best effort: the kernel may not allow it.
       next_ = static_cast<std::byte*>(chunk);
       left_ = kChunk / pg::kBlockSize;
     }
@@ -64,11 +66,11 @@ class PageArena {
   size_t left_ = 0;
 };
 
-// One fork of one relation: its pages by number; null: not touched yet.
+// The pages of one relation fork, by block number. A page that has not been touched yet is null.
 struct Relation {
   std::vector<std::byte*> pages;
-  uint32_t base_limit = UINT32_MAX;  // blocks from here on are not the base directory's any more
-  std::vector<Fd> segments;          // of the base directory, opened when first read
+  uint32_t base_limit = UINT32_MAX;  // Blocks from this number on are no longer read from the base directory.
+  std::vector<Fd> segments;          // Segment files in the base directory, opened on first read.
 };
 
 struct RelTagHash {
@@ -124,7 +126,7 @@ class Pages {
   }
 
  private:
-  static constexpr uint32_t kMaxBlocks = 1u << 24;  // 128 GB: more than a benchmark has
+  static constexpr uint32_t kMaxBlocks = 1u << 24;  // 128 GB, more than any benchmark uses.
 
   void read_base(Relation& relation, const RelTag& rel, uint32_t blkno, std::byte* page) const {
     const uint32_t segno = blkno / pg::kRelSegBlocks;
@@ -132,7 +134,7 @@ class Pages {
     Fd& file = relation.segments[segno];
     if (!file) {
       file = Fd(::open(DataDirectory(base_).relation_path(rel, segno).c_str(), O_RDONLY | O_CLOEXEC));
-      if (!file) return;  // no such page: zeros
+      if (!file) return;  // A missing page reads as zeros.
     }
     const ssize_t got = ::pread(file.get(), page, pg::kBlockSize,
                                 static_cast<off_t>(blkno % pg::kRelSegBlocks) * static_cast<off_t>(pg::kBlockSize));
@@ -154,7 +156,7 @@ class Replay {
         commit_ts_(control.track_commit_timestamp()), decoder_(control.checkpoint().redo) {}
 
   Lsn next_lsn() const { return decoder_.fed_lsn(); }
-  // WAL from next_lsn() on. False: valid WAL has ended.
+  // Replays `wal`, which must start at next_lsn(). Returns false at the end of valid WAL.
   Result<bool> add(ByteView wal) {
     decoder_.feed(wal);
     while (true) {
@@ -229,11 +231,11 @@ class Replay {
   pg::DecodedRecord record_;
 };
 
-// -- what comes out -------------------------------------------------------------------------------------------------------
+// -- output --
 
 double seconds_of(const timeval& time) { return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1e6; }
 
-// All WAL of the folder from replay.next_lsn() on, read in small pieces as PostgreSQL does.
+// Replays all WAL in the directory from replay.next_lsn() on, reading it in small pieces as PostgreSQL does.
 Status replay_folder(Replay& replay, const std::filesystem::path& folder) {
   Bytes piece(128 * 1024);
   while (true) {
@@ -255,7 +257,7 @@ struct Compared {
   uint64_t pages = 0, different = 0;
   std::string first;
 };
-// LSN, pd_lower, pd_upper and pd_special of each page. What else a page holds is the oracle's business (redo_oracle).
+// Compares the LSN, pd_lower, pd_upper and pd_special of each page. redo_oracle verifies the rest of a page.
 Compared compare(const Pages& pages, const std::filesystem::path& final_directory) {
   const DataDirectory theirs(final_directory);
   Compared compared;
