@@ -4,7 +4,7 @@ pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 add_component(layer HOT DEPS base io pg store LIBS PkgConfig::LZ4 PkgConfig::ZSTD fmt::fmt
               FUZZED data_block.cc index_page.cc key_filter.cc layer_file.cc layer_header.cc layer_reader.cc layout.cc timeline_index.cc)
 
-# Apart from the tests, which are not optimized: it runs a thousand schedules.
+# The model runs a thousand schedules, so it is built separately from the tests, which are not optimized.
 add_library(layer_model STATIC EXCLUDE_FROM_ALL model/schedule.cc)
 target_link_libraries(layer_model PUBLIC layer)
 target_compile_options(layer_model PRIVATE ${HELIUM_BARELY_OPTIMIZED})

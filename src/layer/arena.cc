@@ -12,7 +12,8 @@
 namespace helium::layer {
 namespace {
 
-// They go from a layer that was flushed to the next open one: the kernel would zero them first. Each holds the next one's address.
+// The huge pages of a flushed layer are reused for the next open layer, because the kernel would have to zero new ones.
+// The spare pages form a linked list: each page starts with the address of the next.
 std::mutex spare_huge_pages_mutex;
 void* spare_huge_pages = nullptr;
 uint64_t spare_bytes = 0;
@@ -24,11 +25,12 @@ void* take_spare_huge_page(uint64_t leave_bytes = 0) {
   return std::exchange(spare_huge_pages, load<void*>(spare_huge_pages));
 }
 
-bool is_huge_page(size_t size) { return size == Arena::kHugePageBytes && !kSanitized; }  // sanitizers watch malloc
+// Sanitizer builds use malloc for all chunks, because the sanitizers instrument it.
+bool is_huge_page(size_t size) { return size == Arena::kHugePageBytes && !kSanitized; }
 
 void* take_huge_page() {
   if (void* spare = take_spare_huge_page()) return spare;
-  // Linux aligns a mapping of this size from 6.7 on; before, it may get small pages.
+  // Linux 6.7 and later align a mapping of this size. Older kernels may back it with small pages.
   void* chunk = mmap(nullptr, Arena::kHugePageBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (chunk == MAP_FAILED) return nullptr;
   madvise(chunk, Arena::kHugePageBytes, MADV_HUGEPAGE);

@@ -1,8 +1,9 @@
-// Arena: memory that is taken piece by piece, aligned to 8, and goes all at once.
+// Arena is a bump allocator: it hands out memory aligned to 8 bytes and frees all of it when it is destroyed.
 //
-// Chunks grow with what is used, so a small arena is small. A large one asks for huge pages: who walks it at random, as a flush
-// does, would else wait for the page tables most of the time. The process keeps them for the next arena, until release_spare_pages().
-// Threads: allocate() by one at a time; the rest from any.
+// Chunks grow with the memory in use, so a small arena stays small. A large arena uses huge pages, because random
+// access, as in a flush, would otherwise spend most of its time on TLB misses. The process keeps freed huge pages for
+// the next arena until release_spare_pages() is called.
+// Thread safety: only one thread at a time may call allocate(). The other functions are safe from any thread.
 
 #pragma once
 
@@ -23,7 +24,7 @@ class Arena {
     size = (size + 7) & ~size_t{7};
     if (size > rest_.size()) {
       const size_t chunk_bytes = std::clamp<size_t>(bytes() / 2, 512, kHugePageBytes);
-      if (size > chunk_bytes / 4) return add_chunk(size).data();  // the current one goes on
+      if (size > chunk_bytes / 4) return add_chunk(size).data();  // the current chunk stays in use
       rest_ = add_chunk(chunk_bytes);
     }
     std::byte* taken = rest_.data();

@@ -13,7 +13,8 @@ namespace {
 std::atomic<int> background_nice{0};
 thread_local bool is_background_thread = false;
 
-// Of a line of /proc/self/cgroup, "ID:CONTROLLERS:PATH". In version 2 every group but the true root has a weight.
+// Returns true if `line` of /proc/self/cgroup ("ID:CONTROLLERS:PATH") names a cgroup that controls CPU time. In cgroup
+// v2, every group except the real root has a cpu.weight file.
 bool is_cpu_cgroup(const std::string& line, const std::filesystem::path& mount) {
   if (!line.starts_with("0::/")) return (line.contains(":cpu:") || line.contains("cpu,") || line.contains(",cpu:")) && !line.ends_with(":/");
   const std::string top = line.substr(4, line.find('/', 4) - 4);
@@ -39,7 +40,7 @@ void work_in_background() {
   is_background_thread = true;
   if (background_nice == 0) return;
   const sched_param none{};
-  sched_setscheduler(0, SCHED_BATCH, &none);  // when it wakes up, it interrupts nobody
+  sched_setscheduler(0, SCHED_BATCH, &none);  // the thread preempts no other thread when it wakes up
   setpriority(PRIO_PROCESS, static_cast<id_t>(gettid()), getpriority(PRIO_PROCESS, static_cast<id_t>(getpid())) + background_nice);
 }
 

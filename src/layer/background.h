@@ -1,8 +1,10 @@
-// Threads that ingest, flush, compact or upload give way to those that answer reads: on the processors, and in the block cache.
+// Lowers the priority of the threads that ingest, flush, compact or upload, so that the threads that serve reads come
+// first, both on the CPU and in the block cache.
 //
-// A nice value makes a thread give way to all of its scheduling group, and cannot be taken back. Where PostgreSQL may be in that
-// group, as in a container, a busy compute would starve the ingest that it waits for: so there the default is 0.
-// Source: sched(7), "The autogroup feature". Safe from any thread.
+// A nice value lowers a thread's priority against its whole scheduling group and cannot be undone. If PostgreSQL is in
+// the same group, as in a container, a busy compute would starve the ingest that it waits for. In that case the default
+// nice value is 0.
+// Source: sched(7), "The autogroup feature". All functions are safe from any thread.
 
 #pragma once
 
@@ -10,15 +12,17 @@
 
 namespace helium::layer {
 
-inline constexpr int kBackgroundNice = 19;  // a seventieth of a reader's weight
+inline constexpr int kBackgroundNice = 19;  // about 1/70 of the scheduling weight of a reading thread
 
-// Linux shares the processors out by session: autogroups are on, and no cgroup overrides them. `root` has proc and sys.
+// Returns true if Linux divides CPU time by session: autogroups are enabled and no cgroup overrides them. `root` is the
+// directory that contains proc and sys.
 bool schedules_by_session(const std::filesystem::path& root = "/");
 int default_background_nice();
 
-// On top of the process's own, for threads that begin later. 0 until it is set.
+// Sets the nice value, relative to that of the process, for background threads that start later. The initial value is
+// 0.
 void set_background_nice(int nice);
-// For the rest of this thread's life. Where the system refuses, the thread runs as others do.
+// Makes the calling thread a background thread until it exits. If the system refuses, the thread keeps its priority.
 void work_in_background();
 bool works_in_background();
 

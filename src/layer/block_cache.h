@@ -1,7 +1,8 @@
-// BlockCache: recently used blocks of layer files, decoded and checked, shared by all timelines of a process.
+// BlockCache holds recently used blocks of layer files, decoded and validated. All timelines of a process share it.
 //
-// Bounded in bytes: the least recently used go first. A block that a reader still holds lives on with the reader.
-// A block larger than a shard's part is not kept. Threads: all functions are safe from any thread.
+// The capacity is in bytes, and the least recently used blocks are evicted first. An evicted block stays valid while a
+// reader holds it. A block larger than one shard's share of the capacity is not cached. All functions are safe from any
+// thread.
 
 #pragma once
 
@@ -18,12 +19,12 @@ class BlockCache {
 
   explicit BlockCache(uint64_t capacity_bytes) : lru_(capacity_bytes) {}
 
-  // The one that stores use unless told otherwise: 64 MB, or HELIUM_BLOCK_CACHE_BYTES.
+  // Returns the cache that stores use by default. Its capacity is 64 MB, or HELIUM_BLOCK_CACHE_BYTES if that is set.
   static const std::shared_ptr<BlockCache>& process_wide();
-  // A number for one open layer file, never given twice in a process.
+  // Returns an id for an open layer file that is unique within the process.
   static uint64_t new_file_id();
 
-  // Empty: not here.
+  // Returns null if the block is not cached.
   Block find(uint64_t file_id, uint64_t offset, Use use = Use::kNormal) { return lru_.find({file_id, offset}, use).value_or(nullptr); }
   void insert(uint64_t file_id, uint64_t offset, const Block& block, Use use = Use::kNormal) {
     lru_.insert({file_id, offset}, block, block->size(), use);

@@ -1,8 +1,8 @@
-// Goal: what an earlier version wrote stays readable for ever.
-// Method: tests/compat/layer_v1 is a timeline's folder written by format version 1 (an import, two delta layers with
-// all kinds of values, values shared within a block and across blocks, metadata). It is copied, opened and compared
-// with the same history in memory; layer_v2 is that history after jobs, a lease and a cutoff. HELIUM_WRITE_GOLDEN=DIR writes it
-// anew.
+// Goal: files that an earlier version wrote stay readable forever.
+// Method: tests/compat/layer_v1 is a timeline directory in format version 1 (an import, two delta layers with all kinds
+// of values, values shared within a block and across blocks, metadata). The test copies it, opens it and compares it
+// with the same history in memory. layer_v2 is that history after compaction, a lease and a cutoff. Set
+// HELIUM_WRITE_GOLDEN=DIR to write the golden files again.
 
 #include <gtest/gtest.h>
 
@@ -43,7 +43,7 @@ std::vector<std::pair<Key, Bytes>> golden_images() {
   return images;
 }
 
-// The puts of one LSN; equal bytes of neighbours are the same record.
+// Returns the puts of one LSN. Adjacent puts with equal bytes belong to the same WAL record.
 std::vector<GoldenPut> golden_puts(uint64_t i) {
   const auto seed = static_cast<uint32_t>(100 + i);
   const Key block = Key::rel_block(test_rel(1259), i % 5);
@@ -53,7 +53,7 @@ std::vector<GoldenPut> golden_puts(uint64_t i) {
     case 2: return {{Key::rel_size(test_rel(16384 + i % 3)), ValueKind::kTombstone, true, {}}};
     case 3: return {{block, ValueKind::kZeroPage, true, {}}};
     case 4: return {{Key::rel_size(test_rel(16384 + i % 3)), ValueKind::kData, true, pattern(4, seed)}};
-    default: {  // one record of three keys, near and far from each other
+    default: {  // one record for three keys: two close together and one far away
       const Bytes bytes = pattern(200 + 40 * i, seed);
       return {{block, ValueKind::kRecord, false, bytes},
               {Key::rel_block(test_rel(1259), (i + 1) % 5), ValueKind::kRecord, i % 2 == 0, bytes},
@@ -89,7 +89,7 @@ void write_golden(const std::filesystem::path& dir) {
   ASSERT_TRUE(is_ok(store->flush_and_wait()));
 }
 
-// Redo refuses everything: images have the records, each under its own LSN.
+// Redo fails for every page here, so the image layers contain the records, each under its own LSN.
 void compact_golden(const std::filesystem::path& dir) {
   const TestInterpreter interpreter([](const Key&, Lsn) { return fail(ErrorCode::kRedo, "refused"); });
   const auto store = *TimelineStore::open(dir, nullptr);
@@ -124,7 +124,7 @@ void check_golden(const std::filesystem::path& dir, bool is_compacted) {
       if (is_compacted && i < kGoldenCutoff && i != kGoldenLease && key != Key::control_file()) {
         EXPECT_EQ(store.get_versions(key, golden_lsn(i)).error().code, ErrorCode::kLsnTooOld);
       } else if (is_compacted && i == kGoldenWrites && chain[0].second.kind == ValueKind::kTombstone) {
-        EXPECT_TRUE(store.get_versions(key, golden_lsn(i))->empty());  // an image needs none
+        EXPECT_TRUE(store.get_versions(key, golden_lsn(i))->empty());  // an image layer omits tombstones
       } else {
         expect_same(store, model, key, golden_lsn(i));
       }

@@ -23,7 +23,7 @@ bool is_value_kind(uint8_t kind) {
   return kind >= static_cast<uint8_t>(ValueKind::kImage) && kind <= static_cast<uint8_t>(ValueKind::kData);
 }
 
-// The bytes in `to`; 0: they do not fit.
+// Compresses `raw` into `to` and returns the compressed size, or 0 if the result does not fit.
 size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
   if (codec == BlockCodec::kNone) return 0;
   if (codec == BlockCodec::kLz4) {
@@ -36,7 +36,8 @@ size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
 }
 
 Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
-  if (raw_size / 32768 > payload.size()) return corrupt_block("impossible compression ratio");  // 128 kB take 4 bytes at least
+  // zstd needs at least 4 bytes for each 128 kB
+  if (raw_size / 32768 > payload.size()) return corrupt_block("impossible compression ratio");
   thread_local const std::unique_ptr<ZSTD_DCtx, decltype(&ZSTD_freeDCtx)> context(ZSTD_createDCtx(), ZSTD_freeDCtx);
   Bytes raw(raw_size);
   if (ZSTD_decompressDCtx(context.get(), raw.data(), raw.size(), payload.data(), payload.size()) != raw_size) {
@@ -80,7 +81,7 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
   }
   if (codec == static_cast<uint32_t>(BlockCodec::kZstd)) return unpack_zstd(payload, raw_size);
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
-  if (raw_size / 255 > stored_size) return corrupt_block("impossible compression ratio");  // LZ4's limit
+  if (raw_size / 255 > stored_size) return corrupt_block("impossible compression ratio");  // LZ4's maximum ratio
   Bytes raw(raw_size);
   const int got = LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
                                       static_cast<int>(stored_size), static_cast<int>(raw_size));

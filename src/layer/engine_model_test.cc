@@ -1,5 +1,6 @@
-// Goal: whatever jobs, cutoffs, crashes and owners do, a read gives what a store that never forgets would give, or an error;
-// and what was promised can be read. Method: model/schedule.h. HELIUM_ENGINE_SEED=N HELIUM_ENGINE_SEEDS=COUNT choose schedules.
+// Goal: under any sequence of jobs, cutoffs, crashes and changes of owner, a read returns either an error or what a
+// store without garbage collection would return, and all data that was guaranteed to be retained can be read.
+// Method: see model/schedule.h. HELIUM_ENGINE_SEED=N and HELIUM_ENGINE_SEEDS=COUNT select the schedules.
 
 #include <gtest/gtest.h>
 
@@ -52,10 +53,11 @@ class EngineModel : public ::testing::Test {
 TEST_F(EngineModel, SchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 10 : 1000, 120); }
 TEST_F(EngineModel, LongSchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 200 : 10'000, 600); }
 
-// The first upload of a timeline was cut short, and its disk lost: no deletion reached those layers.
+// Regression: the first upload of a timeline was interrupted and the disk was lost. No deletion removed the uploaded
+// layers.
 TEST_F(EngineModel, SchedulesThatOnceFailedKeepWhatWasPromised) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
 
-// Files were removed in the order of their names' hashes.
+// Regression: files were removed in hash table order, which made the schedule nondeterministic.
 TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
   const Outcome first = run_schedule({.seed = 89640});
   for (int again = 0; again < 5; ++again) EXPECT_TRUE(run_schedule({.seed = 89640}) == first);
@@ -63,7 +65,7 @@ TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
 
 TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
-  for (uint64_t seed = 1; seed < 1000; ++seed) {  // the first that has all kinds of work
+  for (uint64_t seed = 1; seed < 1000; ++seed) {  // find the first seed that has all kinds of work
     const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .is_calm = true});
     if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);

@@ -1,10 +1,15 @@
-// FaultDisk: a Disk for tests, over a real folder. It can lose power before any of its operations, and fill up.
+// FaultDisk is a Disk for tests that works on a real directory. It can simulate a power loss before any operation, and
+// a full disk.
 //
-// fail_once(n): operation n alone fails with kIo, without effect.
-// cut_before(n): operations 0 … n-1 work; number n (an append: after a random part) and all later ones fail with kIo.
-// before_read(hook): runs before each read of a part of a file, which fails with the hook's error, or waits for it.
-// crash(): what was not synced is partly lost: file content, new names, renames. Then open the folder with
-// real_disk(). Threads: all functions are safe from any thread.
+// - fail_once(n): only operation n fails, with kIo and without effect.
+// - cut_before(n): operations 0 to n-1 succeed. Operation n and all later ones fail with kIo. A failing append first
+//   writes a random prefix of its data.
+// - before_read(hook): the hook runs before each read of a part of a file. It can block the read or fail it with an
+//   error.
+// - crash(): discards a random part of what was not synced (file content, new names, renames). Afterwards, open the
+//   directory with real_disk().
+//
+// All functions are safe from any thread.
 
 #pragma once
 
@@ -99,7 +104,7 @@ class FaultDisk : public Disk {
     return {};
   }
 
-  // Call when nobody uses the disk any more.
+  // Call this only after all users of the disk have stopped.
   void crash() {
     const std::lock_guard lock(mutex_);
     for (const auto& [path, content] : replaced_) {
@@ -112,7 +117,7 @@ class FaultDisk : public Disk {
       Result<Bytes> content = real_disk()->read_all(path);
       if (!content) continue;
       if (content->size() > synced_size) content->resize(synced_size + random_() % (content->size() - synced_size + 1));
-      for (size_t page = synced_size; page < content->size(); page += 4096) {  // holes where pages were not written
+      for (size_t page = synced_size; page < content->size(); page += 4096) {  // unwritten pages become holes
         if (random_() % 3 == 0) std::fill_n(content->begin() + page, std::min<size_t>(4096, content->size() - page), std::byte{});
       }
       overwrite(path, *content);
@@ -175,9 +180,9 @@ class FaultDisk : public Disk {
   uint64_t fail_once_ = UINT64_MAX;
   bool full_ = false;
   std::function<Status()> before_read_;
-  std::map<std::filesystem::path, uint64_t> unsynced_;  // path, bytes that are safe
+  std::map<std::filesystem::path, uint64_t> unsynced_;  // number of synced bytes of each file
   std::set<std::filesystem::path> new_names_;
-  std::map<std::filesystem::path, std::optional<Bytes>> replaced_;  // what a name meant before an unsynced rename
+  std::map<std::filesystem::path, std::optional<Bytes>> replaced_;  // content of each path before an unsynced rename
 };
 
 }  // namespace helium::layer

@@ -1,6 +1,8 @@
-// fsck: is what the object store has of a tenant whole? Reads every byte that counts, changes nothing, needs no claim.
+// fsck checks that a tenant's data in the object store is complete and undamaged. It reads the current indexes and
+// every layer that they reference. It changes nothing and needs no claim.
 //
-// Beside a pageserver at work a layer may go between the list and the read: that is no problem if a later index has come.
+// A running pageserver may remove a layer between the listing and the read. That is not reported as a problem if a
+// newer index no longer references the layer.
 
 #pragma once
 
@@ -10,11 +12,11 @@ namespace helium::layer {
 
 struct FsckReport {
   uint64_t timelines = 0, layers = 0, layer_bytes = 0;
-  uint64_t unnamed_layers = 0, unnamed_bytes = 0;  // on their way in or out
+  uint64_t unnamed_layers = 0, unnamed_bytes = 0;  // layers that no index references yet, or any more
   std::vector<std::string> problems;
 };
 
-// `progress` is told after each layer. Errors: the store cannot be asked.
+// Calls `progress` after each layer. Fails if a request to the object store fails. Damage is listed in the report.
 Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(const FsckReport&)>& progress = {});
 
 }  // namespace helium::layer

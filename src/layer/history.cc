@@ -60,7 +60,8 @@ Retention History::narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& 
   return granted_;
 }
 
-// For the window its first LSN is enough: a database that is copied later is copied from inside the window.
+// For the window it is enough to check its first LSN, because a database that is copied later has its source inside the
+// window.
 Status History::add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
   std::map<RetainedPoint, std::vector<RetainedPoint>> reached;
   std::vector<RetainedPoint> open = std::exchange(retention.points, {});
@@ -96,7 +97,8 @@ Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter
   cutoff_lsn = std::min(cutoff_lsn, before.disk_consistent_lsn);
   Retention retention = narrow_grants(cutoff_lsn > before.first_lsn() ? cutoff_lsn : Lsn(), leases);
   if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_points_read_from(retention, before, interpreter));
-  const bool has_no_age = before.samples.empty() && before.disk_consistent_lsn > before.start_lsn;  // of the first release
+  // True for an index of the first release, which has no time samples.
+  const bool has_no_age = before.samples.empty() && before.disk_consistent_lsn > before.start_lsn;
   if (retention == before.retention && leases == before.leases && !has_no_age) return {};
   return state_.publish([&](TimelineIndex& index) {
     index.retention = retention;

@@ -1,5 +1,5 @@
-// Index pages of a layer file: a B-tree over the data blocks, built in one go from sorted input.
-// Full specification with a worked hex dump: docs/formats/layer_file.md.
+// Index pages of a layer file. They form a B-tree over the data blocks, which is bulk-loaded from sorted input.
+// The full specification, with an annotated hex dump, is in docs/formats/layer_file.md.
 //
 //   offset  size  field
 //        0     4  crc32c    over bytes [4, kIndexPageSize)
@@ -8,10 +8,10 @@
 //       10     1  level     0: leaf
 //       11     5  zero
 //       16     …  entries; zeros up to the end
-// A leaf entry is the position (key 18, lsn 8) of a data block's first version, block_offset u64, block_size u32;
-// a higher one the first position of a child and its page_no u32.
+// A leaf entry has the position (key 18, lsn 8) of a data block's first version, block_offset u64 and block_size u32.
+// An inner entry has the first position of a child page and the child's page_no u32.
 //
-// Pure functions and views; safe from any thread.
+// This header has only pure functions and views, which are safe from any thread.
 
 #pragma once
 
@@ -42,12 +42,13 @@ struct BuiltIndex {
   uint32_t page_count = 0;
   uint32_t levels = 0;
 };
-BuiltIndex build_index(std::span<const LeafEntry> leaves);  // ascending, not empty
+BuiltIndex build_index(std::span<const LeafEntry> leaves);  // `leaves` must be ascending and not empty
 
 // A view of a page that validate() has accepted.
 class IndexPage {
  public:
-  // Errors: kCorrupt: checksum or structure, or another page's number. Whoever descends checks the level.
+  // Fails with kCorrupt if the checksum, the structure or the page number is wrong. The caller must check the level
+  // while it descends the tree.
   static Status validate(ByteView page, uint32_t page_no);
 
   explicit IndexPage(ByteView page) : page_(page) {}
@@ -56,9 +57,10 @@ class IndexPage {
   bool is_leaf() const { return level() == 0; }
   size_t count() const { return load<uint16_t>(&page_[8]); }
   Position position(size_t i) const;
-  BlockRef block(size_t i) const;       // leaf
-  uint32_t child_page(size_t i) const;  // higher levels
-  // Entries whose position is <= wanted: the last of them is where to look. 0: everything lies behind `wanted`.
+  BlockRef block(size_t i) const;       // leaf pages only
+  uint32_t child_page(size_t i) const;  // inner pages only
+  // Returns the number of entries whose position is <= `wanted`. A search continues in the last of them. 0 means that
+  // all entries come after `wanted`.
   size_t count_up_to(const Position& wanted) const;
 
  private:

@@ -1,7 +1,8 @@
-// Interpreter: what a store must be told about the meaning of its values, to make images and to forget.
+// Interpreter gives a store the meaning of its otherwise opaque values. The store needs it to create page images and to
+// collect garbage.
 //
-// It is asked from the threads of flushes and jobs, with no lock held that reads need, and only at retained LSNs; it reads the
-// store.
+// The store calls it from flush and job threads, and only at retained LSNs. No lock that reads need is held during a
+// call, because the interpreter reads from the store.
 
 #pragma once
 
@@ -13,13 +14,13 @@ namespace helium::layer {
 
 inline constexpr uint64_t kPageBytes = 8192;
 
-// The blocks that exist at one LSN. Blocks have no tombstones: the sizes of forks and SLRU segments say which live.
-// One that comes to life again never builds on its earlier versions (docs/invariants.md, 17).
+// The set of blocks that exist at one LSN. Blocks have no tombstones, so the sizes of forks and SLRU segments determine
+// which blocks are live. A block that is created again never depends on its earlier versions (docs/invariants.md, 17).
 class LiveBlocks {
  public:
-  void add(const KeyRange& blocks);  // of one fork or segment; ascending
+  void add(const KeyRange& blocks);  // Adds the blocks of one fork or segment. Ranges must be added in ascending order.
 
-  bool contains(const Key& key) const;  // keys other than blocks and zero ranges always live
+  bool contains(const Key& key) const;  // always true for keys other than blocks and zero ranges
   uint64_t count(const KeyRange& keys) const;
 
  private:
@@ -30,12 +31,13 @@ class Interpreter {
  public:
   virtual ~Interpreter() = default;
 
-  // False: an ancestor stands before the branch point, and no job may run.
+  // Returns false while an ancestor has not yet reached the branch point. No job may run in that state.
   virtual bool is_ready() const = 0;
-  // What the versions of a block come to. After an error they stay as they are: what redo refuses stays refused.
+  // Reconstructs the page of a block at `at`. After an error the store keeps the block's versions unchanged, so a page
+  // that fails redo continues to fail.
   virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
   virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
-  // Reads at `point` go on to these earlier ones: the sources of copied databases.
+  // Returns the earlier points that reads at `point` depend on, which are the sources of copied databases.
   virtual Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint& point) const = 0;
 };
 

@@ -49,7 +49,8 @@ class Planner {
     return std::nullopt;
   }
 
-  // The newest deltas, and older ones while what is merged weighs half of the next: a version is written a few times only.
+  // Merges the newest deltas, and adds older ones as long as the selection weighs at least half as much as the next
+  // older delta. This way a version is rewritten only a few times.
   std::optional<Job> merge() const {
     return gather([&](const Column& column) -> Span {
       if (column.top_deltas() <= limits_.deltas) return {};
@@ -60,7 +61,8 @@ class Planner {
     });
   }
 
-  // Deltas that only points keep: once, and again when half of the points have gone.
+  // Prunes deltas that only retained points still need. They are pruned once, and again when half of those points are
+  // gone.
   std::optional<Job> prune() const {
     return gather([&](const Column& column) -> Span {
       for (size_t begin = 0, end = 0; begin < column.top_deltas_begin(); begin = ++end) {
@@ -73,7 +75,7 @@ class Planner {
     });
   }
 
-  // Entries that keep a file of which less than half is of use.
+  // Rewrites entries that keep a file alive although less than half of the file is in use.
   std::optional<Job> repack() const {
     std::unordered_map<uint64_t, uint64_t> used;
     index_.layout.for_each_entry([&](const LayoutEntry& entry) {
@@ -95,7 +97,8 @@ class Planner {
 
   bool is_troubled(const Column& column) const { return facts_.trouble.columns.contains(column.keys.start); }
 
-  // One job of what several columns need, as far as one file can hold it: deltas, or images of one LSN.
+  // Combines the due work of several columns into one job, as far as it fits into one output file. A file holds either
+  // deltas or images of a single LSN.
   std::optional<Job> gather(const std::function<Span(const Column&)>& due) const {
     Job job{Job::Kind::kMerge};
     uint64_t weight = 0;
@@ -111,7 +114,8 @@ class Planner {
     return job.parts.empty() ? std::nullopt : std::optional(job);
   }
 
-  // When what a read at the top goes through weighs twice as much as an image would: after many changes, or a drop.
+  // A column needs an image when its newest image and the deltas above it weigh twice as much as a new image would.
+  // That happens after many changes, or after a relation is dropped.
   bool wants_image(const Column& column) const {
     const size_t deltas = column.top_deltas_begin();
     const LayoutEntry* image = deltas > 0 ? &column.stack[deltas - 1] : nullptr;
@@ -129,7 +133,8 @@ class Planner {
     return (of_blocks && new_image == 0) || now >= new_image + std::max(new_image, limits_.gain_bytes);
   }
 
-  // Images end the way through the ancestors, and cost one such way for each page.
+  // Images save reads the walk through the ancestors, but creating them costs one such walk per page. Returns true once
+  // reads have already cost that much.
   bool reads_have_paid() const {
     if (facts_.deep_reads < limits_.deep_reads) return false;
     const LiveBlocks* live = facts_.live_blocks();

@@ -1,4 +1,5 @@
-// Which job a timeline needs next. Pure decisions over its index; the rules and what they bound: docs/engine.md.
+// Chooses the next compaction job of a timeline, as a pure function of its index. docs/engine.md lists the rules and
+// the bounds that they guarantee.
 
 #pragma once
 
@@ -12,7 +13,7 @@
 
 namespace helium::layer {
 
-// Neighbours in one column's stack: [begin, end).
+// The adjacent entries [begin, end) in the stack of one column.
 struct StackPart {
   size_t column = 0;
   size_t begin = 0;
@@ -22,39 +23,42 @@ struct StackPart {
 
 struct Job {
   enum class Kind {
-    kDrop,    // `parts` go: no retained LSN sees them
-    kLevel0,  // the oldest `level0_files` become one delta in each column
-    kImage,   // the column of the one (empty) part gets an image at compacted_lsn()
-    kMerge,   // each part becomes one entry, without the versions that no retained LSN sees
+    kDrop,    // removes `parts`, which are not visible at any retained LSN
+    kLevel0,  // turns the oldest `level0_files` files into one delta in each column
+    kImage,   // creates an image at compacted_lsn() in the column of the single, empty part
+    kMerge,   // merges each part into one entry, dropping versions that are not visible at any retained LSN
   };
   Kind kind = Kind::kDrop;
-  std::vector<StackPart> parts;  // ascending
+  std::vector<StackPart> parts;  // in ascending order
   size_t level0_files = 0;
 };
 const char* to_string(Job::Kind kind);
 
-// What failed a moment ago, and must not keep the rest from being done.
+// The work that failed recently. The planner skips it so that it does not block other jobs.
 struct JobTrouble {
   bool level0 = false, drops = false;
-  std::set<Key> columns;  // by their first key
+  std::set<Key> columns;  // each column is identified by its first key
 };
 
 struct JobFacts {
   const TimelineIndex& index;
   const JobLimits& limits;
   const JobTrouble& trouble;
-  // As of compacted_lsn(); null if that cannot be told. It reads, so it is asked only where it matters.
+  // Returns the live blocks at compacted_lsn(), or null if they cannot be determined. It reads from the store, so the
+  // planner calls it only when necessary.
   std::function<const LiveBlocks*()> live_blocks;
-  uint64_t deep_reads = 0;  // that went through many ancestors
-  Lsn compact_upto_lsn;     // by order: nothing up to here stays in level 0 …
-  Lsn image_upto_lsn;       // … or without an image above it
+  uint64_t deep_reads = 0;  // number of reads that went through many ancestors
+  Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
+  Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
 };
 
+// Returns the most urgent job that is due, or nullopt if there is none.
 std::optional<Job> plan_job(const JobFacts& facts);
 
 std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
 uint64_t weight_of(std::span<const LayoutEntry> entries);
-// How many points keep stack[i], which lies under an image that the cutoff has passed; 0 for all other entries.
+// Returns the number of retained points that need stack[i], if that entry lies under an image at or before the cutoff.
+// Returns 0 for all other entries.
 uint32_t points_that_keep(const Column& column, size_t i, const Retention& retention);
 
 }  // namespace helium::layer

@@ -1,4 +1,5 @@
-// Goal: each rule gives the job that docs/engine.md says, and none before it is due. Method: indexes by hand, no files.
+// Goal: each rule yields the job that docs/engine.md describes, and only when it is due.
+// Method: hand-built indexes, without files.
 
 #include "layer/job_plan.h"
 
@@ -12,9 +13,9 @@ namespace {
 class JobPlan : public ::testing::Test {
  protected:
   static constexpr uint64_t kMb = 1 << 20;
-  static constexpr size_t kBlocks = 4;  // their column
+  static constexpr size_t kBlocks = 4;  // index of the column that holds relation blocks
 
-  // The next 100 LSNs, or an image at the last one.
+  // Returns a delta over the next 100 LSNs, or an image at the last LSN.
   LayoutEntry next(LayerKind kind, uint64_t megabytes) {
     const Lsn start = index_.disk_consistent_lsn + (kind == LayerKind::kDelta ? 1 : 0);
     if (kind == LayerKind::kDelta) index_.disk_consistent_lsn = start + 99;
@@ -27,7 +28,7 @@ class JobPlan : public ::testing::Test {
   void image(uint64_t megabytes) { index_.layout.insert(next(LayerKind::kImage, megabytes)); }
   void flush() { index_.layout.level0.push_back(next(LayerKind::kDelta, 1)); }
 
-  // "merge 2-6"
+  // Returns the planned job as text, such as "merge 2-6".
   std::string plan() {
     EXPECT_TRUE(is_ok(index_.layout.check(index_.disk_consistent_lsn)));
     LiveBlocks live;
@@ -95,7 +96,7 @@ TEST_F(JobPlan, ADeepBranchGetsImagesOnceItsReadsHaveCostAsMuch) {
 TEST_F(JobPlan, WhatLiesUnderAnImageGoesWithTheCutoffButForWhatAPointSees) {
   image(60);
   deltas({30, 30});
-  image(60);  // at 300
+  image(60);  // at LSN 300
   index_.retention.cutoff_lsn = Lsn(299);
   EXPECT_EQ(plan(), "none");
   index_.retention.cutoff_lsn = Lsn(300);

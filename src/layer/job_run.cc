@@ -14,11 +14,12 @@ LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys
 struct MergeInput {
   LayerCursor cursor;
   LayerRange covers;
-  uint64_t number;  // within the job, from 1
+  uint64_t number;  // unique within the job, starting at 1
 
   bool has_more() const { return cursor.valid() && key() < covers.keys.end; }
   const Key& key() const { return cursor.entry().position.key; }
-  // A large record of several blocks stays one copy. For small ones it is not worth the memory.
+  // Returns an id under which a large record that touches several blocks is stored only once in the output. Returns 0
+  // for small records, where sharing is not worth the memory.
   uint64_t share_id() const {
     if (cursor.entry().kind != ValueKind::kRecord || cursor.entry().value_size < 512) return 0;
     const ValueRef place = cursor.value_place();
@@ -57,7 +58,7 @@ LayerRange JobRun::bounds() const {
   return all;
 }
 
-// Into equal parts, none smaller than a column is meant to be.
+// Returns the weight at which to split `whole` into equal parts, none of them smaller than the target size of a column.
 uint64_t JobRun::split_weight(uint64_t whole) const {
   const uint64_t parts = whole / context_.limits.column_bytes;
   return parts < 2 ? 3 * context_.limits.column_bytes : whole / parts + 1;
@@ -79,7 +80,8 @@ Result<std::vector<Column>> JobRun::run() {
   }
   for (const Key& key : output_.splits()) split(layout, key);
   for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
-  // A column of its own gets images. On a branch it might lie among a terabyte of the ancestor's, and be merged for ever.
+  // A heavily modified block gets its own column, so that it gets images. On a branch it could otherwise share a column
+  // with a terabyte of the ancestor's data, and its deltas would be merged forever.
   for (const Key& key : output_.heavy_keys()) {
     split(layout, key);
     split(layout, key.next());
@@ -116,7 +118,7 @@ Status JobRun::write_merged(const StackPart& part) {
   return output_.end();
 }
 
-// The inputs lie one above the other, so a key's versions ascend from input to input.
+// The inputs are ordered by LSN, so the versions of a key ascend from one input to the next.
 Status JobRun::copy(std::span<const LayoutEntry> entries, const KeyRange& keys, Lsn hidden_from) {
   std::vector<MergeInput> inputs;
   for (const LayoutEntry& entry : entries) {
@@ -143,7 +145,8 @@ Status JobRun::copy(std::span<const LayoutEntry> entries, const KeyRange& keys, 
   return sieve.finish();
 }
 
-// Of a column that has grown too large only the first part: the rest is a column, and a job, of its own.
+// If the column has grown too large, this writes only its first part. The remainder becomes a separate column with its
+// own job.
 Status JobRun::write_image(const Column& column) {
   const uint64_t blocks = context_.live_blocks->count(column.keys);
   const uint64_t enough = split_weight(blocks * kPageBytes);
@@ -166,7 +169,8 @@ Status JobRun::add_to_image(const Key& key, const Version& newest) {
   if (const Result<Bytes> page = context_.interpreter.page(key, index_.compacted_lsn())) {
     return output_.add(key, {newest.lsn, ValueKind::kImage, true, {nullptr, *page}});
   }
-  // Then the image has the records themselves: nothing below it is needed, and a later program may redo them.
+  // Redo failed, so the image stores the records themselves. No older layer is needed then, and a later release may be
+  // able to redo them.
   HELIUM_ASSIGN(const std::vector<Version> chain, context_.store.get_versions(key, index_.compacted_lsn()));
   for (auto version = chain.rbegin(); version != chain.rend(); ++version) HELIUM_TRY(output_.add(key, *version));
   return {};

@@ -1,7 +1,7 @@
-// JobRun: carries one job out: reads layers, writes new ones, and says what the columns are with them.
+// JobRun executes one compaction job. It reads the input layers, writes new layers and returns the resulting columns.
 //
-// Nothing counts before the caller has written an index with the result, so it may be interrupted anywhere.
-// Memory: a block for each input, and what LayerWriter and VersionSieve need. Not thread safe.
+// The output takes effect only when the caller writes an index that references it, so a job can be interrupted at any
+// point. It needs memory for one block per input, plus what LayerWriter and VersionSieve need. Not thread safe.
 
 #pragma once
 
@@ -16,19 +16,19 @@ class JobRun {
  public:
   struct Context {
     const TimelineStore& store;
-    const LayerMap& map;  // that the job was planned on
+    const LayerMap& map;  // the snapshot on which the job was planned
     const std::shared_ptr<const LayerHome>& home;
     const Interpreter& interpreter;
     const JobLimits& limits;
-    const LiveBlocks* live_blocks;  // for an image
+    const LiveBlocks* live_blocks;  // needed for image jobs only
     const std::atomic<bool>& canceled;
   };
   JobRun(const Context& context, const Job& job);
 
-  // Errors: those of reading and writing layers; kCanceled.
+  // Runs the job. Errors: those of reading and writing layers, and kCanceled.
   Result<std::vector<Column>> run();
   LayerOutput& output() { return output_; }
-  const Key& column_at_work() const { return column_at_work_; }  // its first key
+  const Key& column_at_work() const { return column_at_work_; }  // the first key of the column being processed
 
  private:
   LayerRange bounds() const;
@@ -45,7 +45,7 @@ class JobRun {
   const TimelineIndex& index_;
   LayerOutput output_;
   Key column_at_work_;
-  uint64_t inputs_ = 0;  // so far
+  uint64_t inputs_ = 0;  // number of inputs opened so far
 };
 
 }  // namespace helium::layer

@@ -103,8 +103,8 @@ std::string to_string(const Key& key) {
 
 namespace {
 
-// All keys from `first` up to, not including, those whose field before the zeros is one larger: the last byte of the
-// prefix of `prefix_size` bytes is raised, with carry.
+// Returns the range of keys from `first` on that share its first `prefix_size` bytes. The exclusive end is that prefix
+// plus one, with carry, followed by zeros.
 KeyRange with_prefix(const Key& first, size_t prefix_size) {
   std::array<std::byte, kKeySize> end{};
   std::memcpy(end.data(), first.view().data(), prefix_size);

@@ -1,6 +1,6 @@
-// Key: the name of one versioned thing in a timeline: a block, a size, a relation map, a counter.
+// A Key identifies one versioned object in a timeline, such as a block, a size, a relation map or a counter.
 //
-// Layout: 18 bytes, compared as bytes (which is the order of the fields, since each is big-endian):
+// A key has 18 bytes and is compared bytewise. All fields are big-endian, so this is also the order of the fields:
 //
 //   offset  size  field
 //        0     1  kind   KeyKind
@@ -10,9 +10,10 @@
 //       13     1  d      forknum             | slot
 //       14     4  e      blkno               | page      | first block of a range
 //
-// The small things (sizes, directories, maps) have kinds of their own, ahead of all blocks, so that a scan of the
-// sizes of a database touches no block keys. Keys are stored in layer files: kinds keep their numbers for ever.
-// Plain values; safe from any thread. Byte table with example: docs/formats/layer_file.md.
+// Small objects (sizes, directories, maps) have their own kinds, which sort before all blocks, so a scan of the
+// relation sizes of a database touches no block keys. Keys are stored in layer files, so the number of a kind must
+// never change.
+// Keys are plain values and safe from any thread. docs/formats/layer_file.md has the byte table with an example.
 
 #pragma once
 
@@ -51,18 +52,18 @@ struct KeyRange;
 
 class Key {
  public:
-  constexpr Key() = default;  // the smallest key; no constructor below makes it
+  constexpr Key() = default;  // the smallest key; no factory function below returns it
   static Key from_bytes(ByteView bytes);  // exactly kKeySize bytes
-  static Key max();                       // above every key that a constructor makes
+  static Key max();                       // greater than every key that a factory function returns
 
   static Key wal_position();
   static Key control_file();
   static Key checkpoint();
-  static Key twophase(uint64_t xid);  // 64 bits: version 17 names these files by full xid
-  static Key aux_file(uint64_t name_hash, uint8_t slot = 0);  // slot: tells colliding names apart
+  static Key twophase(uint64_t xid);  // 64 bits, because PostgreSQL 17 names these files by full xid
+  static Key aux_file(uint64_t name_hash, uint8_t slot = 0);  // `slot` distinguishes names with the same hash
   static Key repl_origin(uint16_t id);
   static Key db_dir(uint32_t spcnode, uint32_t dbnode);
-  static Key relmap(uint32_t spcnode, uint32_t dbnode);  // the shared map: 1664, 0
+  static Key relmap(uint32_t spcnode, uint32_t dbnode);  // the shared map is (1664, 0)
   static Key rel_size(const pg::RelTag& rel);
   static Key rel_zero_range(const pg::RelTag& rel, uint32_t first_blkno = 0);
   static Key slru_size(const pg::SlruSegment& segment);
@@ -74,18 +75,18 @@ class Key {
   KeyKind kind() const { return static_cast<KeyKind>(bytes_[0]); }
   bool is_block() const { return kind() == KeyKind::kRelBlock || kind() == KeyKind::kSlruBlock; }
   ByteView view() const { return std::as_bytes(std::span(bytes_)); }
-  // The parts back; meaningful only for the kinds named.
-  pg::RelTag rel() const;               // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is given as it is
+  // Accessors for the fields. Each is meaningful only for the kinds listed next to it.
+  pg::RelTag rel() const;               // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is returned unchanged
   pg::SlruSegment slru_segment() const;  // kSlruSize, kSlruBlock
   uint32_t spcnode() const { return field(1); }  // kDbDir, kRelmap, kRel…
-  uint32_t dbnode() const { return field(5); }   // likewise
+  uint32_t dbnode() const { return field(5); }   // the same kinds as spcnode()
   uint32_t blkno() const { return field(14); }   // kRelBlock, kSlruBlock (page), kRelZeroRange (first block)
   uint64_t number() const { return uint64_t{field(1)} << 32 | field(5); }  // kTwophase (xid), kAuxFile (hash), kReplOrigin
   uint8_t slot() const { return bytes_[13]; }    // kAuxFile
 
-  // The smallest key above this one. Precondition: *this is not 18 times 0xFF.
+  // Returns the smallest key greater than this one. Precondition: this key is not Key::max().
   Key next() const;
-  // Stored in filters: never changes.
+  // Key filters on disk depend on this hash function, so it must never change.
   uint64_t hash() const { return mix(mix(word(0) + 0x9E3779B97F4A7C15u) ^ (word(8) + tail() * 0xC2B2AE3D27D4EB4Fu)); }
 
   friend bool operator==(const Key& x, const Key& y) { return x.tail() == y.tail() && x.word(8) == y.word(8) && x.word(0) == y.word(0); }
@@ -96,7 +97,8 @@ class Key {
   }
 
  private:
-  // In the words in which it is hashed and compared: a load that spans several fresh stores has to wait for them.
+  // Writes the key in the same machine words in which it is hashed and compared, because a load that spans several
+  // recent stores stalls until they complete.
   Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e) {
     store(&bytes_[0], __builtin_bswap64(static_cast<uint64_t>(kind) << 56 | uint64_t{a} << 24 | b >> 8));
     store(&bytes_[8], __builtin_bswap64(uint64_t{b} << 56 | uint64_t{c} << 24 | uint64_t{d} << 16 | e >> 16));
@@ -116,11 +118,12 @@ class Key {
   std::array<uint8_t, kKeySize> bytes_{};
 };
 
-// "rel_block 1663/5/16384 blk 7", "rel_size 1663/5/16384_vm", "slru_block pg_xact/0000 page 3", "checkpoint".
+// Formats a key, for example "rel_block 1663/5/16384 blk 7", "rel_size 1663/5/16384_vm", "slru_block pg_xact/0000 page
+// 3" or "checkpoint".
 std::string to_string(const Key& key);
 inline std::string format_as(const Key& key) { return to_string(key); }
 
-// Half-open: [start, end). Empty when end <= start.
+// The half-open range [start, end). It is empty if end <= start.
 struct KeyRange {
   Key start;
   Key end;

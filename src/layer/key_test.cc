@@ -65,7 +65,7 @@ TEST(Key, RangesHoldJustTheirOwn) {
   EXPECT_TRUE(KeyRange::all().contains(Key::wal_position()));
 }
 
-// The hash decides where filter bits lie: a golden value.
+// The hash determines the bit positions in key filters on disk, so it is compared with a golden value.
 TEST(Key, TheHashNeverChanges) {
   EXPECT_EQ(Key::rel_block(kRel, 77).hash(), 0x10B035B0E19B0FA1u);
 }
@@ -76,13 +76,13 @@ TEST(BlockCache, IsBoundedAndDropsTheLeastRecentlyUsed) {
   cache.insert(1, 0, block(1000));
   for (uint64_t i = 1; i < 2000; ++i) {
     cache.insert(1, i * 100, block(1000));
-    EXPECT_TRUE(cache.find(1, 0)) << i;  // kept by use
+    EXPECT_TRUE(cache.find(1, 0)) << i;  // each lookup keeps it recently used
     EXPECT_LE(cache.stats().bytes, 1u << 20);
   }
   EXPECT_FALSE(cache.find(1, 100));
   EXPECT_FALSE(cache.find(2, 0));
   cache.insert(3, 0, block(2 << 20));
-  EXPECT_FALSE(cache.find(3, 0));  // too large to keep
+  EXPECT_FALSE(cache.find(3, 0));  // too large to be cached
   EXPECT_GT(cache.stats().bytes, 1u << 19);
 }
 

@@ -59,7 +59,8 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     return bytes;
   };
   last_use_ = ++home_->budget->uses_;
-  if (!ReachLimit::includes(Reach::kDisk) && local_bytes_ == size_) {  // without the lock, which others hold while they write
+  // This path avoids the lock, which other threads hold while they write to the disk.
+  if (!ReachLimit::includes(Reach::kDisk) && local_bytes_ == size_) {
     Bytes bytes(size);
     if (home_->disk->read_from_memory(path(), offset, bytes) && decode(bytes)) return bytes;
   }
@@ -88,7 +89,9 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   if (!fetched) return fail(is_missing ? std::move(fetched).error() : std::move(local).error());
   lock.lock();
   if (copy == copy_ && (is_stored_ || !is_whole_)) {
-    if (!is_missing || !is_in_part)  // parts go under a read when its store is opened anew, or its tenant leaves
+    // A missing partial file is not damage. It can be removed during a read when the timeline is reopened or the tenant
+    // is detached.
+    if (!is_missing || !is_in_part)
       log::warn("the local copy of a layer is damaged: the object store's is taken", {{"path", from}, {"error", local.error()}});
     drop_locked();
   }
@@ -97,7 +100,8 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
 
 Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   HELIUM_TRY(ReachLimit::allows(Reach::kObjectStore));
-  // A silent store holds one thread at a time, and leaves the others to what is local.
+  // While the object store is unresponsive, only one thread at a time waits for it. The others fail at once and stay
+  // free for local reads.
   DiskBudget& shared = *home_->budget;
   std::unique_lock probe(shared.probe_mutex_, std::defer_lock);
   if (shared.store_is_away_ && !probe.try_lock())
@@ -115,7 +119,7 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   return bytes;
 }
 
-// Returns without the lock.
+// Returns with `lock` released.
 Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, std::unique_lock<std::mutex>& lock) {
   const Extents extents = extents_of(offset, size);
   const uint64_t begin = extents.first * home_->extent_bytes;
@@ -158,7 +162,8 @@ Status LayerBytes::keep_locked(Extents extents, ByteView bytes) {
 }
 
 void LayerBytes::drop_locked() {
-  if (is_whole_ || !have_.empty()) (void)home_->disk->remove_file(is_whole_ ? path() : part_path());  // else at the next start
+  // If this fails, the next start removes the file.
+  if (is_whole_ || !have_.empty()) (void)home_->disk->remove_file(is_whole_ ? path() : part_path());
   is_whole_ = false;
   have_.clear();
   copy_ = BlockCache::new_file_id();
@@ -172,7 +177,7 @@ void LayerBytes::evict() {
   ++home_->budget->evictions_;
 }
 
-// The link first: a file that was evicted meanwhile is in the store.
+// The hard link is tried first, because a file that was evicted in the meantime is certain to be in the object store.
 Status LayerBytes::share_with(const LayerHome& other, const std::string& name) const {
   const Status linked = home_->disk->link(path(), other.folder + "/" + name);
   return is_stored_ ? home_->store->copy(home_->key_prefix + name_, other.key_prefix + name) : linked;
@@ -182,7 +187,8 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
   const uint64_t piece = 16 * home_->extent_bytes;
   for (uint64_t offset = 0; offset < size_ && local_bytes_ < size_; offset += piece) {
     if (canceled) return fail(ErrorCode::kCanceled, "download: stopping");
-    HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));  // its readers check it
+    // Later reads validate the content.
+    HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));
   }
   return {};
 }

@@ -1,11 +1,13 @@
-// LayerBytes: where the bytes of one layer file are: on the local disk, in the object store, or in both.
+// LayerBytes manages where the content of one layer file is: on the local disk, in the object store, or in both.
 //
-//   whole    <folder>/NAME has all of them
-//   partial  <folder>/NAME.N.part, a sparse file, has the extents that reads asked for; whole once it has all
-//   remote   nothing is here
+//   whole    <dir>/NAME has the complete file
+//   partial  <dir>/NAME.N.part is a sparse file with the extents read so far; it becomes whole once it has all of them
+//   remote   the local disk has nothing
 //
-// Only what is known to be in the store leaves the disk. Partial files do not outlive the process. A disk without room
-// for an extent fails no read. Threads: safe from any; who needs an extent that is on its way waits for it, others go on.
+// Data is evicted from the disk only if it is known to be in the object store. Partial files are not reused after a
+// restart. A read succeeds even if the disk has no space for the fetched extent.
+// All functions are safe from any thread. A thread that needs an extent that is being fetched waits for it. Other
+// threads continue.
 
 #pragma once
 
@@ -26,14 +28,16 @@ namespace helium::layer {
 class BlockCache;
 class LayerBytes;
 
-// How much of the local disk the layers of a process take. Beyond the limit the least recently used leave, as far as the
-// object store has them: what is not uploaded yet may exceed it. Safe from any thread.
+// Tracks and limits the local disk space that the layers of a process use. Over the limit, the least recently used
+// layers are evicted, provided that the object store has them. Layers that are not uploaded yet can exceed the limit.
+// Safe from any thread.
 class DiskBudget {
  public:
   explicit DiskBudget(uint64_t limit_bytes = UINT64_MAX) : limit_bytes_(limit_bytes) {}
 
+  // If the limit is exceeded, evicts layers until 90 % of it is in use.
   void enforce();
-  void give_back(uint64_t bytes);  // the disk is full, whatever the limit says
+  void give_back(uint64_t bytes);  // Tries to evict `bytes` regardless of the limit. Called when the disk is full.
 
   uint64_t used_bytes() const { return used_bytes_; }
   uint64_t fetched_bytes() const { return fetched_bytes_; }
@@ -45,28 +49,28 @@ class DiskBudget {
 
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, uses_{0};
-  std::atomic<bool> store_is_away_{false};  // by the last fetch
+  std::atomic<bool> store_is_away_{false};  // the last fetch found the object store unavailable
   std::mutex probe_mutex_;
-  std::mutex mutex_;  // before a layer's
+  std::mutex mutex_;  // lock it before the mutex of a layer
   std::set<LayerBytes*> layers_;
 };
 
-// What the layers of one timeline share.
+// The context that all layers of one timeline share.
 struct LayerHome {
   std::shared_ptr<Disk> disk;
   std::string folder;
   std::shared_ptr<BlockCache> cache;
   std::shared_ptr<DiskBudget> budget = std::make_shared<DiskBudget>();
-  std::shared_ptr<ObjectStore> store;  // may be empty
-  std::string key_prefix;              // of the layers' objects
+  std::shared_ptr<ObjectStore> store;  // may be null
+  std::string key_prefix;              // prefix of the layers' object keys
   uint64_t extent_bytes = 256 << 10;
-  std::function<uint64_t()> random;    // for the ids of new layers
+  std::function<uint64_t()> random;    // generates the ids of new layers
 };
 
 class LayerBytes {
  public:
   static constexpr std::string_view kPartSuffix = ".part";
-  // Checks bytes, and may turn them into what they stand for.
+  // Validates the bytes that were read, and may replace them with their decoded form.
   using Decode = std::function<Status(Bytes&)>;
 
   LayerBytes(std::shared_ptr<const LayerHome> home, std::string name, uint64_t size, bool is_whole);
@@ -76,20 +80,22 @@ class LayerBytes {
   std::string path() const { return home_->folder + "/" + name_; }
   uint64_t local_bytes() const { return local_bytes_; }
 
-  // Local bytes that cannot be read, or that `decode` refuses, are taken from the store; if those are good, the local copy goes.
-  // Errors: those of `decode`, the disk and the store; kCorrupt: it is nowhere.
+  // Reads a byte range and passes it through `decode`. If the local bytes cannot be read or `decode` rejects them, they
+  // are fetched from the object store. If the fetched bytes are valid, the local copy is removed.
+  // Errors: those of `decode`, the disk and the object store, and kCorrupt if the file exists nowhere.
   Result<Bytes> read(uint64_t offset, size_t size, const Decode& decode);
-  // Puts the whole local file into the store. Errors: kCorrupt: it is not here; kCanceled.
+  // Uploads the whole local file to the object store. Errors: kCorrupt if the local file cannot be read, and kCanceled.
   Status upload(const std::atomic<bool>& canceled) const;
-  // Another timeline has the same bytes under `name` afterwards, wherever this one has them whole. Its folder is not synced.
+  // Gives another timeline the same file under `name`, in each place where this timeline has the whole file. Does not
+  // sync the other timeline's directory.
   Status share_with(const LayerHome& other, const std::string& name) const;
-  // All of it comes to the local disk, as far as the budget lets it stay.
+  // Downloads the whole file to the local disk. The disk budget may evict it again.
   Status download(const std::atomic<bool>& canceled);
 
   bool is_stored() const { return is_stored_; }
   void set_stored() { is_stored_ = true; }
-  void evict();                               // does nothing to a whole file before set_stored()
-  void retire() { is_retired_ = true; }       // no index names it: the file goes with this object
+  void evict();  // Removes the local copy. A whole file is kept until set_stored() has been called.
+  void retire() { is_retired_ = true; }  // Marks the file as referenced by no index, so that the destructor removes it.
 
  private:
   friend class DiskBudget;
@@ -110,12 +116,13 @@ class LayerBytes {
   std::atomic<bool> is_stored_{false}, is_retired_{false};
   std::atomic<uint64_t> last_use_, local_bytes_{0};
 
-  std::mutex mutex_;  // guards what follows; held while extents are written, never while the store is asked
+  // Guards the members below. It is held while extents are written, but never during an object store request.
+  std::mutex mutex_;
   std::condition_variable fetched_;
   bool is_whole_;
-  uint64_t copy_ = 0;       // changes when the local file goes or gets another name
-  std::vector<bool> have_;  // by extent; empty: there is no partial file
-  std::set<size_t> coming_;  // first extents of fetches
+  uint64_t copy_ = 0;       // changes whenever the local file is removed or renamed
+  std::vector<bool> have_;  // one flag per extent; empty if there is no partial file
+  std::set<size_t> coming_;  // the first extent of each fetch in progress
 };
 
 }  // namespace helium::layer

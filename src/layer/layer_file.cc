@@ -52,7 +52,8 @@ Result<LayerHeader> LayerFile::header() const {
 
 Result<const LayerHeader*> LayerFile::loaded_header() const {
   if (header_loaded_.load(std::memory_order_acquire)) return &header_;
-  LayerHeader header;  // without the lock: nobody waits for a fetch beyond his reach
+  // The header is read without the lock, so that a thread with a ReachLimit never waits for another thread's fetch.
+  LayerHeader header;
   HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
     HELIUM_ASSIGN(header, decode_layer_header(bytes));
     if (header.range == desc_.range && header.file_size == desc_.file_size) return {};

@@ -1,13 +1,14 @@
-// LayerFile: a handle to one immutable layer file, wherever its bytes are (layer_bytes.h).
+// LayerFile is a handle to one immutable layer file, whether it is local or in the object store (layer_bytes.h).
 //
-// Knows its range and size from the timeline's index and touches the file only when a read needs it: the header at
-// first use, then one filter page, one path of the index and one data block for a key (layer_reader.h). Blocks go through the
-// BlockCache. Nothing stays open between reads, so that thousands of layers need no descriptors.
-// Ownership: shared_ptr, held by layer maps (layer_map.h) and by the reads that use them; so a layer that a newer map
-// no longer lists stays readable until the last read is done.
-// Threads: all const functions are safe from any thread; a LayerCursor belongs to one.
-// Errors: kCorrupt, kTruncated, kTooNew, kIo, naming the file and the offset. A missing file is kCorrupt. What the local
-// disk does not give whole is taken from the object store, whose errors are passed on.
+// The handle gets the range and the size from the timeline's index, and accesses the file only when a read needs it. It
+// reads the header on first use. For each key it then reads one filter page, one path through the index and one data
+// block (layer_reader.h). Blocks go through the BlockCache. No file stays open between reads, so thousands of layers
+// need no file descriptors.
+// Ownership: layer maps (layer_map.h) and running reads hold a shared_ptr. A layer that a newer map no longer lists
+// therefore stays readable until the last read has finished.
+// Thread safety: all const functions are safe from any thread. A LayerCursor belongs to one thread.
+// Errors: kCorrupt, kTruncated, kTooNew and kIo, with the file name and the offset. A missing file is kCorrupt. Data
+// that is missing or damaged on the local disk is fetched from the object store, whose errors are passed on.
 
 #pragma once
 
@@ -26,13 +27,14 @@
 
 namespace helium::layer {
 
-enum class Caching { kKeep, kPassBy };  // who reads a whole file once pushes nothing out of the block cache
+// kPassBy bypasses the block cache, so that reading a whole file once evicts nothing.
+enum class Caching { kKeep, kPassBy };
 
 class LayerFile {
  public:
-  // `is_local`: the folder has all of it.
+  // `is_local` is true if the local directory has the whole file.
   LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local);
-  // One that lies in a folder and nowhere else.
+  // Creates a handle for a file that exists only in a local directory.
   LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
             const LayerDesc& desc);
 
@@ -40,10 +42,10 @@ class LayerFile {
   const LayerRange& range() const { return desc_.range; }
   LayerBytes& bytes() const { return bytes_; }
 
-  // About how much of the file lies before the key's versions, in bytes. Reads the index only.
+  // Returns the approximate file offset of the key's versions. Reads only the index.
   Result<uint64_t> offset_of(const Key& key) const;
 
-  // Read and checked once.
+  // Returns the header, which is read and validated on first use.
   Result<LayerHeader> header() const;
 
   // Reads and checks every byte and every reference of the file.
@@ -53,9 +55,9 @@ class LayerFile {
   friend class LayerCursor;
   friend class LayerReader;
 
-  // A data block by its place in the index, which moves to the neighbours.
+  // The position of a data block in the index. It can be moved to the adjacent blocks.
   struct Place {
-    BlockCache::Block page;  // a leaf
+    BlockCache::Block page;  // a leaf page
     uint32_t page_no = 0;
     size_t slot = 0;
   };
@@ -64,17 +66,17 @@ class LayerFile {
   Result<BlockCache::Block> index_page(const LayerHeader& header, uint32_t page_no) const;
   Result<BlockCache::Block> filter_page(const LayerHeader& header, uint32_t page_no) const;
   Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kKeep) const;
-  // From the cache, or read and put through `decode`, which checks it.
+  // Returns a part of the file from the cache, or reads it and validates it with `decode`.
   template <typename Decode>
   Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
                                       Use use = Use::kNormal) const;
   static bool lies_in_data(const LayerHeader& header, const BlockRef& ref);
   static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 
-  // The last data block that begins at or before `position`; an empty page if all begin behind it.
+  // Finds the last data block that begins at or before `position`. The page is null if all blocks begin after it.
   Result<Place> find_place(const LayerHeader& header, const Position& position) const;
   Result<Place> first_place(const LayerHeader& header) const;
-  // False at the ends.
+  // Move `place` to the previous or the next data block. Return false if there is none.
   Result<bool> move_back(const LayerHeader& header, Place& place) const;
   Result<bool> move_on(const LayerHeader& header, Place& place) const;
   Result<SharedBytes> value_of(const LayerHeader& header, const BlockCache::Block& block, const EntryView& entry) const;
@@ -85,27 +87,27 @@ class LayerFile {
   const LayerDesc desc_;
   mutable LayerBytes bytes_;
   const uint64_t file_id_;
-  mutable std::mutex mutex_;                        // for setting header_
-  mutable std::atomic<bool> header_loaded_{false};  // header_ does not change any more
+  mutable std::mutex mutex_;                        // guards the assignment of header_
+  mutable std::atomic<bool> header_loaded_{false};  // once true, header_ no longer changes
   mutable LayerHeader header_;
 };
 
-// Walks the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.
+// Iterates over the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.
 class LayerCursor {
  public:
   explicit LayerCursor(std::shared_ptr<const LayerFile> file, Caching caching = Caching::kKeep)
       : file_(std::move(file)), caching_(caching) {}
 
-  Status seek(const Position& from);  // to the first version that is not below
+  Status seek(const Position& from);  // moves to the first version at or after `from`
   bool valid() const { return block_ != nullptr; }
-  const EntryView& entry() const { return entry_; }  // while valid()
+  const EntryView& entry() const { return entry_; }  // requires valid()
   Result<SharedBytes> value() const;
   ValueRef value_place() const;  // equal for versions that share their value
   Status next();
 
  private:
   Status load_block();
-  Status skip_to_entry();  // entry i_, in the following block if this one has ended
+  Status skip_to_entry();  // loads entry i_, moving to the next block at the end of this one
 
   std::shared_ptr<const LayerFile> file_;
   Caching caching_;

@@ -1,5 +1,6 @@
-// Any bytes as a layer file, a raw data block or an index page: an error or an answer, never a crash.
-// Checksums are repaired where the structure allows it, or nothing would get past them.
+// Parses arbitrary bytes as a layer file, a raw data block or an index page. Each must yield a result or an error,
+// never a crash. The fuzzer repairs checksums where the structure allows it, because otherwise no input would pass
+// them.
 
 #include "base/crc32c.h"
 #include "layer/key_filter.h"

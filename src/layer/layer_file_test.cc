@@ -19,7 +19,7 @@ struct Written {
 
 Key page(uint32_t relnode, uint32_t blkno) { return Key::rel_block(test_rel(relnode), blkno); }
 
-// About `count` versions of all kinds, some of whose values are shared.
+// Returns about `count` versions of all kinds. Some of them share a value.
 std::vector<Written> some_versions(uint64_t seed, size_t count) {
   std::mt19937_64 random(seed);
   std::map<Position, Content> versions;
@@ -41,7 +41,7 @@ std::vector<Written> some_versions(uint64_t seed, size_t count) {
   }
   std::vector<Written> list;
   for (auto& [position, content] : versions) list.push_back({position, std::move(content)});
-  for (size_t i = 20; i < list.size(); i += 7) {  // the value of an earlier key, near or far
+  for (size_t i = 20; i < list.size(); i += 7) {  // reuse the value of an earlier key, near or far
     const Content& earlier = list[i - 1 - random() % 19].content;
     if (earlier.bytes.size() >= kSharedValueSizeMin) list[i].content = earlier;
   }
@@ -92,7 +92,7 @@ TEST(LayerFile, RoundTripByKeyAndByCursor) {
   EXPECT_GT(header.block_count, 10u);
   uint64_t raw_size = 0;
   for (const Written& v : layer.versions) raw_size += v.content.bytes.size();
-  EXPECT_LT(header.file_size, raw_size * 7 / 10);  // compressed, and shared values once
+  EXPECT_LT(header.file_size, raw_size * 7 / 10);  // compressed, with shared values stored once
 
   std::vector<Key> keys = model.keys();
   keys.push_back(page(77, 0));
@@ -136,7 +136,7 @@ TEST(LayerFile, AnIndexOfSeveralLevelsFindsEverything) {
   EXPECT_EQ(file->header()->index_levels, 2u);
   ASSERT_TRUE(is_ok(file->verify()));
   LayerReader reader(*file);
-  for (const uint32_t stride : {1, 2999, 1009}) {  // up, down, and across the leaves
+  for (const uint32_t stride : {1, 2999, 1009}) {  // ascending, descending, and jumping between leaves
     for (uint32_t step = 0; step < 3000; ++step) {
       const uint32_t i = step * stride % 3000 * 100;
       std::vector<Version> found;
@@ -159,9 +159,9 @@ TEST(LayerFile, AValueLargerThanABlockIsKept) {
   EXPECT_TRUE(found.at(0).bytes.to_bytes() == layer.versions[4].content.bytes);
 }
 
-// Goal: damage is an error where it is needed and never wrong data.
-// Method: every truncation, and flipped bits (all of the header, of the rest every 16th or so), each seen by verify(); and
-// all reads after a sample of them give the right answer or kCorrupt.
+// Goal: damage causes an error in the reads that need the damaged bytes, and never wrong data.
+// Method: verify() must detect truncations and flipped bits (every bit of the header, and about every 16th bit
+// elsewhere). For a sample of these cases, reads must return the correct result or kCorrupt.
 TEST(LayerFile, EveryTruncationAndEveryFlippedBitIsSeen) {
   const Layer layer = write_layer(some_versions(2, 40));
   const Model model = model_of(layer);
@@ -226,7 +226,8 @@ TEST(LayerFile, AFileOfAnotherLayerIsRefused) {
   EXPECT_EQ(layer.open()->header().error().code, ErrorCode::kCorrupt);
 }
 
-// docs/formats/layer_file.md, "Worked example". LZ4 may pack differently in another version, so the block is unpacked.
+// Checks the "Worked example" of docs/formats/layer_file.md. Another LZ4 version may compress differently, so the test
+// compares the decompressed block.
 TEST(LayerFile, TheWorkedExampleOfTheDocument) {
   const auto bytes_of_hex = [](std::string_view text) {
     Bytes bytes;

@@ -91,7 +91,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   ByteReader in(bytes);
   if (in.u32() != kLayerMagic) return corrupt("wrong magic");
   const uint16_t format_version = in.u16();
-  // The header keeps its size and the place of its checksum in all versions.
+  // The header size and the position of the checksum are the same in all format versions.
   if (load<uint32_t>(&bytes[kLayerHeaderSize - 4]) != crc32c(bytes.first(kLayerHeaderSize - 4))) {
     return corrupt("checksum mismatch");
   }
@@ -130,7 +130,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   header.range.lsns = LsnRange(lsn_start, lsn_end);
   if (header.range.kind == LayerKind::kImage && lsn_end != lsn_start + 1) return corrupt("image over an LSN range");
 
-  constexpr uint64_t kFileSizeMax = uint64_t{1} << 48;  // keeps the sums below from wrapping
+  constexpr uint64_t kFileSizeMax = uint64_t{1} << 48;  // prevents overflow in the sums below
   if (header.file_size > kFileSizeMax || header.index_offset > kFileSizeMax || header.filter_offset > kFileSizeMax ||
       header.index_offset < kLayerHeaderSize ||
       header.filter_offset != header.index_offset + uint64_t{header.index_pages} * kIndexPageSize ||

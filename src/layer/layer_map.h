@@ -1,7 +1,8 @@
-// LayerMap: one index of a timeline, with a handle for each of its layer files.
+// A LayerMap is one version of a timeline's index, together with a handle for each of its layer files.
 //
-// An immutable snapshot: a change makes a new map and swaps one pointer, so that readers work on theirs undisturbed,
-// and the layers in it stay, on disk and in the object store, as long as a reader holds the map. Safe from any thread.
+// It is an immutable snapshot. A change creates a new map and swaps one pointer, so readers keep working on the old
+// map. While a reader holds a map, its layers are removed neither from the disk nor from the object store. Safe from
+// any thread.
 
 #pragma once
 
@@ -15,14 +16,15 @@
 namespace helium::layer {
 
 struct LayerMap {
-  using Files = std::unordered_map<uint64_t, std::shared_ptr<const LayerFile>>;  // by LayerDesc::identity()
+  using Files = std::unordered_map<uint64_t, std::shared_ptr<const LayerFile>>;  // keyed by LayerDesc::identity()
   TimelineIndex index;
   Files files;
 
   const std::shared_ptr<const LayerFile>& file_of(const LayoutEntry& entry) const { return files.at(entry.layer->identity()); }
 };
 
-// Of a stack, oldest first, those entries that a read at `at` may need: from the newest image at or below it on.
+// Returns the entries of `stack` that a read at `at` may need, oldest first. They start with the newest image at or
+// before `at`.
 inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& stack, Lsn at) {
   const size_t end = count_while(stack.size(), [&](size_t i) { return stack[i].covers.lsns.start() <= at; });
   size_t begin = end;
@@ -31,7 +33,8 @@ inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& 
   return std::span(stack).subspan(begin, end - begin);
 }
 
-// For Layout::ShareBefore. Weights only say when work is due, so a file that cannot be read is no error.
+// Implements Layout::ShareBefore. Weights only determine when compaction is due, so an unreadable file yields an
+// estimate instead of an error.
 inline double share_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
   const auto begin = file.offset_of(keys.start), at = file.offset_of(key), end = file.offset_of(keys.end);
   if (!begin || !at || !end || *begin == *end) return 0.5;

@@ -7,7 +7,8 @@ namespace helium::layer {
 LayerOutput::~LayerOutput() {
   if (is_kept_) return;
   for (const LayerDesc& layer : layers_)
-    (void)home_.disk->remove_file(home_.folder + "/" + layer_name(layer));  // else at the next start
+    // If this fails, the next start removes the file.
+    (void)home_.disk->remove_file(home_.folder + "/" + layer_name(layer));
 }
 
 void LayerOutput::begin(const LayerRange& covers, uint64_t split_weight, uint32_t pruned_for) {
@@ -37,7 +38,8 @@ Status LayerOutput::begin_key(const Key& key) {
 Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_id) {
   if (canceled_.load(std::memory_order_relaxed)) return fail(ErrorCode::kCanceled, "write a layer: stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
-  // A block of an image weighs a page, also where redo refuses its records: another image would not be lighter.
+  // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise the
+  // planner would schedule another image, which would be no smaller.
   const uint64_t weight = bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
   if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)
     heavy_keys_.push_back(key);

@@ -1,7 +1,9 @@
-// LayerOutput: sorted versions in, layer files and the entries for them out. All layers are written through it.
+// LayerOutput turns sorted versions into layer files and the layout entries that describe them. All layers are written
+// through it.
 //
-// begin(), add() in ascending order, end(); again for higher keys; finish(). Entries share a file until that is full.
-// Its files are removed with it unless keep() was called. Not thread safe. Errors: those of Disk; kCanceled.
+// Call begin(), add() in ascending order, and end(). Repeat that for higher keys, and then call finish(). Entries share
+// a file until it is full. The destructor removes the files unless keep() was called.
+// Not thread safe. Errors: those of Disk, and kCanceled.
 
 #pragma once
 
@@ -16,26 +18,28 @@ namespace helium::layer {
 
 class LayerOutput {
  public:
-  // Everything that is written lies inside `bounds`.
+  // All versions that are written must be inside `bounds`.
   LayerOutput(const LayerHome& home, const LayerRange& bounds, Packing packing, uint64_t file_weight,
               const std::atomic<bool>& canceled)
       : home_(home), bounds_(bounds), packing_(packing), file_weight_(file_weight), canceled_(canceled) {}
   ~LayerOutput();
-  void keep_to(Pace* pace) { pace_ = pace; }  // by weight; null: none
+  void keep_to(Pace* pace) { pace_ = pace; }  // limits the write rate, counted by weight; null means no limit
 
-  // An entry for `covers`; a delta's shrinks to its keys, and an empty one is left out. At `split_weight` another one follows.
+  // Starts an entry for `covers`. A delta entry shrinks to the keys that it contains, and is omitted if it is empty.
+  // When the entry reaches `split_weight`, a new entry starts at the next key.
   void begin(const LayerRange& covers, uint64_t split_weight = UINT64_MAX, uint32_t pruned_for = 0);
   Status add(const Key& key, const Version& version, uint64_t share_id = 0);
   uint64_t entry_weight() const { return entry_.weight; }
   Status end();
-  Status end_before(const Key& key);  // and the column is to be split there
-  Status finish();                    // files and their names are durable
+  Status end_before(const Key& key);  // ends the entry before `key`, and records a column split there
+  Status finish();                    // makes the files and their directory entries durable
   void keep() { is_kept_ = true; }
 
   const std::vector<LayoutEntry>& entries() const { return entries_; }
   const std::vector<LayerDesc>& layers() const { return layers_; }
   const std::vector<Key>& splits() const { return splits_; }
-  const std::vector<Key>& heavy_keys() const { return heavy_keys_; }  // blocks that fill half a file alone
+  // Returns the blocks whose versions alone fill half a file.
+  const std::vector<Key>& heavy_keys() const { return heavy_keys_; }
 
  private:
   Status begin_key(const Key& key);
@@ -50,10 +54,10 @@ class LayerOutput {
   Pace* pace_ = nullptr;
   uint64_t unpaid_ = 0;
   std::unique_ptr<LayerWriter> writer_;
-  LayerDesc file_;  // writer_'s
+  LayerDesc file_;  // the file that writer_ is writing
   LayoutEntry entry_;
   uint64_t split_weight_ = 0;
-  Key key_;  // the last one
+  Key key_;  // the key that was added last
   uint64_t key_weight_ = 0;
   std::vector<LayoutEntry> entries_;
   std::vector<LayerDesc> layers_;

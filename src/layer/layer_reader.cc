@@ -24,7 +24,8 @@ Result<bool> LayerReader::may_contain(uint64_t key_hash) {
   return filter_may_contain(*page.bytes, key_hash, header->filter_pages);
 }
 
-// What belongs to a leaf's last block may as well belong to the next leaf: only the root knows.
+// Reuses the current leaf if possible. A position that falls into the leaf's last block may also belong to the next
+// leaf, so that case needs a search from the root.
 Status LayerReader::find_place(const LayerHeader& header, const Position& position) {
   if (place_.page) {
     const IndexPage leaf(*place_.page);
@@ -50,7 +51,8 @@ Status LayerReader::choose_blocks(std::span<const Position> positions) {
   blocks_.erase(std::ranges::unique(blocks_, {}, &HeldBlock::ref).begin(), blocks_.end());
   for (HeldBlock& block : blocks_) {
     block.bytes = file_.cache_->find(file_.file_id_, block.ref.offset);
-    // A scan has left one block. Where the next is not there, hardly another is.
+    // The previous part of a scan cached only one block. If a later block is not cached, the remaining ones are
+    // unlikely to be.
     if (caching_ == Caching::kPassBy && !block.bytes && &block != blocks_.data()) break;
   }
   return {};
@@ -73,7 +75,8 @@ Status LayerReader::read_ahead(std::span<const Position> positions) {
   return done || may_pass(done.error()) ? done : Status();
 }
 
-// A single block is left to collect(), which turns to the object store if the local one is damaged.
+// Reads adjacent blocks with a single read. A lone block is left to collect(), which falls back to the object store if
+// the local copy is damaged.
 Status LayerReader::read_joined(std::span<HeldBlock> blocks) {
   if (blocks.size() < 2) return {};
   const uint64_t begin = blocks.front().ref.offset;

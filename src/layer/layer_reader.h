@@ -1,8 +1,8 @@
-// LayerReader: one read's way through a layer file, key after key.
+// LayerReader looks up the keys of one read request in one layer file.
 //
-// It holds on to the filter pages, the leaf and the data blocks that it has used, so that neighbouring keys ask neither the block
-// cache nor the disk for them again. Keys may come in any order; ascending ones are quickest.
-// Ownership: the file outlives it. Threads: one. Errors: those of layer_file.h.
+// It keeps the filter pages, the index leaf and the data blocks that it has used, so adjacent keys need no further
+// access to the block cache or the disk. Keys may come in any order, but ascending order is fastest.
+// The file must outlive the reader. Not thread safe. Errors: see layer_file.h.
 
 #pragma once
 
@@ -15,15 +15,16 @@ namespace helium::layer {
 
 class LayerReader {
  public:
-  // kPassBy, for a part of a scan: of the blocks that are read ahead the cache gets only the last, with which the next part begins.
+  // Use kPassBy for one part of a sequential scan. Of the blocks that are read ahead, only the last is then cached,
+  // because the next part of the scan begins in it.
   explicit LayerReader(const LayerFile& file, Caching caching = Caching::kKeep) : file_(file), caching_(caching) {}
 
-  // False: no version of the key in here. True: probably there is one.
+  // Checks the key filter. False means that the layer has no version of the key, and true that it probably has one.
   Result<bool> may_contain(uint64_t key_hash);
-  // Of the data blocks that have these positions, those that lie close together come by one read. Damage is left to who needs
-  // the block. Errors: only those that may_pass().
+  // Prefetches the data blocks that contain `positions`, combining nearby blocks into one read. Returns only retryable
+  // errors (see may_pass()). Damage is reported later, by the read that needs the block.
   Status read_ahead(std::span<const Position> positions);
-  // Appends the versions that the query wants, newest first. True: the last one ends the query.
+  // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found);
 
  private:
@@ -33,19 +34,19 @@ class LayerReader {
   };
   struct HeldBlock {
     BlockRef ref;
-    BlockCache::Block bytes;  // empty: not read yet
+    BlockCache::Block bytes;  // null until the block has been read
   };
 
-  Status find_place(const LayerHeader& header, const Position& position);  // into place_
+  Status find_place(const LayerHeader& header, const Position& position);  // stores the result in place_
   Status choose_blocks(std::span<const Position> positions);
   Status read_joined(std::span<HeldBlock> blocks);
   Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref) const;
 
   const LayerFile& file_;
   const Caching caching_;
-  std::array<FilterPage, 4> filter_pages_;  // by page number modulo 4
+  std::array<FilterPage, 4> filter_pages_;  // indexed by page number modulo 4
   LayerFile::Place place_;
-  std::vector<HeldBlock> blocks_;  // by ascending offset
+  std::vector<HeldBlock> blocks_;  // sorted by offset
 };
 
 }  // namespace helium::layer

@@ -16,7 +16,7 @@ LayerWriter::LayerWriter(std::shared_ptr<Disk> disk, std::filesystem::path path,
 LayerWriter::~LayerWriter() {
   if (finished_) return;
   file_.reset();
-  (void)disk_->remove_file(path_);  // else it is removed as unlisted by the next open()
+  (void)disk_->remove_file(path_);  // If this fails, the next open() removes the file, because no index lists it.
 }
 
 Result<std::unique_ptr<LayerWriter>> LayerWriter::create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,

@@ -1,9 +1,11 @@
-// LayerWriter: writes one layer file from sorted input.
+// LayerWriter writes one layer file from sorted input.
 //
-// Versions are added in ascending (key, LSN) order; finish() adds index, filter and header and syncs the file. The
-// caller syncs the folder and publishes the layer in the timeline's index. Destroyed unfinished, it removes the file.
-// Memory: one data block, a 1 MB buffer, 38 bytes a block, 8 bytes a key, and a map of values shared by several keys.
-// Not thread safe. Errors: those of Disk; after one, only destruction is left.
+// Add versions in ascending (key, LSN) order. finish() writes the index, the filter and the header, and syncs the file.
+// The caller then syncs the directory and publishes the layer in the timeline's index. The destructor removes an
+// unfinished file.
+// Memory: one data block, a 1 MB buffer, 38 bytes per block, 8 bytes per key, and a map of the values that several keys
+// share.
+// Not thread safe. Errors: those of Disk. After an error, the writer can only be destroyed.
 
 #pragma once
 
@@ -19,15 +21,17 @@
 
 namespace helium::layer {
 
-// Smaller values are repeated: a reference would cost about as much, and a second block read.
+// Smaller values are stored repeatedly, because a reference would take about as much space and cost a second block
+// read.
 inline constexpr size_t kSharedValueSizeMin = 64;
 
 struct Packing {
   BlockCodec codec;
-  size_t block_bytes;  // a block is closed at this raw size
+  size_t block_bytes;  // a block is closed at this uncompressed size
 };
-inline constexpr Packing kPackedFast{BlockCodec::kLz4, 32 << 10};  // for what is soon written again
-inline constexpr Packing kPackedSmall{BlockCodec::kZstd, 12 << 10};  // a read unpacks one page, or the records of a few
+inline constexpr Packing kPackedFast{BlockCodec::kLz4, 32 << 10};  // for data that will soon be rewritten
+// Uses small blocks, so that a read decompresses only one page, or the records of a few pages.
+inline constexpr Packing kPackedSmall{BlockCodec::kZstd, 12 << 10};
 
 class LayerWriter {
  public:
@@ -37,10 +41,11 @@ class LayerWriter {
   LayerWriter(const LayerWriter&) = delete;
   LayerWriter& operator=(const LayerWriter&) = delete;
 
-  // `share_id`, if not 0: the same for all versions of this layer whose value is the same bytes.
+  // Adds a version. Versions with the same nonzero `share_id` must have identical values, which the layer can then
+  // store once.
   Status add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id = 0);
   uint64_t entry_count() const { return header_.entry_count; }
-  // Precondition: something was added.
+  // Precondition: at least one version was added.
   Result<LayerHeader> finish();
 
  private:
@@ -51,7 +56,8 @@ class LayerWriter {
   };
   LayerWriter(std::shared_ptr<Disk> disk, std::filesystem::path path, std::unique_ptr<WritableFile> file);
   Status close_block();
-  // At file_offset_: bytes, or so many of those that were written into room().
+  // These append at file_offset_. put() copies `bytes`. room() returns buffer space to write into, and advance()
+  // commits `size` bytes of that space.
   Status put(ByteView bytes);
   MutableByteView room(size_t size);
   Status advance(size_t size);
@@ -64,8 +70,8 @@ class LayerWriter {
   LayerHeader header_;
   bool finished_ = false;
   Bytes buffer_;
-  size_t buffered_ = 0;       // of it: not yet handed to file_
-  uint64_t file_offset_ = 0;  // behind everything put; the open block will lie here
+  size_t buffered_ = 0;       // bytes in buffer_ that are not yet written to file_
+  uint64_t file_offset_ = 0;  // end of all data appended so far; the open block will start here
   DataBlockBuilder block_;
   Position block_first_;
   Position last_;

@@ -8,7 +8,7 @@
 namespace helium::layer {
 namespace {
 
-// An image lies on the delta that ends at its LSN.
+// An image is ordered above the delta that ends at the image's LSN.
 bool lies_below(const LayerRange& lower, const LayerRange& upper) {
   return upper.is_image() && !lower.is_image() ? lower.last_lsn() <= upper.lsns.start() : lower.last_lsn() < upper.lsns.start();
 }
@@ -36,7 +36,7 @@ bool is_vacant(const Column& column) {
          (column.stack.empty() || (column.stack.size() == 1 && !column.stack[0].layer));
 }
 
-// `entry` keeps what lies from `key` on.
+// Splits `entry` at `key` and returns the part before it. `entry` keeps the part from `key` on.
 LayoutEntry cut_off_before(LayoutEntry& entry, const Key& key, const Layout::ShareBefore& share_before) {
   LayoutEntry before = entry;
   before.weight = entry.layer ? static_cast<uint64_t>(static_cast<double>(entry.weight) * share_before(entry, key)) : 0;
@@ -129,19 +129,19 @@ Layout Layout::seen_at(Lsn lsn) const {
 void Layout::lay_over(const Layout& below, const ShareBefore& share_before) {
   for (const Column& column : below.columns) split(column.keys.start, share_before);
   below.for_each_entry([&](LayoutEntry rest) {
-    rest.pruned_for = 0;  // for another timeline's points
+    rest.pruned_for = 0;  // it was pruned for the points of another timeline
     for (bool is_last = false; !is_last;) {
       const Column& column = columns[column_of(rest.covers.keys.start)];
       is_last = rest.covers.keys.end <= column.keys.end;
       const LayoutEntry piece = is_last ? rest : cut_off_before(rest, column.keys.end, share_before);
-      // Both may have an image at the branch point.
+      // Both layouts may have an image at the branch point.
       if (!piece.covers.is_image() || std::ranges::count(column.stack, piece.covers, &LayoutEntry::covers) == 0) insert(piece);
     }
   });
 }
 
-// The later image serves both. Between the two, a branch sees its ancestor's versions of blocks that lie behind their
-// forks' ends, which nobody asks for.
+// The joined column keeps the later of the two empty images. Between their LSNs a branch then sees its ancestor's
+// versions of blocks past the end of their forks. That is harmless, because such blocks are never read.
 void Layout::join_vacant() {
   std::vector<Column> joined;
   for (Column& column : columns) {

@@ -1,14 +1,14 @@
-// Layout: which part of which layer file answers for which keys and LSNs of a timeline.
+// A Layout maps the keys and LSNs of a timeline to the parts of layer files that hold their versions.
 //
-//   LSN ^  ───────────────────────────────   level 0: deltas as they were flushed, over all keys
+//   LSN ^  ───────────────────────────────   Level 0: deltas as they were flushed, over all keys.
 //       │  ───────────────────────────────
-//       │  ────── │ ═════════ │   ─────      below it the keys are cut into columns. Each is a stack of
-//       │  ═══════│  ───────  │ ────────     deltas (──) and images (══), one above the other. A read goes
-//       │   ───   │ ═════════ │ ══════════   down its key's column to the first image.
+//       │  ────── │ ═════════ │   ─────      Below it, the keys are partitioned into columns. Each column
+//       │  ═══════│  ───────  │ ────────     is a stack of deltas (──) and images (══). A read descends
+//       │   ───   │ ═════════ │ ══════════   its key's column down to the first image.
 //       └────────────────────────────────> key
 //
-// A file may stand in several entries; a read takes from it only what the entry covers. Why so: docs/engine.md.
-// Plain values and pure functions.
+// Several entries may refer to the same file. A read uses only the part of the file that the entry covers.
+// docs/engine.md explains the design. This header has only plain values and pure functions.
 
 #pragma once
 
@@ -22,9 +22,10 @@ namespace helium::layer {
 
 struct LayoutEntry {
   LayerRange covers;               // an image covers its whole column
-  std::optional<LayerDesc> layer;  // none: an image of keys of which none lives
-  uint64_t weight = 0;             // its part of the layer's
-  uint32_t pruned_for = 0;         // a delta that has only what so many retained points see; 0: it was not pruned
+  std::optional<LayerDesc> layer;  // absent for an image of a range without live keys
+  uint64_t weight = 0;             // this entry's share of the layer's weight
+  // For a pruned delta, the number of retained points whose versions it kept. 0 if it was not pruned.
+  uint32_t pruned_for = 0;
   friend bool operator==(const LayoutEntry&, const LayoutEntry&) = default;
 };
 
@@ -32,9 +33,10 @@ struct Column {
   KeyRange keys;
   std::vector<LayoutEntry> stack;  // oldest first
 
-  size_t top_deltas_begin() const;  // behind the newest image; 0 without one
+  size_t top_deltas_begin() const;  // the index after the newest image, or 0 if there is no image
   size_t top_deltas() const { return stack.size() - top_deltas_begin(); }
-  // The LSN of the first image above stack[i], from which on nobody reads that; Lsn::max() without one.
+  // Returns the LSN of the first image above stack[i], or Lsn::max() if there is none. Reads at or after that LSN do
+  // not need stack[i].
   Lsn hidden_from(size_t i) const;
   friend bool operator==(const Column&, const Column&) = default;
 };
@@ -43,27 +45,31 @@ struct Layout {
   std::vector<LayoutEntry> level0;                // oldest first
   std::vector<Column> columns = first_columns();  // ascending, without gaps
 
-  // WAL positions, the control file, other small values, SLRU blocks, blocks of relations: these never share a column.
+  // Returns the initial columns: WAL positions, the control file, other small values, SLRU blocks and relation blocks.
+  // These groups never share a column.
   static std::vector<Column> first_columns();
 
   size_t column_of(const Key& key) const;
   void for_each_entry(const std::function<void(const LayoutEntry&)>& visit) const;
-  std::vector<LayerDesc> layers() const;  // each once
+  std::vector<LayerDesc> layers() const;  // lists each layer once
 
-  // Into the column that holds its keys, at its place by LSN.
+  // Inserts the entry, in LSN order, into the column that holds its keys.
   void insert(LayoutEntry entry);
-  // How much of an entry that has a layer, 0 to 1, lies before a key.
+  // Estimates which fraction (0 to 1) of an entry's data comes before a key. It is called only for entries that have a
+  // layer.
   using ShareBefore = std::function<double(const LayoutEntry&, const Key&)>;
-  // A column begins at `key` afterwards.
+  // Splits a column, if necessary, so that a column begins at `key`.
   void split(const Key& key, const ShareBefore& share_before);
-  // What a branch at `lsn` sees of it.
+  // Returns the part of the layout that a branch at `lsn` sees.
   Layout seen_at(Lsn lsn) const;
-  // Takes an ancestor's entries, which lie below all of its own, into its columns.
+  // Inserts the entries of an ancestor's layout into this layout's columns. They must all lie below this layout's own
+  // entries.
   void lay_over(const Layout& below, const ShareBefore& share_before);
-  // Neighbours in which nothing lives become one column.
+  // Joins adjacent columns that have no live keys.
   void join_vacant();
 
-  // Errors: kCorrupt: it is not as the picture says, or reaches beyond `last_lsn`.
+  // Fails with kCorrupt if the layout does not have the structure shown at the top of this file, or extends past
+  // `last_lsn`.
   Status check(Lsn last_lsn) const;
   friend bool operator==(const Layout&, const Layout&) = default;
 };

@@ -8,7 +8,7 @@ namespace helium::layer {
 namespace {
 
 // Goal: a read gets exactly the entries at or below its LSN, down to the first image, also after splits.
-// Method: random stacks, compared with a loop.
+// Method: the results for random stacks are compared with a linear search.
 TEST(LayerMap, FindsWhatALoopFinds) {
   std::mt19937_64 random(1);
   const auto block = [](uint64_t number) { return Key::rel_block(test_rel(1), static_cast<uint32_t>(number)); };

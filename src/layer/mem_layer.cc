@@ -11,9 +11,9 @@ namespace helium::layer {
 struct MemLayer::Node {
   explicit Node(const Key& key) : key(key) {}
   const Key key;
-  Lsn newest_lsn;  // the writer's own
+  Lsn newest_lsn;  // used by the writer only
   std::atomic<const Entry*> newest{nullptr};
-  std::atomic<Node*> next[1];  // as many as the node is high
+  std::atomic<Node*> next[1];  // one element per level of the node
 };
 
 struct MemLayer::Table {
@@ -30,7 +30,7 @@ MemLayer::MemLayer() {
   table_.store(tables_.back().get(), std::memory_order_release);
 }
 
-MemLayer::~MemLayer() = default;  // nodes and entries are plain memory of the arenas
+MemLayer::~MemLayer() = default;  // the arenas own the nodes and entries, which need no destructor
 
 int MemLayer::random_height() {
   random_ ^= random_ << 13;
@@ -94,13 +94,14 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
   for (int level = 0; level < height; ++level) {
     new (&node->next[level]) std::atomic<Node*>(before[level]->next[level].load(std::memory_order_relaxed));
   }
-  add_to_table(node, hash);  // grows from the list, in which the node is not yet
+  add_to_table(node, hash);  // This must precede linking the node, because a growing table is rebuilt from the list.
   for (int level = 0; level < height; ++level) before[level]->next[level].store(node, std::memory_order_release);
   if (height > old_height) height_.store(height, std::memory_order_release);
   return node;
 }
 
-// A flush goes by key. If small versions lay in the order of their coming, each would cost it a walk through the page tables.
+// Allocates small versions of adjacent blocks close together. A flush reads in key order, so storing them in arrival
+// order would cost it a TLB miss per version.
 std::byte* MemLayer::allocate_near(const Key& key, size_t size) {
   constexpr size_t kLanes = 64, kLaneBlocks = 256, kPieceBytes = 16 << 10;
   if (size > kPieceBytes / 16 || entries_.bytes() < 4 * kLanes * kPieceBytes) return entries_.allocate(size);
@@ -113,7 +114,8 @@ std::byte* MemLayer::allocate_near(const Key& key, size_t size) {
   return taken;
 }
 
-// One stored copy for all puts whose bytes are the same memory. Batches are small; large ones get a map.
+// Puts whose values point to the same memory share one stored copy. Small batches find duplicates by linear search, and
+// large batches use a map.
 MemLayer::Entry* MemLayer::make_entries(Lsn lsn, std::span<const Put> puts) {
   auto* entries = reinterpret_cast<Entry*>(allocate_near(puts.front().key, puts.size() * sizeof(Entry)));
   std::map<std::pair<uintptr_t, size_t>, size_t> first_use;
@@ -138,9 +140,9 @@ void MemLayer::expect(std::span<const uint64_t> key_hashes) const {
   const Table& table = *table_.load(std::memory_order_acquire);
   for (const uint64_t hash : key_hashes) touch(&table.slots[hash & table.mask]);
   for (const uint64_t hash : key_hashes) {
-    for (const uint64_t i : {hash, hash + 1}) {  // its slot, or mostly the next
+    for (const uint64_t i : {hash, hash + 1}) {  // the key is usually in its own slot or the next
       const Node* choices[] = {table.slots[i & table.mask].load(std::memory_order_relaxed), head_};
-      const Node* node = choices[choices[0] == nullptr];  // a branch could not be foreseen
+      const Node* node = choices[choices[0] == nullptr];  // avoids an unpredictable branch
       touch(&node->key);
       touch(&node->newest);
     }
@@ -158,13 +160,14 @@ void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
     if (node == nullptr) node = insert(put.key, hash);
     CHECK(node->newest_lsn <= lsn);
     entry->older = node->newest.load(std::memory_order_relaxed);
-    if (std::exchange(node->newest_lsn, lsn) == lsn) entry->older = entry->older->older;  // replaced
+    // replaces the version at the same LSN
+    if (std::exchange(node->newest_lsn, lsn) == lsn) entry->older = entry->older->older;
     node->newest.store(entry++, std::memory_order_release);
   }
 }
 
-// A key's versions lie all over the layer, and each says where the next is. So the chains of several keys are walked side by side:
-// then their waits for memory overlap.
+// The versions of a key form a linked list that is scattered over the layer's memory. This function walks the lists of
+// several keys in parallel, so that their cache misses overlap.
 Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>& visit) const {
   struct Chain {
     const Key* key = nullptr;
@@ -190,7 +193,7 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
     }
     for (Chain& chain : chains) {
       for (auto& left = chain.newest_first; !left.empty(); left.pop_back()) {
-        if (left.size() > 16) {  // a long chain has left the processor's cache again
+        if (left.size() > 16) {  // a long chain has already been evicted from the CPU cache
           __builtin_prefetch(left.end()[-16]);
           __builtin_prefetch(left.end()[-8]->data);
         }
@@ -232,7 +235,7 @@ void MemLayer::Iterator::seek(const Key& from) {
   Node* before[kHeightMax];
   layer_->find_before(from, before);
   node_ = before[0]->next[0].load(std::memory_order_acquire);
-  while (valid() && key() < from) next();  // put in between
+  while (valid() && key() < from) next();  // skips keys that were inserted concurrently
 }
 
 const Key& MemLayer::Iterator::key() const { return node_->key; }

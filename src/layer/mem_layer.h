@@ -1,11 +1,12 @@
-// MemLayer: an in-memory layer; open while it is written, frozen afterwards.
+// MemLayer is an in-memory layer. It is called open while it takes writes, and frozen afterwards.
 //
-// One writer, many readers, no locks: the writer publishes finished nodes and versions with release stores, readers
-// follow them with acquire loads. A hash table finds a key in constant time; a skip list keeps the keys in order, for
-// scans and for writing the layer file. Nothing is freed or moved before the layer itself goes, and values point into
-// it: hold the shared_ptr while you use them (get() returns versions that do).
-// Memory: about 80 bytes a key, 32 bytes a version, and one copy of each value. Unit of all sizes: bytes.
-// Threads: put() by one thread at a time; everything else from any.
+// It supports one writer and many readers without locks. The writer publishes finished nodes and versions with release
+// stores, and readers follow them with acquire loads. A hash table finds a key in constant time. A skip list keeps the
+// keys in order, for scans and for writing the layer file. Nothing is freed or moved until the layer is destroyed.
+// Values point into the layer, so hold its shared_ptr while you use them. A Version returned by the layer does that
+// itself.
+// Memory: about 80 bytes per key, 32 bytes per version, and one copy of each value. All sizes are in bytes.
+// Thread safety: only one thread at a time may call put(). The other functions are safe from any thread.
 
 #pragma once
 
@@ -42,22 +43,22 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   MemLayer(const MemLayer&) = delete;
   MemLayer& operator=(const MemLayer&) = delete;
 
-  // LSNs do not descend. A second put of one (key, lsn) replaces the first.
+  // LSNs must not decrease. A second put of the same (key, lsn) replaces the first.
   void put(Lsn lsn, std::span<const Put> puts);
-  void expect(std::span<const uint64_t> key_hashes) const;  // these keys will be put soon
+  void expect(std::span<const uint64_t> key_hashes) const;  // prefetches memory for keys that will be put soon
 
   bool empty() const { return first() == nullptr; }
   uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }
 
-  // Appends what the query wants, newest first. True: the last one ends the query.
+  // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
   bool collect(const VersionQuery& query, std::vector<Version>& found) const;
   Version version_of(const Entry& entry) const;
 
-  // Keys in ascending order.
+  // Iterates over the keys in ascending order.
   class Iterator {
    public:
     explicit Iterator(const MemLayer& layer) : layer_(&layer), node_(layer.first()) {}
-    void seek(const Key& from);  // to the first key that is not below
+    void seek(const Key& from);  // moves to the first key at or after `from`
     bool valid() const { return node_ != nullptr; }
     const Key& key() const;
     const Entry* newest() const;
@@ -68,7 +69,7 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
     const Node* node_;
   };
   Key last_key() const;  // Precondition: not empty
-  // All versions by ascending key and LSN, until `visit` fails.
+  // Calls `visit` for all versions in ascending (key, LSN) order, and stops at its first error.
   Status for_each(const std::function<Status(const Key&, const Entry&)>& visit) const;
 
  private:
@@ -79,16 +80,18 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   Node* find(const Key& key, uint64_t hash) const;
   Node* insert(const Key& key, uint64_t hash);
   void add_to_table(Node* node, uint64_t hash);
-  // The last node below `key` on each level.
+  // Stores in `before` the last node before `key` on each level of the skip list.
   void find_before(const Key& key, Node** before) const;
   std::byte* allocate_near(const Key& key, size_t size);
   Entry* make_entries(Lsn lsn, std::span<const Put> puts);
   int random_height();
 
   // Written by the writer only.
-  Arena nodes_, entries_;  // apart: a put touches no old memory but the table and its node
-  std::vector<MutableByteView> lanes_;  // what is left of the pieces of entries_ that neighbouring blocks share
-  std::vector<std::unique_ptr<Table>> tables_;  // old ones stay for readers that are in them
+  // Nodes have their own arena, so that the only old memory that a put touches is the hash table and its node.
+  Arena nodes_, entries_;
+  // The unused remainder of each piece of entries_ that is reserved for a group of adjacent blocks.
+  std::vector<MutableByteView> lanes_;
+  std::vector<std::unique_ptr<Table>> tables_;  // old tables are kept for readers that still use them
   size_t keys_ = 0;
   uint64_t random_ = 0x2545F4914F6CDD1D;
   std::atomic<int> height_{1};

@@ -1,4 +1,4 @@
-// MemoryDisk: a Disk whose only file is one buffer, whatever the path. Reads only.
+// MemoryDisk is a read-only Disk that returns the content of one buffer for every path.
 
 #pragma once
 

@@ -1,5 +1,5 @@
-// Pace: so many bytes a second for all who share it; who is ahead sleeps. A second that was not used can be made up for.
-// Safe from any thread.
+// Limits all callers together to a number of bytes per second. A caller over the limit sleeps. Up to one second of
+// unused allowance can be used in a burst. Safe from any thread.
 
 #pragma once
 
@@ -14,9 +14,9 @@ namespace helium::layer {
 class Pace {
  public:
   using Clock = std::chrono::steady_clock;
-  explicit Pace(uint64_t bytes_per_second) : bytes_per_second_(bytes_per_second) {}  // above 0
+  explicit Pace(uint64_t bytes_per_second) : bytes_per_second_(bytes_per_second) {}  // must be greater than 0
 
-  // When these bytes are paid for.
+  // Accounts for `bytes` and returns the time until which the caller must wait.
   Clock::time_point book(uint64_t bytes, Clock::time_point now) {
     const std::chrono::duration<double> cost(static_cast<double>(bytes) / static_cast<double>(bytes_per_second_));
     const std::lock_guard lock(mutex_);

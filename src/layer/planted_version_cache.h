@@ -1,4 +1,4 @@
-// For tests: a version cache with a bug, which the seeded models must find.
+// A version cache with a deliberate bug, for tests. The seeded model tests must detect the bug.
 
 #pragma once
 
@@ -8,9 +8,9 @@ namespace helium::layer {
 
 enum class CacheBug {
   kNone,
-  kCheckedAhead,  // an entry vouches for LSNs that were not searched
-  kValidBefore,   // … for LSNs before its version
-  kOneForAll,     // branches take each other's entries
+  kCheckedAhead,  // an entry claims to be valid for later LSNs that were not searched
+  kValidBefore,   // an entry claims to be valid for LSNs before its version
+  kOneForAll,     // branches use each other's entries
 };
 inline constexpr CacheBug kCacheBugs[] = {CacheBug::kCheckedAhead, CacheBug::kValidBefore, CacheBug::kOneForAll};
 
@@ -28,7 +28,8 @@ class PlantedVersionCache : public VersionCache {
   }
 
  private:
-  bool has(CacheBug bug, const Key& key) const { return bug == bug_ && key.is_block(); }  // wrong sizes would be too loud
+  // Only blocks are affected, because wrong sizes would be too easy to detect.
+  bool has(CacheBug bug, const Key& key) const { return bug == bug_ && key.is_block(); }
   uint64_t id_of(uint64_t store_id, const Key& key) const { return has(CacheBug::kOneForAll, key) ? 1 : store_id; }
   const CacheBug bug_;
 };

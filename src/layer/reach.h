@@ -1,7 +1,9 @@
-// ReachLimit: while it lives, this thread's reads of layers wait for nothing farther away than it says.
+// While a ReachLimit exists, layer reads on the current thread do not wait for any storage tier slower than the given
+// one.
 //
-// A read that would have to fails with kUnavailable, and was_exceeded() says so: whatever came of it is then thrown away, and
-// it is tried again by a thread that may wait longer. Without a limit reads go as far as they must. Limits do not nest.
+// A read that needs a slower tier fails with kUnavailable, and was_exceeded() then returns true. The caller must
+// discard the result and retry on a thread that may wait longer. Without a limit, reads use any tier. Limits cannot be
+// nested.
 
 #pragma once
 
@@ -9,7 +11,7 @@
 
 namespace helium::layer {
 
-enum class Reach { kMemory, kDisk, kObjectStore };  // memory: ours or the kernel's
+enum class Reach { kMemory, kDisk, kObjectStore };  // kMemory includes the kernel's page cache
 
 class ReachLimit {
  public:
@@ -22,7 +24,8 @@ class ReachLimit {
 
   static bool includes(Reach reach) { return current_ == nullptr || reach <= current_->reach_; }
 
-  // Asked by who is about to go there.
+  // Call this before accessing the tier `reach`. If the limit excludes that tier, it fails and marks the limit as
+  // exceeded.
   static Status allows(Reach reach) {
     if (includes(reach)) return {};
     current_->was_exceeded_ = true;

@@ -72,7 +72,8 @@ Result<std::vector<uint32_t>> RemoteTenant::generations_in(const std::string& pr
   return generations;
 }
 
-// An answer may have been lost before: equal bytes are ours.
+// Creates the object unless it exists. An existing object with the same content counts as success, because the response
+// to an earlier attempt may have been lost.
 Status RemoteTenant::put_once(const std::string& key, ByteView content) {
   Status put = store_->put(key, content, PutMode::kIfAbsent);
   if (put || put.error().code != ErrorCode::kExists) return put;
@@ -92,11 +93,11 @@ Result<Claim> RemoteTenant::newest_claim() const {
 
 Status RemoteTenant::claim(const Claim& claim) {
   HELIUM_TRY(put_once(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
-  // It may have been absent only because a later owner had tidied up.
+  // The put may have succeeded only because a later owner had removed the old claims, so check for a newer one.
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (!generations.empty() && generations.back() > claim.generation) return fail(lose());
   generation_ = claim.generation;
-  // A few stay: a list that is on its way must not miss the new one and the one before.
+  // Keep a few old claims, so that a concurrent listing cannot miss both the new claim and the previous one.
   for (size_t i = 0; i + 4 < generations.size(); ++i) (void)store_->remove(with_generation(claim_prefix(), generations[i]));
   return {};
 }
@@ -126,7 +127,7 @@ Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<Tim
     for (const ObjectInfo& object : objects) {
       const std::string_view rest = std::string_view(object.key).substr(folder.size());
       const auto timeline = parse_timeline_id(rest.substr(0, rest.find('/')));
-      if (!timeline || rest.size() <= kIdDigits + 10) continue;  // not ours: it stays
+      if (!timeline || rest.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
       const std::string_view name = rest.substr(kIdDigits + 1);
       if (IndexVersion version;
           of_indexes && parse_all_hex(name.substr(0, 8), version.generation) && parse_all_hex(name.substr(9), version.sequence)) {

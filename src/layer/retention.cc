@@ -34,7 +34,8 @@ Lsn Retention::next_retained(const KeyRange& keys, Lsn lsn) const {
 void add_sample(std::vector<LsnAndTime>& samples, LsnAndTime sample) {
   if (!samples.empty()) {
     if (sample.lsn <= samples.back().lsn) return;
-    sample.time = std::max(sample.time, samples.back().time);  // a clock that was set back makes nothing older
+    // A clock that was set back must not make an LSN appear older.
+    sample.time = std::max(sample.time, samples.back().time);
   }
   samples.push_back(sample);
   if (samples.size() <= kSamplesMax) return;

@@ -1,5 +1,6 @@
-// Retention: at which LSNs a timeline can be read: all from the cutoff on, and single points below it.
-// And the samples that tell which LSN is how old. Plain values and pure functions. In words: docs/engine.md.
+// Retention describes the LSNs at which a timeline can be read: all LSNs from the cutoff on, and single points before
+// it. This header also has the samples that map LSNs to times. It contains only plain values and pure functions. See
+// docs/engine.md.
 
 #pragma once
 
@@ -13,14 +14,16 @@ namespace helium::layer {
 
 using UnixSeconds = int64_t;
 
-// Redo asks the control file at the LSNs of single records, and it seldom changes.
+// Returns true for the control file, whose versions are all kept. Redo reads it at the LSNs of individual records, and
+// it seldom changes.
 inline bool keeps_whole_history(const KeyRange& keys) {
   return keys.start.kind() == KeyKind::kControlFile && keys.end <= Key::checkpoint();
 }
 
 struct RetainedPoint {
   Lsn lsn;
-  KeyRange rel_blocks = KeyRange::all();  // of the blocks of relations only these; all other keys in any case
+  // Limits which relation blocks the point retains. All other kinds of keys are always retained.
+  KeyRange rel_blocks = KeyRange::all();
 
   bool is_for_any_of(const KeyRange& keys) const { return keys.start.kind() < KeyKind::kRelBlock || rel_blocks.overlaps(keys); }
   bool is_for_all_of(const KeyRange& keys) const;
@@ -29,16 +32,17 @@ struct RetainedPoint {
 };
 
 struct Retention {
-  Lsn cutoff_lsn;                     // 0: nothing was given up
-  std::vector<RetainedPoint> points;  // ascending, below the cutoff
+  Lsn cutoff_lsn;                     // 0 if the whole history is retained
+  std::vector<RetainedPoint> points;  // ascending, all before the cutoff
 
   bool retains(const KeyRange& keys, Lsn lsn) const;
-  // The lowest LSN from `lsn` on at which any of the keys may be read.
+  // Returns the lowest LSN at or after `lsn` at which any of the keys may be read.
   Lsn next_retained(const KeyRange& keys, Lsn lsn) const;
   friend bool operator==(const Retention&, const Retention&) = default;
 };
 
-// A lease: this LSN is retained up to that time. A sample: WAL up to this LSN was here at that time, by our own clock.
+// As a lease, this means that `lsn` is retained until `time`. As a sample, it means that the WAL up to `lsn` had
+// arrived at `time`, by this pageserver's clock.
 struct LsnAndTime {
   Lsn lsn;
   UnixSeconds time = 0;
@@ -46,7 +50,8 @@ struct LsnAndTime {
 };
 
 inline constexpr size_t kSamplesMax = 512;
-// Appends it if its LSN is new. Beyond kSamplesMax the one whose neighbours are closest in time goes.
+// Appends the sample if its LSN is newer than the last one. Above kSamplesMax samples, removes the sample whose two
+// neighbours are closest in time.
 void add_sample(std::vector<LsnAndTime>& samples, LsnAndTime sample);
 
 }  // namespace helium::layer

@@ -1,7 +1,8 @@
-// Scheduler: the threads on which all stores of a process flush, run jobs and upload; so many, however many timelines.
+// Scheduler has the thread pools, called lanes, on which all stores of a process flush, compact and upload. The number
+// of threads does not depend on the number of timelines.
 //
-// A lane takes one step of each task that wants one, in turn: a timeline with much to do starves no other. A step that
-// fails is logged once, and taken again after a delay that doubles up to five seconds. Safe from any thread.
+// A lane runs one step of each ready task in turn, so a busy timeline cannot starve the others. A failing step is
+// logged once and retried after a delay that doubles up to five seconds. Safe from any thread.
 
 #pragma once
 
@@ -25,9 +26,9 @@ class Task;
 
 class Lane {
  public:
-  // `what` is for the log: "<what> failed, trying again".
+  // `what` is used in log messages, such as "<what> failed, trying again".
   Lane(std::string what, size_t threads);
-  ~Lane();  // after its tasks
+  ~Lane();  // all tasks of the lane must be destroyed first
 
  private:
   friend class Task;
@@ -37,7 +38,7 @@ class Lane {
   void after_step_locked(Task& task, const Result<NextStep>& next);
 
   const std::string what_;
-  std::mutex mutex_;  // also guards the tasks' states
+  std::mutex mutex_;  // also guards the state of the tasks
   std::condition_variable due_changed_, step_ended_;
   std::set<std::pair<TimePoint, Task*>> due_;
   bool stopping_ = false;
@@ -46,13 +47,13 @@ class Lane {
 
 class Task {
  public:
-  // Without a lane it never runs.
+  // A task with a null `lane` never runs.
   Task(Lane* lane, TimelineId timeline, std::function<Result<NextStep>()> step)
       : lane_(lane), timeline_(timeline), step_(std::move(step)) {}
   ~Task() { end(); }
 
-  void wake();  // a step begins after this call; the delay after a failure is not cut short
-  void end();   // no step runs any more when it returns; not from a step
+  void wake();  // Ensures that a step starts after this call. Does not shorten the retry delay after a failure.
+  void end();   // Stops the task and waits for a running step. Must not be called from a step.
 
  private:
   friend class Lane;
@@ -60,7 +61,7 @@ class Task {
   const TimelineId timeline_;
   const std::function<Result<NextStep>()> step_;
   Lane::TimePoint due_;
-  std::chrono::milliseconds retry_delay_{0};  // 0: the last step did not fail
+  std::chrono::milliseconds retry_delay_{0};  // 0 if the last step succeeded
   bool is_running_ = false, is_woken_ = false, has_ended_ = false;
 };
 

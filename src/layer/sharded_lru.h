@@ -1,6 +1,8 @@
-// ShardedLru: a map that is bounded in bytes: the least recently used go first. What the process's caches are made of.
+// ShardedLru is a map with a capacity in bytes that evicts the least recently used items. The caches of the process are
+// built on it.
 //
-// Values are copied in and out. One that is larger than a shard's part is not kept. Threads: safe from any.
+// Values are copied in and out. A value larger than one shard's share of the capacity is not stored. Safe from any
+// thread.
 
 #pragma once
 
@@ -20,10 +22,11 @@ struct CacheStats {
   uint64_t capacity_bytes = 0;
 };
 
-// What is used in passing is the next to go: a walk over everything pushes nothing else out.
+// With kInPassing, a new item is the next to be evicted and a lookup does not refresh an item. This keeps a full scan
+// from displacing the other items.
 enum class Use { kNormal, kInPassing };
 
-// Id has hash(), whose high bits are good.
+// Id must have a hash() function whose high bits are well distributed.
 template <typename Id, typename Value>
 class ShardedLru {
  public:
@@ -39,12 +42,12 @@ class ShardedLru {
     return found->second->value;
   }
 
-  // In place of what the id had. `bytes`: what the value owns.
+  // Inserts or replaces the value for `id`. `bytes` is the size of the memory that the value owns.
   void insert(const Id& id, Value value, uint64_t bytes, Use use = Use::kNormal) {
     bytes += sizeof(Item) + kItemOverhead;
     if (bytes > shard_capacity_) return;
     Shard& shard = shard_of(id);
-    Items evicted;  // freed after the lock
+    Items evicted;  // freed after the lock is released
     const auto evict = [&](typename Items::iterator item) {
       shard.bytes -= item->bytes;
       evicted.splice(evicted.end(), shard.items, item);
@@ -73,7 +76,7 @@ class ShardedLru {
 
  private:
   static constexpr size_t kShards = 16;
-  static constexpr uint64_t kItemOverhead = 120;  // list and hash nodes, the value's control block
+  static constexpr uint64_t kItemOverhead = 120;  // the list node, the hash node and the value's control block
   struct Item {
     Id id;
     Value value;
@@ -81,7 +84,8 @@ class ShardedLru {
   };
   using Items = std::list<Item>;
   struct Hash {
-    size_t operator()(const Id& id) const { return id.hash(); }  // not noexcept: so the map keeps hashes
+    // This is not noexcept, which makes the map cache the hashes.
+    size_t operator()(const Id& id) const { return id.hash(); }
   };
   struct Shard {
     mutable std::mutex mutex;

@@ -49,7 +49,7 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::create(const fs::path& dir
     index.ancestor = TimelineIndex::Ancestor{create.ancestor->timeline_id(), create.ancestor_lsn};
     HELIUM_TRY(create.ancestor->hold(index.timeline_id, create.ancestor_lsn));
   }
-  // The index comes last: without it the folder is no timeline.
+  // The index is written last, because the directory is not a timeline without it.
   HELIUM_TRY(disk.make_folder(dir));
   HELIUM_TRY(disk.make_folder(dir / "layers"));
   HELIUM_TRY(disk.replace_file(dir / "index", encode_timeline_index(index)));
@@ -97,7 +97,8 @@ StoreImpl::StoreImpl(StoreOptions options, std::unique_ptr<StoreState> state, st
   };
 }
 
-// A branch has versions only behind its start. At its start it may have images, which spare us the way further down.
+// Returns the nearest ancestor that has data at or before our branch point. A branch has its own versions only after
+// its start LSN. At its start LSN it may have images, which save reads from going to older ancestors.
 const StoreImpl* StoreImpl::find_source() const {
   const auto has_something = [&](const StoreImpl& store) {
     if (!store.ancestor_ || store.start_lsn_ < start_lsn_) return true;
@@ -118,7 +119,7 @@ void StoreImpl::stop() {
     changed_.notify_all();
   }
   for (Task* task : {&flush_task_, &job_task_, &upload_task_}) task->end();
-  // And what callers do on threads of their own.
+  // Also wait for flushes, jobs and uploads that callers run on their own threads.
   for (std::mutex* busy : {&flush_mutex_, &job_mutex_}) const std::lock_guard lock(*busy);
   uploader_.wait();
   state_->close();
@@ -158,7 +159,7 @@ Result<NextStep> StoreImpl::job_step() {
   return compactor_.has_trouble() ? NextStep::kLater : NextStep::kWhenWoken;
 }
 
-// A branch point that was rounded down may lie in what this timeline inherits.
+// A branch point that was rounded down may be in the inherited history. In that case an ancestor holds it.
 Status StoreImpl::hold(const TimelineId& branch, Lsn lsn) {
   StoreImpl* owner = this;
   while (owner->ancestor_ && lsn < owner->start_lsn_) owner = owner->ancestor_.get();
@@ -215,7 +216,7 @@ void StoreImpl::evict() {
 }
 
 Status StoreImpl::archive() {
-  HELIUM_TRY(upload());  // a store that is away leaves it as it was
+  HELIUM_TRY(upload());  // If the object store is unavailable, this fails before anything is changed.
   {
     HELIUM_ASSIGN(const auto turn, turn_for_job());
     HELIUM_TRY(amend([](TimelineIndex& index) { index.archived_lsn = index.disk_consistent_lsn; }));
@@ -235,7 +236,7 @@ Status StoreImpl::unarchive() {
   return upload();
 }
 
-// --- facts ---
+// --- properties ---
 
 std::shared_ptr<const TimelineIndex> StoreImpl::index() const {
   const std::shared_ptr<const LayerMap> map = state_->map();

@@ -1,4 +1,5 @@
-// Speed of the layer store: `ninja layer_bench && build/bin/layer_bench [folder]`. Prints one line per measurement.
+// Benchmarks the layer store. Run `ninja layer_bench && build/bin/layer_bench [directory]`. It prints one line per
+// measurement.
 
 #include <fmt/format.h>
 
@@ -15,7 +16,8 @@
 namespace helium::layer {
 namespace {
 
-// CPU time of the measuring thread says what a call costs on a busy machine too; wall time where the disk counts.
+// The CPU time of the measuring thread gives the cost of a call even on a busy machine. Measurements that involve the
+// disk use wall time.
 struct CpuClock {
   static double now() {
     timespec time{};
@@ -51,7 +53,7 @@ CreateOptions root(uint8_t id) {
 constexpr uint64_t kKeys = 100'000;
 constexpr size_t kRecordSize = 200;
 
-// Random records; returns the LSN behind the last.
+// Writes `count` random records and returns the LSN of the last one.
 Lsn write_records(TimelineStore& timeline, Lsn lsn, uint64_t count, bool freeze) {
   std::mt19937_64 random(lsn.bytes());
   Bytes record(kRecordSize);

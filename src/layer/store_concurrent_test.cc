@@ -1,6 +1,8 @@
-// Goal: readers see whole and complete answers while the store is written, frozen and flushed (run under TSan too).
-// Method: one writer gives every key records that name their predecessor; readers pick any written LSN and follow the
-// chain; a flusher checks that disk_consistent_lsn only grows. What a key's chain must be follows from the LSN alone.
+// Goal: readers get complete and correct results while the store is written, frozen and flushed. This also runs under
+// TSan.
+// Method: one writer adds numbered records to all keys. Readers pick any written LSN and check the key's chain of
+// records, whose expected content follows from the LSN alone. A flusher thread checks that disk_consistent_lsn never
+// decreases.
 
 #include <gtest/gtest.h>
 
@@ -13,7 +15,7 @@ namespace helium::layer {
 namespace {
 
 constexpr uint64_t kKeys = 100;
-constexpr uint64_t kBaseEvery = 20;  // every so many records of a key one stands by itself
+constexpr uint64_t kBaseEvery = 20;  // every 20th record of a key has will_init
 constexpr uint64_t kRecords = 40'000;
 constexpr uint64_t kConcurrentStart = 1000;
 
@@ -27,7 +29,7 @@ Bytes value_of(uint64_t record) {
   return out.take();
 }
 
-// Key (n % 7, n % 100) returns every 700 records.
+// The key (n % 7, n % 100) repeats every 700 records.
 constexpr uint64_t kPeriod = 700;
 
 bool is_base(uint64_t record) { return record <= kPeriod || (record / kPeriod) % kBaseEvery == 0; }

@@ -1,8 +1,8 @@
-// Goal: after a power cut at any disk operation the store opens again, stands at a disk_consistent_lsn that is not
-// below what it had announced, with that moment's metadata, and holds exactly the history up to there.
-// Method: one script (create, import, writes, freezes, flushes, metadata, a branch) is run with the power cut before
-// each of its disk operations in turn; what was not synced is partly lost; then it is opened on the real disk and
-// compared with the model.
+// Goal: after a power loss at any disk operation, the store opens again with a disk_consistent_lsn no lower than the
+// one it had reported. It has the metadata of that LSN and exactly the history up to it.
+// Method: one script (create, import, writes, freezes, flushes, metadata, a branch) is run repeatedly, with a power
+// loss before each of its disk operations in turn. Part of the unsynced data is discarded. The store is then opened on
+// the real disk and compared with the model.
 
 #include <gtest/gtest.h>
 
@@ -31,10 +31,10 @@ struct Announced {
   Lsn disk_consistent_lsn;
 };
 
-// What the script puts at an LSN; the same in every run.
+// Returns the value that the script writes at `lsn`. It is the same in every run.
 Bytes value_at(Lsn lsn) { return Bytes(3000 + lsn.bytes() % 700, static_cast<std::byte>(lsn.bytes() * 7)); }
 
-// Runs until the disk is cut; says what a caller was told.
+// Runs the script until the power fails, and returns what the store had acknowledged by then.
 Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<FaultDisk>& disk) {
   Announced announced;
   CreateOptions options;
@@ -42,7 +42,7 @@ Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<Fau
   options.start_lsn = kCrashStart;
   options.metadata = bytes_of("created");
   options.store.disk = disk;
-  options.store.scheduler = nullptr;  // operations are counted
+  options.store.scheduler = nullptr;  // no background threads, so that the operation count is deterministic
   auto created = TimelineStore::create(dir / "main", options);
   if (!created) return announced;
   announced.created = true;
@@ -68,7 +68,7 @@ Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<Fau
     }
     if (!store->freeze(lsn, metadata_at(lsn))) break;
     Status flushed = store->flush_and_wait();
-    while (!flushed && !disk->is_cut()) flushed = store->flush_and_wait();  // a passing failure: it is tried again
+    while (!flushed && !disk->is_cut()) flushed = store->flush_and_wait();  // retry after a transient failure
     EXPECT_EQ(flushed.has_value(), store->disk_consistent_lsn() == lsn);
     announced.disk_consistent_lsn = store->disk_consistent_lsn();
     if (!flushed) break;
@@ -104,7 +104,7 @@ Result<std::shared_ptr<TimelineStore>> no_ancestor_known(const TimelineId&) {
 
 void check_after_crash(const std::filesystem::path& dir, const Announced& announced) {
   StoreOptions options = StoreOptions::defaults();
-  options.disk = std::make_shared<FaultDisk>(0);  // syncs nothing: this part is about content
+  options.disk = std::make_shared<FaultDisk>(0);  // skips real syncs, because this part checks only the content
   auto opened = TimelineStore::open(dir / "main", no_ancestor_known, options);
   if (!announced.created && !opened) {
     EXPECT_EQ(opened.error().code, ErrorCode::kNotFound) << opened.error().message;
@@ -138,7 +138,7 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
     }
   }
 
-  // And it goes on from there; when all WAL was taken again, nothing is left of the layers that nobody names.
+  // The store accepts writes again. Once all WAL has been ingested again, no unreferenced layer is left.
   const Put put{Key::checkpoint(), ValueKind::kData, true, as_bytes("on")};
   const Lsn next = kCrashStart + 300;
   ASSERT_TRUE(is_ok(store->write(next, {&put, 1})));
@@ -172,8 +172,9 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNothingAnnounced) {
   }
 }
 
-// Goal: a flush that fails at any operation and is tried again damages nothing that the index may already name.
-// Method: the same, with one passing failure during the flushes, and the power cut a few operations later.
+// Goal: retrying a flush that failed at any operation damages no file that the index may already reference.
+// Method: like the previous test, with one transient failure during the flushes and a power loss a few operations
+// later.
 TEST(StoreCrash, APowerCutWhileAFailedFlushIsTriedAgainLosesNothingAnnounced) {
   uint64_t operations = 0;
   {

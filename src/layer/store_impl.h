@@ -1,11 +1,14 @@
-// StoreImpl: the one implementation of TimelineStore. It owns and routes: state, history, compactor, uploader, and
-// the queue of frozen layers.
+// StoreImpl is the only implementation of TimelineStore. It owns the state, the history, the compactor, the uploader
+// and the queue of frozen layers, and delegates to them.
 //
-//   store.cc        create, open, background steps, facts    store_write.cc   write, freeze, flush
-//   store_read.cc   reads of keys    store_scan.cc  scans    store_import.cc  the first images
-//   store_promote.cc  an index without an ancestor
+//   store.cc          create, open, background steps, properties
+//   store_write.cc    write, freeze, flush
+//   store_read.cc     reads of keys
+//   store_scan.cc     range scans
+//   store_import.cc   the initial import
+//   store_promote.cc  building an index that needs no ancestor
 //
-// Locks, in the order in which they may be taken: write_mutex_, flush_mutex_ or job_mutex_, those of the parts, mutex_.
+// Lock order: write_mutex_, then flush_mutex_ or job_mutex_, then the locks of the components, then mutex_.
 
 #pragma once
 
@@ -25,7 +28,8 @@ namespace helium::layer {
 struct KeyRead;  // layer/vectored_read.h
 
 Status check_put(const Put& put);
-// A freeze adds a WAL position to a record that is settled. So those are never cached.
+// Returns true for WAL positions, which may be written at a settled LSN just before a freeze. For that reason they are
+// never cached.
 inline bool may_come_late(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
 
 class StoreImpl final : public TimelineStore {
@@ -88,13 +92,13 @@ class StoreImpl final : public TimelineStore {
  private:
   friend class StoreImport;
 
-  // One freeze(), on its way to the disk.
+  // One freeze() that waits to be flushed.
   struct FlushItem {
-    std::shared_ptr<MemLayer> layer;  // empty: only the index changes
+    std::shared_ptr<MemLayer> layer;  // null if only the index changes
     LsnRange lsns{Lsn(0), Lsn(1)};
     Lsn last_record_lsn;
     Bytes metadata;
-    std::optional<LayoutEntry> written;  // the file is complete: an attempt after it must not touch it
+    std::optional<LayoutEntry> written;  // set once the file is complete; a retry must not rewrite it
   };
 
   const StoreImpl* find_source() const;
@@ -102,7 +106,7 @@ class StoreImpl final : public TimelineStore {
   Result<NextStep> job_step();
   Result<NextStep> upload_step();
   bool waits_for_jobs() const;
-  Result<bool> flush_oldest();  // false: there was none
+  Result<bool> flush_oldest();  // returns false if the queue was empty
   Status flush(FlushItem& item);
   Result<LayoutEntry> write_level0(const FlushItem& item);
   Result<std::unique_lock<std::mutex>> turn_for_job();
@@ -115,29 +119,31 @@ class StoreImpl final : public TimelineStore {
   const TimelineId timeline_id_;
   const Lsn start_lsn_, first_lsn_, birth_lsn_;
   const std::shared_ptr<StoreImpl> ancestor_;
-  const StoreImpl* const source_;  // the nearest ancestor that has something up to start_lsn_: reads skip those between
+  // The nearest ancestor that has data at or before start_lsn_. Reads skip the ancestors in between.
+  const StoreImpl* const source_;
   std::atomic<const Interpreter*> interpreter_{nullptr};
   std::atomic<bool> stopping_{false};  // written under mutex_
   History history_;
   Uploader uploader_;
 
-  std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};  // in the version cache; a new one forgets all
+  // This store's id in the version cache. Assigning a new id invalidates all of its entries.
+  std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
   std::mutex write_mutex_;
-  Lsn last_write_lsn_;  // guarded by write_mutex_, as the three below
+  Lsn last_write_lsn_;  // guarded by write_mutex_, like the next three members
   MemLayer* open_layer_ = state_->snapshot()->open.get();
   Lsn frozen_lsn_;      // everything up to here has been frozen
-  std::optional<Bytes> metadata_queued_;  // what metadata() is once the queue is empty, if that is known
+  std::optional<Bytes> metadata_queued_;  // the value of metadata() once the queue has been flushed, if known
 
-  std::mutex flush_mutex_;  // who holds it works on the queue's front
+  std::mutex flush_mutex_;  // held while flushing the front of the queue
   mutable std::mutex mutex_;
   std::condition_variable changed_;
   std::list<FlushItem> queue_;  // guarded by mutex_
 
   std::mutex job_mutex_;
   Compactor compactor_;               // guarded by job_mutex_
-  std::atomic<int> wanting_turn_{0};  // the background gives way to them
+  std::atomic<int> wanting_turn_{0};  // Number of callers waiting for job_mutex_. Background jobs yield to them.
 
   std::atomic<uint64_t> flushes_{0}, flush_errors_{0}, hot_images_{0};
   mutable std::atomic<uint64_t> layers_visited_{0}, filter_skips_{0}, deep_reads_{0};

@@ -5,7 +5,7 @@
 
 namespace helium::layer {
 
-// Images are sorted in memory. When the blocks of relations, or of SLRUs, among them fill a column, they are written.
+// Sorts the images in memory, and writes out the relation blocks or the SLRU blocks whenever they fill a column.
 class StoreImport final : public ImageImport {
  public:
   explicit StoreImport(StoreImpl& store) : store_(store) {}
@@ -44,13 +44,14 @@ class StoreImport final : public ImageImport {
       index.metadata = metadata;
       index.layout = layout_;
     });
-    store_.cache_id_ = BlockCache::new_file_id();  // what was absent at start_lsn is there now
+    // Invalidates cache entries that recorded keys as absent at start_lsn.
+    store_.cache_id_ = BlockCache::new_file_id();
     return published;
   }
 
  private:
   struct Blocks {
-    Key from;  // those before it are spilled
+    Key from;  // blocks before this key have been written to `spilled`
     LayerOutput spilled;
     uint64_t in_memory = 0;
   };

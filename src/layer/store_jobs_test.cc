@@ -1,5 +1,7 @@
-// Goal: flushes, jobs, uploads and eviction go on by themselves beside a writer and a reader, and space comes back.
-// Method: the model's database on a real folder with the real scheduler; what the model cannot show, threads, TSan sees here.
+// Goal: flushes, jobs, uploads and eviction run in the background alongside a writer and a reader, and disk space is
+// reclaimed.
+// Method: the model's toy database runs on a real directory with the real scheduler. This lets TSan check the
+// threading, which the model cannot exercise.
 
 #include <gtest/gtest.h>
 
@@ -232,18 +234,19 @@ TEST_F(StoreJobs, AJobThatFailsRestsAndIsTriedAgain) {
   options_.remote = nullptr;
   start();
   disk->before_read([] { return fail(ErrorCode::kIo, "a bad cable"); });
-  for (size_t end = 2; end < 20; ++end) write_upto(end);  // more than level 0 may have: WAL goes on
+  for (size_t end = 2; end < 20; ++end) write_upto(end);  // more than the limit of level 0, but ingest continues
   ASSERT_TRUE(happens([&] { return store_->stats().level0_layers == 18; }));
   EXPECT_EQ(options_.counters->job_errors, 1u);
   disk->before_read(nullptr);
   *now += 2;
   EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
-  *now = 500;  // the clock was wrong all the time
+  *now = 500;  // the clock had been wrong from the start
   ASSERT_TRUE(is_ok(store_->correct_samples()));
   EXPECT_EQ(store_->index()->samples.back().time, 500);
 }
 
-// Found by the model: the folder of layers was made at open, and a power cut in the first flush could keep the index without it.
+// Regression found by the model: the layers directory was created only at open, so a power loss during the first flush
+// could leave the index without it.
 TEST_F(StoreJobs, AnIndexFromTheStoreComesWithItsFolderOfLayers) {
   options_.scheduler = nullptr;
   start();
@@ -258,7 +261,8 @@ TEST_F(StoreJobs, AnIndexFromTheStoreComesWithItsFolderOfLayers) {
   }
 }
 
-// Found by the model: a process was killed behind the rename of its index, the next one promised it, and then the power went.
+// Regression found by the model: a process was killed after renaming its index, the next process reported that index as
+// durable, and then the power failed.
 TEST_F(StoreJobs, WithoutAnObjectStoreTheIndexThatIsOpenedIsDurable) {
   options_.scheduler = nullptr;
   options_.remote = nullptr;
@@ -321,7 +325,8 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
   EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
 }
 
-// Found by the long storm: a promotion attaches anew while the other timelines go on removing what they no longer name.
+// Regression found by the long storm test: a promotion attaches the tenant again while other timelines keep removing
+// layers that they no longer reference.
 TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
   options_.scheduler = nullptr;
   start();

@@ -1,4 +1,5 @@
-// What the stores of a process are given, and what they share. Sizes of layers are weights: bytes before compression.
+// The settings and shared resources of the stores in a process. Layer sizes here are weights, which are bytes before
+// compression.
 
 #pragma once
 
@@ -22,44 +23,52 @@ class RemoteTenant;  // layer/remote_tenant.h
 class VersionCache;  // layer/version_cache.h
 struct Scheduler;    // layer/scheduler.h
 
-// A read looks into level0_files - 1 + deltas + 1 files of a timeline at most once jobs have caught up, and into
-// level0_files_max + 2 * deltas + 1 while they have not.
+// Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + deltas + 1 files
+// of a timeline. While they lag, it searches at most level0_files_max + 2 * deltas + 1.
 struct JobLimits {
-  size_t level0_files = 4;           // so many go into the columns
-  size_t level0_files_max = 9;       // flushes wait
-  size_t deltas = 4;                 // above a column's newest image; more are merged
-  uint64_t column_bytes = 64 << 20;  // an entry of twice as much splits its column; also of files. HELIUM_LAYER_COLUMN_BYTES
-  uint64_t job_bytes = 256 << 20;    // of level 0 at once
-  uint64_t gain_bytes = 1 << 20;     // nothing is written again for less
-  uint32_t chain_records = 64;       // so many records of a block in one file end with an image of it
-  size_t deep_ancestors = 8;         // a read that asks so many is deep; twice as many count twice
-  uint64_t deep_reads = 1024;        // after so many, and one for each block, a branch gets images of its own
+  size_t level0_files = 4;           // level 0 is compacted into the columns when it has this many files
+  size_t level0_files_max = 9;       // flushes wait while level 0 has this many files
+  size_t deltas = 4;                 // more deltas than this above a column's newest image are merged
+  // The target size of a column and of a layer file. An entry of twice this size splits its column.
+  // HELIUM_LAYER_COLUMN_BYTES overrides the default.
+  uint64_t column_bytes = 64 << 20;
+  uint64_t job_bytes = 256 << 20;    // how much of level 0 one job compacts
+  uint64_t gain_bytes = 1 << 20;     // no data is rewritten for a smaller gain
+  uint32_t chain_records = 64;       // a chain of this many records of a block in one file ends with an image
+  // A read through this many ancestors counts as one deep read, and through twice as many as two.
+  size_t deep_ancestors = 8;
+  // A branch gets its own images after this many deep reads, if there was also one for each of its blocks.
+  uint64_t deep_reads = 1024;
 };
 
-// Sums over all stores that share it.
+// Totals over all stores that share this object.
 struct StoreCounters {
-  std::array<std::atomic<uint64_t>, 33> reads_by_files{};  // reads of one key, by files looked into; the last: or more
-  std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};  // of files
+  // Histogram of single-key reads by the number of files searched. The last bucket includes all higher counts.
+  std::array<std::atomic<uint64_t>, 33> reads_by_files{};
+  std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};  // file sizes
   std::atomic<uint64_t> jobs{0}, job_errors{0}, upload_errors{0};
 };
 
 struct StoreOptions {
-  uint64_t freeze_bytes = 64 << 20;  // should_freeze() from this size on; HELIUM_LAYER_FREEZE_BYTES overrides the default
-  size_t max_frozen_layers = 4;      // freeze() waits while so many are not on disk yet
-  uint64_t extent_bytes = 256 << 10;  // what is fetched from the object store at once
+  // should_freeze() is true from this size on. HELIUM_LAYER_FREEZE_BYTES overrides the default.
+  uint64_t freeze_bytes = 64 << 20;
+  size_t max_frozen_layers = 4;      // freeze() waits while this many layers are not flushed yet
+  uint64_t extent_bytes = 256 << 10;  // the unit of fetches from the object store
   JobLimits limits;
   std::shared_ptr<BlockCache> cache;
   std::shared_ptr<VersionCache> versions;
   std::shared_ptr<Disk> disk;
   std::shared_ptr<DiskBudget> budget;
-  std::shared_ptr<Pace> job_pace;  // of the weight that jobs write; empty: no limit
+  std::shared_ptr<Pace> job_pace;  // limits the weight that jobs write per second; null means no limit
   std::shared_ptr<StoreCounters> counters;
   std::function<UnixSeconds()> clock;
   std::function<uint64_t()> random;
-  std::shared_ptr<Scheduler> scheduler;  // empty: nothing happens but by flush_and_wait(), run_job() and upload()
-  std::shared_ptr<RemoteTenant> remote;  // empty: the local disk is the truth
+  // If null, there is no background work. Only flush_and_wait(), run_job() and upload() make progress.
+  std::shared_ptr<Scheduler> scheduler;
+  std::shared_ptr<RemoteTenant> remote;  // null if there is no object store; the local disk is then authoritative
 
-  // The real disk and clock, the process's caches and scheduler, no limit of disk, no object store; the environment applied.
+  // Returns options with the real disk and clock, the process-wide caches and scheduler, no disk limit and no object
+  // store. Overrides from the environment are applied.
   static StoreOptions defaults();
 };
 

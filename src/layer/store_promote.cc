@@ -1,13 +1,15 @@
-// StoreImpl::stop_as_root: one index of a branch's own layers and of what it sees of its ancestors'.
+// StoreImpl::stop_as_root() builds one index from a branch's own layers and the parts of its ancestors' layers that it
+// sees.
 //
-// No layer is read through or written: the ancestors' files get second names, and their entries are cut at the branch point.
+// No layer is rewritten or read in full. The ancestors' files are linked or copied under new names, and their entries
+// are truncated at the branch point.
 
 #include "layer/store_impl.h"
 
 namespace helium::layer {
 namespace {
 
-// What a branch sees of one of its ancestors.
+// The part of one ancestor that a branch sees.
 struct Heritage {
   std::shared_ptr<const LayerMap> map;
   Lsn upto_lsn;
@@ -15,7 +17,8 @@ struct Heritage {
   Layout layout = map->index.layout.seen_at(upto_lsn);
 };
 
-// By new ids: a late removal of what an earlier attempt left must not hit them. `files` gets them under those.
+// Gives the branch the ancestor's layers under new ids, and adds them to `files` under those ids. New ids ensure that a
+// delayed removal of an earlier attempt's leftovers cannot delete them.
 Status take_layers(Heritage& from, const LayerHome& home, LayerMap::Files& files, const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
   for (const LayerDesc& layer : from.layout.layers()) {
@@ -59,7 +62,8 @@ std::vector<LsnAndTime> joint_leases(const std::vector<Heritage>& line) {
   return joint;
 }
 
-// The window reaches down to the first gap. Below it stay the leases and all branch points on the branch's way.
+// The combined history window extends back to the first gap. Before the gap, the leases and the branch points in the
+// branch's history stay retained.
 Retention joint_retention(const std::vector<Heritage>& line) {
   Retention joint;
   for (const Heritage& each : line) {
@@ -90,7 +94,7 @@ std::vector<LsnAndTime> joint_samples(const std::vector<Heritage>& line, Lsn cut
 
 Result<TimelineIndex> StoreImpl::stop_as_root() {
   CHECK(ancestor_ != nullptr);
-  std::vector<Heritage> line;  // the branch itself, once it stands still; then its ancestors
+  std::vector<Heritage> line;  // the branch itself (added once it is stopped), then its ancestors
   Lsn upto_lsn = start_lsn_;
   for (StoreImpl* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
     if (above->disk_consistent_lsn() < upto_lsn || interpreter_ == nullptr) {
@@ -103,7 +107,8 @@ Result<TimelineIndex> StoreImpl::stop_as_root() {
   LayerMap::Files files;
   for (Heritage& each : line) HELIUM_TRY(take_layers(each, *state_->home(), files, stopping_));
   HELIUM_TRY(options_.disk->sync_folder(state_->home()->folder));
-  joint_layout(*state_->map(), line, files);  // what that fetches comes while flushes still go on
+  // A dry run, so that data from the object store is fetched while flushes still run.
+  joint_layout(*state_->map(), line, files);
 
   stop();
   TimelineIndex root = *index();

@@ -1,7 +1,8 @@
-// Goal: a store answers as a std::map does, whatever is open, frozen, on disk, inherited or reopened.
-// Method: random puts, freezes, flushes, branches and restarts; after a restart the lost writes are written again, as
-// ingest does. Then random keys, LSNs and ranges of every timeline are compared. Vectored reads go through a version
-// cache, in which planted bugs must be found.
+// Goal: a store returns the same results as a std::map, whether the data is open, frozen, on disk, inherited or
+// reopened.
+// Method: the test does random puts, freezes, flushes, branches and restarts. After a restart it repeats the lost
+// writes, as ingest does. It then compares random keys, LSNs and ranges of every timeline. Vectored reads use a version
+// cache with planted bugs, which the test must detect.
 
 #include <gtest/gtest.h>
 
@@ -67,7 +68,8 @@ class World {
     }
   }
 
-  // Some blocks at once, at the tip or anywhere. What is wrong, or nothing.
+  // Reads several blocks at once, at the latest or a random LSN. Returns a description of the first mismatch, or an
+  // empty string.
   std::string read_pages() {
     const Timeline& timeline = *timelines_[pick(timelines_.size())];
     const Lsn at = pick(2) == 0 ? timeline.last_lsn + pick(3) : Lsn(990 + pick(timeline.last_lsn.bytes() - 980));
@@ -86,7 +88,7 @@ class World {
   }
 
  private:
-  // Redo appends.
+  // Simulates redo by concatenating the versions.
   static Bytes page_of(const std::vector<std::pair<Lsn, Content>>& chain) {
     ByteWriter page;
     for (auto version = chain.rbegin(); version != chain.rend(); ++version) page.raw(version->second.bytes);
@@ -154,7 +156,7 @@ class World {
     const size_t count = 1 + pick(pick(10) == 0 ? 30 : 4);
     for (size_t i = 0; i < count; ++i) {
       Content content = random_content();
-      if (i > 0 && pick(3) == 0) content = puts.back().content;  // a record of several keys
+      if (i > 0 && pick(3) == 0) content = puts.back().content;  // one record that touches several keys
       puts.push_back({keys_[pick(keys_.size())], std::move(content)});
     }
     for (const LoggedPut& put : puts) timeline.model->put(timeline.last_lsn, put.key, put.content);

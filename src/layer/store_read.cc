@@ -7,7 +7,8 @@
 namespace helium::layer {
 namespace {
 
-// Completes the versions with the cache's. True: that is all there is, and the cache now knows that it still is.
+// Appends the cached version to the versions that were found. Returns true if the cached version is the whole result.
+// In that case it also extends the LSN range for which the cache entry is known to be valid.
 bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& read) {
   if (!read.cached) return false;
   CachedVersion& cached = *read.cached;
@@ -23,7 +24,8 @@ bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& 
 
 }  // namespace
 
-// The cache is that of the first store on the way whose own LSN `at` is: that one says whether it is retained.
+// Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
+// whether `at` is retained.
 Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
@@ -31,7 +33,7 @@ Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until
   for (const StoreImpl* store = this;; store = store->source_, ++ancestors) {
     if (store->ancestor_ && at < store->start_lsn_) continue;
     const uint64_t cache_id = store->cache_id_;
-    const Lsn settled_before = store->settled_lsn_;  // so the snapshot has all of that
+    const Lsn settled_before = store->settled_lsn_;  // loaded before the snapshot, so that the snapshot includes it
     const std::shared_ptr<const StoreSnapshot> snapshot = store->state_->snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
     if (std::exchange(asks_cache, false)) {
@@ -41,7 +43,7 @@ Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until
         if (key.cached && at < key.cached->from_lsn) key.cached.reset();
       }
     } else if (settled_lsn < at) {
-      ticket = {};  // an ancestor that stands before the branch point
+      ticket = {};  // this ancestor has not reached the branch point yet
     }
     HELIUM_TRY(read.through(*snapshot, at));
     at = std::min(at, store->start_lsn_);
@@ -96,7 +98,7 @@ Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) con
   HELIUM_TRY(one.status);
   const bool may_remember = !finish_from_cache(*options_.versions, ticket, one) && ticket;
   if (one.found.empty()) {
-    // It may have lived earlier: an image keeps no tombstone.
+    // Absence is cached for this LSN only. The key may have existed earlier, because an image keeps no tombstone.
     if (may_remember) options_.versions->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
     return std::nullopt;
   }

@@ -1,5 +1,7 @@
-// Goal: reads touch little, and the version cache never tells what the layers would not. By seeds: store_random_test.cc, model/.
-// Method: counts of reads of the disk and of files; each way in which an entry could become wrong, by hand.
+// Goal: reads access little data, and the version cache never returns a result that differs from the layers. Randomized
+// tests of this are in store_random_test.cc and model/.
+// Method: the tests count disk reads and visited files, and construct by hand each case in which a cache entry could
+// become wrong.
 
 #include <gtest/gtest.h>
 
@@ -36,7 +38,7 @@ class StoreRead : public ::testing::Test {
     return latest ? std::string(as_text(latest->bytes)) : "";
   }
   static void flush(TimelineStore& store, uint64_t lsn) { ASSERT_TRUE(store.freeze(Lsn(lsn), {}) && store.flush_and_wait()); }
-  // In one file, three to a data block.
+  // Writes 30 pages into one file, three per data block.
   std::vector<BlockQuery> write_pages() {
     std::vector<BlockQuery> blocks;
     for (uint32_t blkno = 0; blkno < 30; ++blkno) {

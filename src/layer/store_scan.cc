@@ -5,12 +5,12 @@
 namespace helium::layer {
 namespace {
 
-// The keys of one layer in ascending order, each with its newest version <= cap.
+// Iterates over the keys of one layer in ascending order, each with its newest version <= cap.
 class Source {
  public:
   virtual ~Source() = default;
   virtual Status start(const Key& from) = 0;
-  virtual Status advance() = 0;  // to the next key
+  virtual Status advance() = 0;  // moves to the next key
   bool valid = false;
   Key key;
   Lsn lsn;
@@ -69,7 +69,7 @@ class FileSource final : public Source {
   Result<Version> version() const override { return Version{lsn, kind, will_init_, value_}; }
 
  private:
-  // Takes all entries of the cursor's key, and leaves the cursor behind them.
+  // Consumes all entries of the cursor's key, and leaves the cursor after them.
   Status settle() {
     valid = false;
     while (!valid && cursor_.valid() && cursor_.entry().position.key < end_) {
@@ -96,7 +96,7 @@ class FileSource final : public Source {
   SharedBytes value_;
 };
 
-// The layers that have a say in some keys: those above their first image, timeline by timeline.
+// Collects the layers that a scan needs, timeline by timeline, down to the first image of each key range.
 struct ScanSources {
   std::vector<std::unique_ptr<Source>> sources;
   uint64_t files = 0;
@@ -107,7 +107,7 @@ struct ScanSources {
     return {};
   }
 
-  // True: an image was among them.
+  // Adds the entries of one stack. Returns true if they include an image.
   Result<bool> add(const LayerMap& map, const std::vector<LayoutEntry>& stack, const KeyRange& range, Lsn cap) {
     const std::span<const LayoutEntry> entries = entries_for(stack, cap);
     for (const LayoutEntry& entry : entries) {
@@ -121,7 +121,7 @@ struct ScanSources {
     return !entries.empty() && entries.front().covers.is_image();
   }
 
-  // `open` gets what is left for the ancestor.
+  // Adds the layers of one timeline. Appends to `open` the key ranges that must also be read from the ancestor.
   Status add(const StoreSnapshot& snapshot, const KeyRange& range, Lsn cap, std::vector<KeyRange>& open) {
     const TimelineIndex& index = snapshot.map->index;
     HELIUM_TRY(check_retained(index, index.retention, range, cap));
@@ -144,8 +144,8 @@ struct ScanSources {
 
 Status StoreImpl::scan_latest(const KeyRange& range, Lsn at,
                               const std::function<bool(const Key&, const Version&)>& visit) const {
-  // Ancestors are older than anything of their children: a key's newest version is the one with the highest LSN, and
-  // LSNs are capped on the way down.
+  // The LSN is capped at each branch point, so all visible versions of an ancestor are older than those of its branch.
+  // The newest version of a key is therefore simply the one with the highest LSN.
   ScanSources found;
   std::vector<KeyRange> open(range.empty() ? 0 : 1, range);
   for (const StoreImpl* store = this; store != nullptr && !open.empty(); store = store->source_) {
@@ -155,7 +155,8 @@ Status StoreImpl::scan_latest(const KeyRange& range, Lsn at,
   }
   layers_visited_.fetch_add(found.files, std::memory_order_relaxed);
 
-  const auto later = [](const Source* x, const Source* y) {  // the smallest key, its newest version on top
+  // puts the smallest key, with its newest version, on top of the heap
+  const auto later = [](const Source* x, const Source* y) {
     return x->key != y->key ? x->key > y->key : x->lsn < y->lsn;
   };
   std::priority_queue<Source*, std::vector<Source*>, decltype(later)> heap(later);

@@ -28,13 +28,15 @@ Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path
   return state;
 }
 
-// A layer that the index does not name was left by a crash, or somebody put an older index there, and the right one may come
-// back. So it goes only when the index has all of its own layers, and has come as far as that layer reaches.
+// A layer that the index does not list was either left by a crash, or belongs to a newer index that was replaced by an
+// older copy and may be restored. It is therefore removed only if all layers of the index are present and the index has
+// reached that layer's end LSN.
 Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   Disk& disk = *home_->disk;
   if (!disk.exists(home_->folder)) HELIUM_TRY(disk.make_folders(home_->folder));
   HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_folder(home_->folder));
-  std::map<std::string, uint64_t> sizes;  // in an order that a model can repeat: names of parts differ from run to run
+  // Sorted, so that the model test is deterministic. The names of partial files differ between runs.
+  std::map<std::string, uint64_t> sizes;
   for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
 
   LayerMap::Files files;
@@ -59,8 +61,9 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
       log::warn("a file that the index does not name: it is not used, and stays", {{"path", path}});
     }
   }
-  // A process that was killed may have renamed its index into place and no more: the one before names its inputs, and
-  // without an object store this one is what we promise.
+  // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
+  // previous index references files that are about to be removed, and because without an object store we report this
+  // index as durable.
   if (!leftovers_.empty() || !home_->store) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
   birth_lsn_ = index.birth_lsn();
   remove_leftovers(index.disk_consistent_lsn);
@@ -83,7 +86,7 @@ std::shared_ptr<const StoreSnapshot> StoreState::snapshot() const {
 }
 
 void StoreState::change_snapshot(const std::function<void(StoreSnapshot&)>& change) {
-  std::shared_ptr<const StoreSnapshot> before;  // freed without the lock
+  std::shared_ptr<const StoreSnapshot> before;  // freed after the lock is released
   const std::lock_guard lock(snapshot_mutex_);
   auto next = std::make_shared<StoreSnapshot>(*snapshot_);
   change(*next);

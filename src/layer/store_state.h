@@ -1,7 +1,7 @@
-// StoreState: the one mutable pointer of a store, in memory (its snapshot) and on disk (<dir>/index).
+// StoreState holds the current state of a store, both in memory (the snapshot) and on disk (<dir>/index).
 //
-// Flushes, jobs, cutoffs and leases all count by publish(), and not before. Safe from any thread; readers wait for the
-// copy of one pointer at most.
+// Flushes, jobs, cutoffs and leases all take effect through publish(), and not before. Safe from any thread. Readers
+// wait at most for the copy of one pointer.
 
 #pragma once
 
@@ -13,7 +13,7 @@
 
 namespace helium::layer {
 
-// What a read works on: immutable but for the open layer, which only grows.
+// The state that a read works on. It is immutable except for the open layer, which only grows.
 struct StoreSnapshot {
   std::shared_ptr<MemLayer> open;
   std::vector<std::shared_ptr<MemLayer>> frozen;  // newest first
@@ -24,7 +24,7 @@ Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir);
 
 class StoreState {
  public:
-  // Compares the folder with the index: logs what is missing, and removes what a crash left and nobody can need.
+  // Compares the directory with the index. Logs missing files, and removes crash leftovers that cannot be needed.
   static Result<std::unique_ptr<StoreState>> open(const std::filesystem::path& dir, const StoreOptions& options,
                                                   TimelineIndex index);
 
@@ -33,19 +33,22 @@ class StoreState {
   std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
   void freeze_open_layer();
 
-  // Writes the index that `change` makes of the present one, whose new layers are durable. Then readers get it, and lose
-  // `flushed`, the oldest frozen layer, in one step; files that it no longer names go with their last reader.
-  // Errors: those of the disk; kCorrupt: the layout is none.
+  // Applies `change` to a copy of the current index and writes it durably. Any new layers must already be durable.
+  // Readers then atomically get the new index and stop seeing `flushed`, which must be the oldest frozen layer. Files
+  // that the new index no longer lists are removed when their last reader finishes.
+  // Errors: those of the disk, and kCorrupt if the new layout is invalid.
   Status publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed = nullptr);
-  static bool may_be_on_disk(const Status& published);  // so the new layers must stay
-  void make_room_for_flush(Lsn upto);  // what another life left of that WAL goes
+  // Returns true if publish() may have written the index, in which case the new layers must be kept.
+  static bool may_be_on_disk(const Status& published);
+  void make_room_for_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
   void remove_after_next_index(const std::vector<LayerDesc>& layers);
-  // With an object store the version stands still until this is called, when the index was compared with the store's: a stale
-  // one must not outgrow that while the store is away.
+  // Call this once the local index has been compared with the one in the object store. With an object store, the index
+  // version does not advance before that. Otherwise a stale local index could overtake the remote one while the object
+  // store is unavailable.
   void begin_generation(uint32_t generation);
-  void close();  // the folder may be somebody else's from now on: publish() answers kCanceled
+  void close();  // Makes publish() fail with kCanceled, because another store may use the directory from now on.
 
-  std::function<void()> on_published;  // set before the first publish()
+  std::function<void()> on_published;  // must be set before the first publish()
 
  private:
   StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline);
@@ -58,9 +61,11 @@ class StoreState {
   const std::shared_ptr<const LayerHome> home_;
 
   std::mutex publish_mutex_;
-  std::vector<LayerDesc> leftovers_;  // files of another life; guarded by publish_mutex_, as what follows
-  std::vector<LayerDesc> in_doubt_;   // an index that failed may name them
-  Lsn birth_lsn_;                     // a layer that begins before it is a promotion's, however far it reaches
+  // Files left by an earlier run. This and the next members are guarded by publish_mutex_.
+  std::vector<LayerDesc> leftovers_;
+  std::vector<LayerDesc> in_doubt_;   // layers that an index whose write failed may reference
+  // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
+  Lsn birth_lsn_;
   bool is_closed_ = false;
   uint32_t generation_ = 0;
 

@@ -48,8 +48,9 @@ Status write_one(TimelineStore& store, Lsn lsn, const Put& put) { return store.w
 
 std::string text_of(const Version& version) { return std::string(as_text(version.bytes)); }
 
-// Goal: versions come back newest first and end at the first that stands by itself; reads at an LSN are inclusive.
-// Method: one page with two records, an image and two more, asked at every LSN; in memory, and again from the file.
+// Goal: versions are returned newest first, down to the first one with will_init, and a read includes its own LSN.
+// Method: a page with two records, an image and two more records is read at several LSNs, first from memory and then
+// from the file.
 TEST(Store, AKeyIsReadBackAsOfEveryLsnFromMemoryAndFromTheFile) {
   const TemporaryFolder folder;
   auto store = *TimelineStore::create(folder.path() / "t", root_options());
@@ -149,7 +150,7 @@ TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("kept")))));
     ASSERT_TRUE(is_ok(store->freeze(Lsn(115), bytes_of("at 115"))));
     ASSERT_TRUE(is_ok(store->flush_and_wait()));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(118), bytes_of("at 118"))));  // nothing written: the index only
+    ASSERT_TRUE(is_ok(store->freeze(Lsn(118), bytes_of("at 118"))));  // nothing was written, so only the index changes
     ASSERT_TRUE(is_ok(store->flush_and_wait()));
     EXPECT_EQ(store->stats().delta_layers, 1u);
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("lost")))));
@@ -199,12 +200,13 @@ TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
   EXPECT_EQ(keys_at(*grandchild, Lsn(160)), (std::vector<std::string>{"a110", "b160"}));
   EXPECT_EQ(keys_at(*main, Lsn(140)), (std::vector<std::string>{"a140", "b120"}));
 
-  // The ancestor writes on: later than the branch point, so nothing changes for the child.
+  // Writes of the ancestor after the branch point do not affect the branch.
   ASSERT_TRUE(is_ok(write_one(*main, Lsn(200), tombstone(a))));
   EXPECT_EQ(keys_at(*grandchild, Lsn::max()), (std::vector<std::string>{"a110", "b160"}));
 }
 
-// Goal: keys with long chains of records get an image while flushing, readers see it, and what fails stays a record.
+// Goal: a flush creates an image for a key with a long chain of records, and readers see it. If redo fails, the records
+// are kept.
 TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const TemporaryFolder folder;
   CreateOptions options = root_options();
@@ -217,7 +219,7 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const TimelineStore* reader = store.get();
   const TestInterpreter interpreter([&](const Key& key, Lsn lsn) -> Result<Bytes> {
     if (key == refused) return fail(ErrorCode::kRedo, "does not fit");
-    HELIUM_ASSIGN(const auto versions, reader->get_versions(key, lsn));  // reading from within is fine
+    HELIUM_ASSIGN(const auto versions, reader->get_versions(key, lsn));  // the interpreter may read from the store
     return Bytes(8192, static_cast<std::byte>(versions.size()));
   });
   store->set_interpreter(&interpreter);
@@ -232,19 +234,19 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
     ASSERT_TRUE(is_ok(store->flush_and_wait()));
     ++lsn;
   };
-  write_rounds(6);  // 6 records: not yet
+  write_rounds(6);  // 6 records: no image yet
   EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 6u);
-  write_rounds(6);  // 12 over two layers: an image at the last, once they are one
+  write_rounds(6);  // 12 records in two layers: merging them creates an image at the last record
   ASSERT_TRUE(is_ok(store->run_job({.compact_upto_lsn = Lsn::max()})));
   const auto versions = *store->get_versions(hot, Lsn::max());
   ASSERT_EQ(versions.size(), 1u);
   EXPECT_EQ(versions[0].kind, ValueKind::kImage);
   EXPECT_EQ(versions[0].lsn, Lsn(lsn - 2));
   EXPECT_EQ(versions[0].bytes.data()[0], std::byte{12});
-  EXPECT_EQ(store->get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // before it, the records are all there
+  EXPECT_EQ(store->get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // earlier LSNs still have all records
   EXPECT_EQ(store->get_versions(refused, Lsn::max())->size(), 12u);
   EXPECT_EQ(store->get_versions(cool, Lsn::max())->size(), 2u);
-  write_rounds(10);  // in one layer: at once
+  write_rounds(10);  // 10 records in one layer: the flush creates the image
   EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 1u);
   EXPECT_EQ(store->stats().hot_images, 1u);
 }
@@ -292,8 +294,8 @@ TEST(Store, ALargeImportIsWrittenColumnByColumn) {
   EXPECT_EQ(text_of(**store->get_latest(Key::checkpoint(), Lsn(100))), "last");
 }
 
-// Goal: a full disk loses nothing: the layer stays readable in memory, writes go on up to the bound, freeze() waits
-// there, and everything continues once there is room.
+// Goal: a full disk loses no data. The layer stays readable in memory, writes continue up to max_frozen_layers, and
+// freeze() then waits. Everything resumes once there is free space.
 TEST(Store, AFullDiskDelaysFlushesAndLosesNothing) {
   const TemporaryFolder folder;
   const auto disk = std::make_shared<FaultDisk>(1);
@@ -379,8 +381,9 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
   EXPECT_EQ(store->get_versions(healthy, Lsn(200))->size(), 1u);
 }
 
-// Goal: an image layer in the middle of a delta layer's LSN range (whose entries lie below and above it) gives each version
-// once, ends chains, and hides what it does not hold. Method: layers and index written by hand.
+// Goal: a delta layer has entries below and above an image layer. Reads return each version once, chains end at the
+// image, and keys that the image lacks are hidden.
+// Method: the layers and the index are written by hand.
 TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
   const TemporaryFolder folder;
   const auto dir = folder.path() / "t";
@@ -446,7 +449,8 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
     return path;
   };
   const auto unpublished = stray(LayerKind::kDelta, Lsn(119), Lsn(126)), not_taken_again = stray(LayerKind::kDelta, Lsn(121), Lsn(130));
-  // WAL of these is not written again: somebody put an older index there, or a copy of another timeline's.
+  // The WAL of these layers will not be ingested again. They can exist if an administrator restored an older index or
+  // copied the index of another timeline.
   const auto older = stray(LayerKind::kDelta, Lsn(112), Lsn(121)), image = stray(LayerKind::kImage, Lsn(120), Lsn(121)),
              foreign = folder.path() / "t" / "layers" / "notes";
   std::ofstream(foreign) << "x";
@@ -459,7 +463,7 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
   EXPECT_TRUE((*store->get_latest(key, Lsn(120))).has_value());
 }
 
-// An admin who lost the index puts yesterday's copy back; the right one may turn up later.
+// An administrator who lost the index restores an older copy. The correct index may be found later.
 TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneNames) {
   const TemporaryFolder folder;
   const std::filesystem::path dir = folder.path() / "t", copy = folder.path() / "copy", last = folder.path() / "last";

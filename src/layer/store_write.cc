@@ -102,8 +102,9 @@ Status StoreImpl::flush_and_wait() {
   return {};
 }
 
-// So reads stay bounded when WAL comes faster than jobs run. Not for jobs that fail or rest, nor for the whole history of the first
-// release.
+// Returns true if flushes must wait for compaction. This bounds the cost of reads when WAL arrives faster than jobs
+// run. Flushes do not wait while the level 0 job fails or the timeline is archived, nor for layers of the first
+// release, which kept its whole history in level 0.
 bool StoreImpl::waits_for_jobs() const {
   const std::shared_ptr<const LayerMap> map = state_->map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;

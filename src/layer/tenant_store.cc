@@ -8,9 +8,9 @@
 namespace helium::layer {
 namespace {
 
-constexpr uint64_t kUploadWaitedFor = 512 << 20;  // bytes, by a creation
+constexpr uint64_t kUploadWaitedFor = 512 << 20;  // the most bytes of an ancestor's upload that a creation waits for
 
-// Each after its ancestor, unless they form a ring.
+// Orders the timelines so that each comes after its ancestor, unless they form a cycle.
 std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<TimelineId>> ancestors) {
   std::vector<TimelineId> order;
   while (!ancestors.empty()) {
@@ -98,7 +98,8 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   Member member{.id = id, .hides_point = true};
   if (!index) {
     member.broken = index.error().code == ErrorCode::kNotFound ? missing_file(folder_of(id) / "index") : index.error().message;
-    if (index.error().code == ErrorCode::kTooNew) member.loaded.generation = UINT32_MAX;  // nothing replaces it
+    // so that no index from the object store replaces it
+    if (index.error().code == ErrorCode::kTooNew) member.loaded.generation = UINT32_MAX;
     return member;
   }
   if (index->timeline_id != id) {
@@ -111,7 +112,8 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
     const std::optional<Member> ancestor = find(ancestor_id);
-    member.hides_point = ancestor && !ancestor->store;  // else it is held next, or there is nothing to hold
+    // Otherwise open() holds the branch point next, or there is no ancestor to hold it.
+    member.hides_point = ancestor && !ancestor->store;
     if (ancestor && ancestor->store) return ancestor->store;
     return fail(ErrorCode::kNotFound, "its ancestor " + to_string(ancestor_id) + " is not there");
   };
@@ -129,7 +131,7 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
   };
   Status emptied = metadata ? make_empty() : Status();
   put(open(id, read_index(*options_.disk, folder_of(id))));
-  is_attached_ = false;  // the new store has to learn what the object store has
+  is_attached_ = false;  // the new store must be compared with the object store again
   return emptied;
 }
 
@@ -170,7 +172,9 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     if (create.ancestor) create.ancestor->release(id);
   } else if (Status stored = keep_trying(try_again, [&] { return (*store)->upload(); }); !stored) {
     (*store)->stop();
-    (void)mark_deleted(id);  // its index may be on its way. If this fails too, a timeline is left that nobody was told of
+    // The upload of its index may still complete. If this fails too, a timeline remains whose creation was never
+    // acknowledged.
+    (void)mark_deleted(id);
     store = fail(std::move(stored).error());
   }
   const std::lock_guard lock(mutex_);
@@ -178,8 +182,9 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
   return store;
 }
 
-// Whoever holds the branch point needs an index of this life: a late one of an earlier life knows nothing of it.
-// Those above only have to be there.
+// Ensures that the object store has the ancestors of a new branch. The ancestor that holds the branch point needs an
+// index uploaded by this run, because a delayed index of an earlier run would not know the branch point. Older
+// ancestors only need to have some index there.
 Status TenantStore::prepare_store_for(const CreateOptions& create) {
   if (!options_.remote) return {};
   bool may_hold = true;
@@ -193,13 +198,15 @@ Status TenantStore::prepare_store_for(const CreateOptions& create) {
     }
     HELIUM_TRY(above->upload());
   }
-  return options_.remote->confirm();  // a store that is away costs no id
+  // Fail now if the object store is unavailable, so that the timeline id is not used up.
+  return options_.remote->confirm();
 }
 
 Status TenantStore::remove(const TimelineId& id) {
   HELIUM_TRY(check_attached());
   const std::optional<Member> member = find(id);
-  if (member && member->store) HELIUM_TRY(check_no_promotion(id));  // a broken one holds that up
+  // A broken timeline blocks the promotion, so it may always be deleted.
+  if (member && member->store) HELIUM_TRY(check_no_promotion(id));
   {
     const std::lock_guard lock(mutex_);
     const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
@@ -240,7 +247,7 @@ bool TenantStore::has_removals() const {
 Status TenantStore::finish_removals(const std::function<Status(const TimelineId&)>& also) {
   HELIUM_TRY(check_attached());
   for (const auto& [id, ancestor_id] : std::map(removals_)) {
-    HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));  // who renamed it may not have come so far
+    HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));  // the rename may not have been synced yet
     if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
     if (also) HELIUM_TRY(also(id));
     HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
@@ -278,7 +285,8 @@ Result<Bytes> TenantStore::read_config() const {
     }
   }
   Result<Bytes> config = options_.disk->read_all(dir_ / "config");
-  if (config && options_.remote) HELIUM_TRY(options_.remote->put_config(*config));  // it has got a store, or another one
+  // The tenant now has an object store, or a different one.
+  if (config && options_.remote) HELIUM_TRY(options_.remote->put_config(*config));
   return !config && config.error().code == ErrorCode::kNotFound ? Bytes() : config;
 }
 

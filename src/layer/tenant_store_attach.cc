@@ -1,4 +1,5 @@
-// TenantStore::attach: claim, list, take what is later there than here, let the stores upload.
+// TenantStore::attach() claims the tenant, lists its objects, downloads the indexes that are newer than the local ones,
+// and enables uploads.
 
 #include <algorithm>
 #include <cstdlib>
@@ -11,8 +12,9 @@
 namespace helium::layer {
 namespace {
 
-// Behind an upload that was cut short, a folder may list a name that is not durable; it makes all so when it is asked for one.
-// A timeline that is not attached anew may have removed some since the listing.
+// After an interrupted upload, a directory-backed object store may list a name that is not durable. Requesting the size
+// of one object makes all names in that directory durable. A listed layer may be missing, because a timeline that was
+// not reopened may have removed it since the listing.
 Status make_names_durable(RemoteTenant& remote, const TimelineId& id, const RemoteObjects& there) {
   for (const auto& [name, size] : there.layers) {
     const Result<uint64_t> asked = remote.store()->size(remote.layer_prefix(id) + name);
@@ -37,14 +39,14 @@ Status TenantStore::attach(Take take) {
   RemoteTenant& remote = *options_.remote;
   if (remote.generation() == 0) HELIUM_TRY(claim(take));
   HELIUM_ASSIGN(Listing listing, remote.list());
-  HELIUM_TRY(remote.confirm());  // so nothing in the list is a successor's
+  HELIUM_TRY(remote.confirm());  // ensures that the listing has no objects of a later owner
   HELIUM_TRY(catch_up(listing));
   for (const Member& member : members()) {
     if (!member.store) continue;
     const RemoteObjects& there = listing[member.id];
     if (there.newest() != member.loaded) HELIUM_TRY(make_names_durable(remote, member.id, there));
     member.store->begin_uploads(there, remove_from_);
-    // Before anybody uses it: a tombstone of the earlier owner's may still be on its way.
+    // Upload an index before the timeline is used, because a tombstone from the earlier owner may still be in flight.
     const Status owned = remove_from_ != 0 && !there.indexes.empty() ? member.store->upload() : Status();
     if (!owned && owned.error().code != ErrorCode::kCorrupt) return owned;
   }
@@ -53,7 +55,7 @@ Status TenantStore::attach(Take take) {
   return {};
 }
 
-// The time in which an earlier owner may still read outlasts this life.
+// Records on disk until when an earlier owner may still read, because that period can outlast this process.
 Status TenantStore::begin_sharing(bool with_earlier_owner) {
   const std::filesystem::path path = dir_ / "shared_until";
   const UnixSeconds now = options_.clock();
@@ -72,14 +74,15 @@ Status TenantStore::claim(Take take) {
   if (is_foreign && take == Take::kIfOurs) return fail(remote.lose());
   HELIUM_TRY(begin_sharing(is_foreign && newest.owner != Claim::kNobody));
   if (is_foreign) {
-    // Deletions that we did not finish while it was ours: others may have gone on with those timelines.
+    // Abandon the deletions that we did not finish while we owned the tenant. Other owners may have kept using those
+    // timelines.
     for (const auto& [id, ancestor_id] : removals_) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
     HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));
     const std::lock_guard lock(mutex_);
     removals_.clear();
   }
   uint32_t generation = newest.generation;
-  uint64_t elsewhere = 0;  // bytes of layers
+  uint64_t elsewhere = 0;  // bytes of layers that are not on the local disk
   for (const Member& member : members()) {
     if (!member.store) continue;
     generation = std::max(generation, member.loaded.generation);
@@ -99,7 +102,8 @@ Status TenantStore::claim(Take take) {
   return remote.claim({generation + 1, owner_});
 }
 
-// An index is compared as it was loaded: what was flushed on top of a stale one since is stale, too.
+// Compares each remote index with the local index as it was loaded, because anything flushed on top of a stale index is
+// stale too.
 Status TenantStore::catch_up(const Listing& listing) {
   std::vector<TimelineIndex> later;
   std::vector<TimelineId> deleted;
@@ -108,7 +112,8 @@ Status TenantStore::catch_up(const Listing& listing) {
     const std::optional<Member> here = find(id);
     const bool is_ours = here && here->store && there.newest().generation == options_.remote->generation();
     if (removals_.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
-    if (there.indexes.empty()) {  // a creation that did not end, or the first upload of another disk, which may come back
+    // This is an unfinished creation, or the interrupted first upload from another disk, which may come back.
+    if (there.indexes.empty()) {
       const std::lock_guard lock(mutex_);
       without_index_.insert(id);
       continue;

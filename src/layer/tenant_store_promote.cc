@@ -1,13 +1,14 @@
-// TenantStore::promote: a branch becomes a root, and its older siblings its branches.
+// TenantStore::promote() turns a branch into a root timeline, and its older siblings into its branches. The steps are:
 //
-//   1. The branch's index names all that it reads, and its `former_ancestor`.
-//   2. That index counts in the object store.
-//   3. Each sibling's index names the branch, and counts there.
-//   4. `former_ancestor` goes.
+//   1. The branch gets a local index that lists all layers that it reads, and its `former_ancestor`.
+//   2. That index is uploaded.
+//   3. Each sibling's index is changed to name the branch as its ancestor, and is uploaded.
+//   4. `former_ancestor` is cleared.
 //
-// From 1 to 4 the object store may have the old tree or the new, whatever the disk has. So meanwhile nothing is forgotten or
-// made, the branch and its former ancestor stay, and each life that finds a `former_ancestor` goes on at 2, with indexes that
-// outrank those on their way.
+// Between steps 1 and 4, the object store may have the old tree or the new one, regardless of the local disk. During
+// that time no cutoff advances, no timeline is created, and neither the branch nor its former ancestor can be deleted.
+// A run that finds a `former_ancestor` resumes at step 2, with index versions higher than those of any upload still in
+// flight.
 
 #include "base/log.h"
 #include "layer/tenant_store.h"
@@ -26,10 +27,12 @@ Status check_none_is_broken(const std::vector<Member>& members) {
   return {};
 }
 
-// Those that left the former ancestor no later than `root` did, if it retains what they and their branches read there.
+// Returns the timelines that become branches of `root`. They branched off the former ancestor no later than `root` did,
+// and `root` retains every LSN that they and their own branches read there.
 std::set<TimelineId> followers_of(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
   std::set<TimelineId> followers;
-  std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;  // through which of them, at which LSN
+  // for each timeline: the follower that it reads through, and the LSN
+  std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;
   for (const Member& member : members) {
     if (!member.ancestor_id) continue;
     const Lsn start_lsn = member.store->start_lsn();
@@ -46,7 +49,7 @@ std::set<TimelineId> followers_of(const TimelineIndex& root, const TimelineId& f
   return followers;
 }
 
-// With all that hang on them, ancestors first.
+// Returns `tops` and all their descendants, ancestors first.
 std::vector<TimelineId> trees_of(std::set<TimelineId> tops, const std::vector<Member>& members) {
   std::vector<TimelineId> all;
   for (const Member& member : members) {
@@ -69,11 +72,13 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
 
   const Result<TimelineIndex> root = member->store->stop_as_root();
   const Status written = root ? put_local_index(*root) : fail(root.error());
-  HELIUM_TRY(reopen_trees({id}, on_replaced));  // also after an error: the new store finds the second names that are in vain
+  // This also runs after an error, so that the new store removes the unused links.
+  HELIUM_TRY(reopen_trees({id}, on_replaced));
   return written ? finish_promotions(on_replaced) : written;
 }
 
-// The branch's version is of this life from here on. And one that cannot upload refuses now, not half-way.
+// Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
+// timeline that cannot upload fail the promotion before it starts.
 Status TenantStore::upload_all_concerned(const Member& branch) {
   for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->upload());
   for (const Member& each : members()) {
@@ -87,7 +92,7 @@ Status TenantStore::reopen_trees(std::set<TimelineId> tops, const OnReplaced& on
   for (const TimelineId& id : trees_of(std::move(tops), members())) (void)reopen(id, std::nullopt);
   on_replaced();
   const Status attached = attach(Take::kIfOurs);
-  on_replaced();  // that may have loaded all anew
+  on_replaced();  // attach() may have reloaded all stores
   return attached;
 }
 
@@ -112,7 +117,7 @@ Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
 
 Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
   const TimelineId former_id = std::exchange(root.former_ancestor, {});
-  HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // who wrote its index may not have come so far
+  HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // its index may not have been synced yet
   HELIUM_TRY(root.store->upload());
   std::set<TimelineId> moved;
   for (const TimelineId& id : followers_of(*root.store->index(), former_id, members())) {

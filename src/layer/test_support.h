@@ -1,4 +1,4 @@
-// For the tests of this folder: a temporary folder, readable values, a model of what a store should say.
+// Helpers for the tests in this directory: a temporary directory, readable values, and a reference model of a store.
 
 #pragma once
 
@@ -20,7 +20,7 @@ namespace helium::layer {
 class TemporaryFolder {
  public:
   TemporaryFolder() {
-    // In memory where there is such a folder: many small files, and nothing here depends on a real disk.
+    // Use a memory file system if there is one. The tests create many small files and do not depend on a real disk.
     const std::filesystem::path shm = "/dev/shm";
     const bool usable = ::access(shm.c_str(), W_OK) == 0;
     std::string pattern = ((usable ? shm : std::filesystem::temp_directory_path()) / "helium_layer_XXXXXX").string();
@@ -39,7 +39,7 @@ template <typename T>
   return ::testing::AssertionFailure() << helium::to_string(result.error().code) << ": " << result.error().message;
 }
 
-// One version, with bytes of its own.
+// One version that owns its bytes.
 struct Content {
   ValueKind kind = ValueKind::kData;
   bool will_init = true;
@@ -51,7 +51,8 @@ inline Bytes bytes_of(std::string_view text) { return {as_bytes(text).begin(), a
 
 inline pg::RelTag test_rel(uint32_t relnode) { return {1663, 5, relnode, pg::Fork::kMain}; }
 
-// The first blocks of the clog and of relations 1 and 1259 live; their pages are what a function says.
+// An interpreter for which the first blocks of the clog and of relations 1 and 1259 are live. A given function produces
+// their pages.
 class TestInterpreter final : public Interpreter {
  public:
   explicit TestInterpreter(std::function<Result<Bytes>(const Key&, Lsn)> page) : page_(std::move(page)) {}
@@ -69,7 +70,7 @@ class TestInterpreter final : public Interpreter {
   const std::function<Result<Bytes>(const Key&, Lsn)> page_;
 };
 
-// What a timeline should hold: std::map, and the read rules spelled out.
+// A reference model of a timeline, built from std::map and a direct implementation of the read rules.
 class Model {
  public:
   Model(const Model* ancestor, Lsn start_lsn) : ancestor_(ancestor), start_lsn_(start_lsn) {}
@@ -130,7 +131,7 @@ inline std::vector<std::pair<Lsn, Content>> contents(const std::vector<Version>&
   return found;
 }
 
-// A failure names key and LSN; what differs is for the debugger.
+// Compares the store with the model. A failure reports the key and the LSN, but not the differing bytes.
 inline void expect_same(const TimelineStore& store, const Model& model, const Key& key, Lsn at) {
   const auto versions = store.get_versions(key, at);
   ASSERT_TRUE(is_ok(versions)) << to_string(key) << " at " << to_string(at);

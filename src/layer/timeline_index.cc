@@ -14,7 +14,7 @@ constexpr uint16_t kHasAncestor = 1;
 
 TimelineId get_timeline_id(ByteReader& in) { return TimelineId{in.array<16>()}; }
 
-// Stored in files: give new sections new numbers.
+// These values are stored in files. A new section must get a new number.
 enum class Section : uint32_t {
   kGeneration = 1,
   kLayout = 2,
@@ -175,7 +175,7 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
   return {};
 }
 
-// Version 1 had the image of an import, nearly all of it blocks of relations, and deltas as they were flushed.
+// Format version 1 had only the image layer of an import, which is nearly all relation blocks, and uncompacted deltas.
 Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
   Layout layout;
   for (const LayerDesc& layer : layers) {
@@ -197,7 +197,7 @@ Bytes encode_timeline_index(const TimelineIndex& index) {
   out.u32(kTimelineIndexMagic);
   out.u16(kTimelineIndexFormatVersion);
   out.u16(index.ancestor ? kHasAncestor : 0);
-  out.u64(0);  // file_size
+  out.u64(0);  // file_size, filled in below
   out.raw(index.timeline_id.bytes.data(), 16);
   out.lsn(index.start_lsn);
   out.lsn(index.disk_consistent_lsn);
@@ -234,7 +234,7 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     return fail(ErrorCode::kTruncated, fmt::format("timeline index: {} bytes of {}", bytes.size(), file_size));
   }
   if (file_size != bytes.size()) return corrupt_index("bytes behind the end");
-  // Magic, version, size and the checksum at the end keep their places in all versions.
+  // The magic, the version, the size and the trailing checksum have the same positions in all format versions.
   if (load<uint32_t>(&bytes[bytes.size() - 4]) != crc32c(bytes.first(bytes.size() - 4))) {
     return corrupt_index("checksum mismatch");
   }

@@ -1,28 +1,29 @@
-// TimelineIndex: the content of <timeline>/index, the one mutable pointer of a timeline, and of its objects in the store.
-// It names exactly the layer files that count, and the LSN up to which they are complete. It is replaced as a whole
-// (Disk::replace_file). Full specification with a worked hex dump: docs/formats/timeline_index.md.
+// TimelineIndex is the content of <timeline>/index and of its copies in the object store. It is the only mutable file
+// of a timeline. It lists exactly the layer files in use, and the LSN up to which they are complete. It is always
+// replaced as a whole (Disk::replace_file).
+// The full specification, with an annotated hex dump, is in docs/formats/timeline_index.md.
 //
 //   offset  size  field
 //        0     4  magic                kTimelineIndexMagic
-//        4     2  format_version       2; 1 is read too
+//        4     2  format_version       2; version 1 can be read too
 //        6     2  flags                1: has an ancestor
 //        8     8  file_size
 //       16    16  timeline_id
 //       32     8  start_lsn
 //       40     8  disk_consistent_lsn
-//       48    16  ancestor_id          zeros without one
-//       64     8  ancestor_lsn         0 without one
-//       72     8  sequence             1 at creation, one more at each replacement
+//       48    16  ancestor_id          zeros without an ancestor
+//       64     8  ancestor_lsn         0 without an ancestor
+//       72     8  sequence             1 at creation, incremented at each replacement
 //       80     4  metadata_size
 //       84     4  layer_count
-//       88     …  metadata, the owner's bytes
-//        …     …  layers: range (kind u16, zero u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64), file_size u64,
-//                 and from version 2 on id u64, weight u64
-//        …     …  from version 2 on sections: tag u32, size u32, content. One whose tag is unknown is skipped if the tag has
-//                 kOptionalSection, else the index is too new
+//       88     …  metadata, the caller's opaque bytes
+//        …     …  layers: range (kind u16, zero u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64),
+//                 file_size u64, and since version 2 id u64, weight u64
+//        …     …  since version 2, sections: tag u32, size u32, content. A section with an unknown tag is skipped
+//                 if the tag has kOptionalSection set. Otherwise the index is too new.
 //        …     4  crc32c over everything before it
 //
-// Integers are little-endian. Pure functions; safe from any thread.
+// Integers are little-endian. All functions are pure and safe from any thread.
 
 #pragma once
 
@@ -45,9 +46,10 @@ inline constexpr uint16_t kTimelineIndexFormatVersion = 2;
 inline constexpr size_t kTimelineIndexFixedSize = 88;
 inline constexpr uint32_t kOptionalSection = 1u << 31;
 
-// Of two indexes of a timeline the higher one counts.
+// Orders the indexes of a timeline. The index with the highest version is the current one.
 struct IndexVersion {
-  uint32_t generation = 0;  // of the claim under which it was written (remote_tenant.h); 0: none yet
+  // The generation of the claim under which the index was written (remote_tenant.h), or 0 before the first claim.
+  uint32_t generation = 0;
   uint64_t sequence = 0;
   friend auto operator<=>(const IndexVersion&, const IndexVersion&) = default;
 };
@@ -68,18 +70,18 @@ struct TimelineIndex {
   Retention retention;
   std::vector<LsnAndTime> leases;
   std::vector<LsnAndTime> samples;  // ascending
-  Lsn inherited_lsn;                // of a branch that was promoted: where the history begins that it took along; else 0
-  TimelineId former_ancestor;       // … until that promotion is finished (tenant_store_promote.cc); else zeros
-  Lsn archived_lsn;                 // it is archived as long as this is its end
-  // By the name of the standby. The store only keeps them: its owner holds the cutoff at or before each one.
+  Lsn inherited_lsn;                // For a promoted branch, the start of the history that it took over. Otherwise 0.
+  TimelineId former_ancestor;  // Set until the promotion is finished (tenant_store_promote.cc). Otherwise all zeros.
+  Lsn archived_lsn;                 // the timeline is archived while this equals disk_consistent_lsn
+  // Leases by standby name. The store only persists them. Its caller must keep the cutoff at or before each of them.
   std::map<std::string, LsnAndTime> standby_leases{};
 
-  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // of its own layers
+  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // where its own layers start
   Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
   bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
-  // The columns have everything up to here, level 0 the rest.
+  // The columns have all data up to this LSN, and level 0 has the later data.
   Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }
-  // The next index of a branch whose content is to be taken from WAL once more.
+  // Returns the next index for a branch that discards its content in order to ingest its WAL again.
   TimelineIndex emptied(Bytes new_metadata) const {
     return {timeline_id, start_lsn, start_lsn, ancestor, {version.generation, version.sequence + 1}, std::move(new_metadata),
             {},          {},        leases,    {},       {}, {}, {}, standby_leases};
@@ -89,7 +91,8 @@ struct TimelineIndex {
 
 Bytes encode_timeline_index(const TimelineIndex& index);
 
-// From untrusted bytes. Errors: kTruncated: fewer bytes than promised; kTooNew; kCorrupt: anything else.
+// Decodes an index from untrusted bytes. Errors: kTruncated if it is shorter than its header states, kTooNew, and
+// kCorrupt for anything else.
 Result<TimelineIndex> decode_timeline_index(ByteView bytes);
 
 }  // namespace helium::layer

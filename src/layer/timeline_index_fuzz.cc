@@ -1,4 +1,5 @@
-// Any bytes as a timeline index: an error, or a value that comes back from its own bytes. And as a claim.
+// Decodes arbitrary bytes as a timeline index. The result must be an error, or a value that survives being encoded and
+// decoded again. The same bytes are also decoded as a claim.
 
 #include <algorithm>
 
@@ -11,7 +12,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace helium;
   Bytes bytes(size);
   std::copy_n(reinterpret_cast<const std::byte*>(data), size, bytes.begin());
-  if (size >= layer::kTimelineIndexFixedSize + 4) {  // past magic, size and checksum
+  if (size >= layer::kTimelineIndexFixedSize + 4) {  // make the input pass the magic, size and checksum checks
     store(&bytes[0], layer::kTimelineIndexMagic);
     store(&bytes[4], static_cast<uint16_t>(2 - data[4] % 2));
     store(&bytes[8], static_cast<uint64_t>(size));

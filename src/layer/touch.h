@@ -1,6 +1,7 @@
-// touch: brings memory into the processor's cache, by a load that nothing waits for.
+// touch() brings memory into the CPU cache with a load whose result is not used.
 //
-// For many addresses in a row, of whose prefetches a processor may drop any. The byte must be readable, and no other thread may write it.
+// Use it instead of a prefetch for many addresses in a row, because the CPU may drop prefetches. The byte must be
+// readable, and no other thread may write it.
 
 #pragma once
 

@@ -17,7 +17,7 @@ UnfinishedFolder::~UnfinishedFolder() {
 }
 
 Status UnfinishedFolder::publish() {
-  // A rename would replace an empty folder.
+  // Check first, because rename() would silently replace an empty directory.
   if (disk_.exists(final_)) return fail(ErrorCode::kExists, "'" + final_.string() + "' is there already: move it away");
   HELIUM_TRY(disk_.rename(partial_, final_));
   published_ = true;

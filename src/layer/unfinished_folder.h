@@ -1,8 +1,10 @@
-// UnfinishedFolder: a folder that is made under another name, NAME.partial, and gets its own in one durable step.
+// UnfinishedFolder creates a directory atomically. The directory is built as NAME.partial and then durably renamed to
+// NAME.
 //
-// So whatever bears its own name was whole once, and what a start may remove is what bears the other one: this
-// pageserver began it, did not finish it, and told nobody of it.
-// Errors: those of the disk; kExists from publish(): something bears the name. Threads: one, per name.
+// A directory with its final name was therefore complete at some point. A NAME.partial directory can be removed at
+// startup, because its creation was never finished or acknowledged.
+// Errors: those of the disk, and kExists from publish() if the final name exists. Only one thread may work on a given
+// name.
 
 #pragma once
 
@@ -16,20 +18,22 @@ namespace helium::layer {
 class UnfinishedFolder {
  public:
   UnfinishedFolder(Disk& disk, std::filesystem::path final_path);
-  // Removes the folder, under whichever name, unless keep() was called.
+  // Removes the directory, under either name, unless keep() was called.
   ~UnfinishedFolder();
   UnfinishedFolder(const UnfinishedFolder&) = delete;
   UnfinishedFolder& operator=(const UnfinishedFolder&) = delete;
 
-  // Removes what an earlier attempt left. The caller makes the folder, and its content durable.
+  // Removes the leftovers of an earlier attempt. The caller then creates the directory and makes its content durable.
   Status clear() { return disk_.remove_tree(partial_); }
   const std::filesystem::path& path() const { return partial_; }
+  // Durably renames the directory to its final name.
   Status publish();
   void keep() { kept_ = true; }
 
-  // The name that it was to get; empty if `name` is not one of these.
+  // Returns the final name for a NAME.partial name, or an empty string for any other name.
   static std::string name_of(const std::string& name);
-  static void remove(Disk& disk, const std::filesystem::path& folder);  // one that a start finds; trouble is logged
+  // Removes an unfinished directory found at startup. Errors are only logged.
+  static void remove(Disk& disk, const std::filesystem::path& folder);
 
  private:
   Disk& disk_;
@@ -38,10 +42,10 @@ class UnfinishedFolder {
   bool kept_ = false;
 };
 
-// The other way: a folder gets this ending in one durable step, and is removed then.
+// To delete a directory, it is first durably renamed to have this suffix, and then removed.
 inline constexpr std::string_view kDeletedSuffix = ".deleted";
 
-// What is said of a file that a folder under its own name lacks.
+// Returns the error message for a file that is missing from a finished directory.
 std::string missing_file(const std::filesystem::path& file);
 
 }  // namespace helium::layer

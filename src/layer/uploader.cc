@@ -34,8 +34,9 @@ bool Uploader::has_work() const {
   return has_begun_ && !options_.remote->is_lost() && (uploaded_ != map->index.version || layers_.size() > map->files.size());
 }
 
-// Each between two looks at our claim: what stands where the store should, a bare mount point say, has none.
-// A layer that the disk does not give keeps the index back, but no other layer.
+// Confirms our claim before and after each upload. This detects a wrong location, such as an empty mount point, because
+// that has no claim.
+// A layer that cannot be read from the disk blocks the upload of the index, but not that of the other layers.
 Status Uploader::put_layers(const LayerMap& map) {
   HELIUM_TRY(options_.remote->confirm());
   Status all;
@@ -56,7 +57,8 @@ Status Uploader::put_layers(const LayerMap& map) {
   return all;
 }
 
-// The local index first: it is never behind one that we have put. On a full disk the layers make room for it.
+// Gives the local index a version of our own before it is uploaded, so that the local index is never older than an
+// uploaded one. If the disk is full, this uploads and evicts layers to free space for it.
 Status Uploader::take_own_version() {
   const IndexVersion version = state_.map()->index.version;
   if (version.generation == options_.remote->generation() && version != found_) return {};
@@ -87,7 +89,8 @@ Status Uploader::upload() {
   return {};
 }
 
-// Whoever follows us begins from the confirmed index or a later one, and no name comes back: this needs no further look.
+// This needs no further check of the claim, because any later owner starts from the confirmed index or a newer one, and
+// layer names are never reused.
 Status Uploader::remove_unnamed() {
   const std::lock_guard lock(mutex_);
   if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_from_) return {};

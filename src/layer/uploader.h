@@ -1,8 +1,10 @@
-// Uploader: brings a timeline's newest index into the object store, and removes there what that no longer names.
+// Uploader uploads a timeline's newest index to the object store, and removes the objects that this index no longer
+// references.
 //
-// In this order: layers, index, confirm the claim; only then remote_consistent_lsn rises, and objects go. The index is one
-// of our own generation: else a late put of a dead life could outrank it, and name what we have removed.
-// What is to be removed is not written down: after a crash it is found again by the list. Safe from any thread.
+// It uploads the layers, then the index, and then confirms the claim. Only after that does it advance
+// remote_consistent_lsn and remove objects. The index must be of our own generation. Otherwise a delayed upload from an
+// earlier run could supersede it and reference objects that we have removed.
+// Pending removals are not persisted. After a crash they are found again by listing the objects. Safe from any thread.
 
 #pragma once
 
@@ -16,23 +18,26 @@ class Uploader {
   Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
       : state_(state), options_(options), canceled_(canceled) {}
 
-  // `there` was listed under our claim, and has no index above the local one. Nothing is removed before `remove_from`.
-  // Only the first call counts.
+  // Enables uploads. `there` must have been listed under our claim, and must have no index newer than the local one.
+  // Nothing is removed before the time `remove_from`. Calls after the first have no effect.
   void begin(const RemoteObjects& there, UnixSeconds remove_from);
   bool has_work() const;  // false before begin()
-  // The index of this moment or a later one counts in the store afterwards. Errors: kUnavailable: not begun; kFenced; kCanceled.
+  // Makes the current index, or a later one, the current index in the object store.
+  // Errors: kUnavailable before begin(), kFenced, kCanceled.
   Status upload();
-  // After upload(). What readers still use waits for another call.
+  // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
+  // are left for a later call.
   Status remove_unnamed();
   void wait() const { const std::lock_guard lock(mutex_); }
 
-  Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // as far as we know
-  Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // by an index of this life; 0: none yet
+  Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
+  Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // the latest upload by this run; 0 before the first
 
  private:
   struct StoredLayer {
     std::weak_ptr<const LayerFile> file;
-    uint64_t named_at = 0;  // the last sequence that names it, of those that were or might be put
+    // The highest sequence of an index that references this layer and was, or may have been, uploaded.
+    uint64_t named_at = 0;
   };
   Status put_layers(const LayerMap& map);
   Status take_own_version();
@@ -42,13 +47,15 @@ class Uploader {
   const std::atomic<bool>& canceled_;
   std::atomic<uint64_t> uploaded_lsn_{0}, confirmed_lsn_{0};
 
-  mutable std::mutex mutex_;  // guards what follows; held over puts, and only uploads need it
+  // Guards the members below. It is held during uploads, and nothing but uploading needs it.
+  mutable std::mutex mutex_;
   bool has_begun_ = false;
   UnixSeconds remove_from_ = 0;
-  IndexVersion found_;  // at begin(): it may have been put with other bytes
+  // The local index version at begin(). The object store may have different content under that version.
+  IndexVersion found_;
   IndexVersion uploaded_;
   std::set<IndexVersion> indexes_;
-  std::map<std::string, StoredLayer> layers_;  // that may be in the store, by name
+  std::map<std::string, StoredLayer> layers_;  // the layers that may be in the object store, by name
 };
 
 }  // namespace helium::layer

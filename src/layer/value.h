@@ -1,5 +1,5 @@
-// What is stored under a (key, LSN): a page image, a whole WAL record, or a small piece of data.
-// Plain values; safe from any thread.
+// The values that are stored under a (key, LSN): a page image, a whole WAL record, or a small piece of data.
+// These are plain values and safe from any thread.
 
 #pragma once
 
@@ -15,18 +15,18 @@
 
 namespace helium::layer {
 
-// Stored in layer files: give new kinds new numbers.
+// These values are stored in layer files. A new kind must get a new number.
 enum class ValueKind : uint8_t {
   kImage = 1,      // a page, 8192 bytes
-  kRecord = 2,     // a whole WAL record, to be applied to the page before it
+  kRecord = 2,     // a whole WAL record, to be applied to the previous version of the page
   kZeroPage = 3,   // a page of zeros; no bytes
   kTombstone = 4,  // the key does not exist from here on; no bytes
-  kData = 5,       // a small value of its own: a size, a map, a counter
+  kData = 5,       // a small self-contained value, such as a size, a map or a counter
 };
 const char* to_string(ValueKind kind);  // "image", "record", "zero_page", "tombstone", "data"
 
-// Bytes kept alive by whoever owns them (an in-memory layer, a cached block). Copies share.
-// Hold one for a request, not for ever: it pins its block or its whole in-memory layer.
+// A view of bytes that keeps their owner, an in-memory layer or a cached block, alive. Copies share the bytes.
+// Hold it only for the duration of a request, because it pins the block or the whole in-memory layer.
 class SharedBytes {
  public:
   SharedBytes() = default;
@@ -49,9 +49,10 @@ class SharedBytes {
   ByteView view_;
 };
 
-// One put of a batch. Puts of one batch whose `bytes` are the same memory (same address and size) share one stored
-// copy, in memory and (from 64 bytes on) in the file.
-// will_init: a reader may stop here. Must be true for all kinds but kRecord, where the writer decides.
+// One put of a batch. Puts of one batch whose `bytes` have the same address and size share one stored copy in memory,
+// and also in the file if they have at least 64 bytes.
+// `will_init` means that the value does not depend on earlier versions, so a reader may stop at it. It must be true for
+// all kinds except kRecord, for which the writer decides.
 struct Put {
   Key key;
   ValueKind kind = ValueKind::kData;
@@ -66,7 +67,8 @@ struct Version {
   SharedBytes bytes;
 };
 
-// Of a read: it says nothing about the value. The object store is away, or we are stopping.
+// Returns true if a read error is retryable, which means that it does not concern the value itself. The object store is
+// unavailable, or the store is stopping.
 inline bool may_pass(const Error& error) { return error.code == ErrorCode::kUnavailable || error.code == ErrorCode::kCanceled; }
 
 }  // namespace helium::layer

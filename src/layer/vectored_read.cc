@@ -67,7 +67,7 @@ Status VectoredRead::through(const LayerMap& map, const std::vector<LayoutEntry>
   const std::span<const LayoutEntry> entries = entries_for(stack, at_);
   for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
     const bool is_image = entry->covers.is_image();
-    // An image leaves out what has died. So one that is newer than what the cache knows has the last word.
+    // An image omits deleted keys, so an image that is newer than the cache entry overrides that entry.
     for (KeyRead& read : keys) {
       if (is_image && read.wants(entry->covers.last_lsn())) read.cached.reset();
     }

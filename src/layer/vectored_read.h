@@ -1,8 +1,8 @@
-// VectoredRead: the way of some keys down through the layers of one snapshot after the other, newest first.
+// VectoredRead looks up several keys together in the layers of successive snapshots, newest first.
 //
-// Each file is visited once, for all keys that are still open and that it covers. What the version cache knows of a key spares
-// it everything up to there. An error of a file ends only the keys that needed it, but for one that may pass (kUnavailable,
-// kCanceled): that ends the whole read. Not thread safe.
+// Each file is visited once, for all unfinished keys that it covers. If the version cache has an entry for a key, the
+// LSNs that this entry covers are not searched. An error in a file fails only the keys that needed that file. A
+// retryable error (kUnavailable, kCanceled) fails the whole read. Not thread safe.
 
 #pragma once
 
@@ -16,9 +16,10 @@ struct KeyRead {
 
   Key key;
   uint64_t hash;
-  Lsn after;                            // exclusive: what the reader wants
-  std::optional<CachedVersion> cached;  // at the end only if it is what lies below `found`
-  std::vector<Version> found;           // in layers, newest first
+  Lsn after;                            // the reader wants only versions after this LSN
+  // after the read, this is set only if it directly precedes the versions in `found`
+  std::optional<CachedVersion> cached;
+  std::vector<Version> found;           // the versions found in layers, newest first
   Status status;
   bool has_ended = false, is_put_off = false;
   uint32_t files_visited = 0, files_skipped = 0;
@@ -32,7 +33,7 @@ class VectoredRead {
   VectoredRead(std::span<KeyRead> keys, Until until, Caching caching) : keys_(keys), until_(until), caching_(caching) {}
 
   Status through(const StoreSnapshot& snapshot, Lsn at);
-  bool wants(Lsn lsn) const;  // versions there may still matter to some key
+  bool wants(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
 
  private:
   void note_collected(KeyRead& read, bool has_ended) const;
@@ -44,7 +45,7 @@ class VectoredRead {
   const Until until_;
   const Caching caching_;
   Lsn at_;
-  std::vector<KeyRead*> passed_;  // one file's filter
+  std::vector<KeyRead*> passed_;  // the keys that passed the filter of the current file
 };
 
 }  // namespace helium::layer

@@ -1,8 +1,11 @@
-// VersionCache: what a key of a store came to when it was last read: a rebuilt page, a small value, or nothing.
+// VersionCache holds the result of the last read of a key in a store: a reconstructed page, a small value, or the fact
+// that the key is absent.
 //
-// An entry is a statement about LSNs at which nothing is written any more, ancestors included. So it never becomes wrong, and no
-// write, flush or job has to tell the cache anything: a later read searches only what lies above checked_lsn (store_read.cc).
-// Shared by all stores of a process, bounded in bytes. Entries own their bytes, and pin no layer. Threads: safe from any.
+// An entry covers only LSNs at which nothing can be written any more, in the ancestors too. It therefore never becomes
+// wrong, and writes, flushes and jobs need not invalidate it. A later read searches only the LSNs after checked_lsn
+// (store_read.cc).
+// All stores of a process share the cache, whose capacity is in bytes. Entries own their bytes and pin no layer. Safe
+// from any thread.
 
 #pragma once
 
@@ -11,20 +14,20 @@
 
 namespace helium::layer {
 
-// At each LSN from from_lsn up to and including checked_lsn, this is the key's newest version.
+// `version` is the key's newest version at every LSN from from_lsn up to and including checked_lsn.
 struct CachedVersion {
   Lsn from_lsn;
   Lsn checked_lsn;
   std::optional<Version> version;
 };
 
-// Virtual, so that tests can plant bugs.
+// The functions are virtual so that tests can plant bugs.
 class VersionCache {
  public:
   explicit VersionCache(uint64_t capacity_bytes) : lru_(capacity_bytes) {}
   virtual ~VersionCache() = default;
 
-  // `store_id` is never given twice in a process.
+  // A `store_id` must never be reused within a process.
   virtual std::optional<CachedVersion> find(uint64_t store_id, const Key& key) { return lru_.find({store_id, key}); }
   virtual void insert(uint64_t store_id, const Key& key, CachedVersion cached) {
     const size_t bytes = cached.version ? cached.version->bytes.size() : 0;

@@ -1,4 +1,4 @@
-// VersionQuery: which versions of one key a read wants. In-memory layers and layer files answer the same question.
+// VersionQuery selects the versions of one key that a read needs. In-memory layers and layer files take the same query.
 
 #pragma once
 
@@ -20,7 +20,7 @@ struct VersionQuery {
   Lsn after;  // exclusive
   Until until = Until::kWillInit;
 
-  // This version is the last that is wanted.
+  // Returns true if `version` is the last one that the query needs.
   bool ends_at(const Version& version) const {
     return until == Until::kFirst || (until == Until::kWillInit && version.will_init);
   }

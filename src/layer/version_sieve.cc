@@ -26,7 +26,7 @@ Status VersionSieve::pass_on(bool ends_key) {
       chain_ = 0;
       ++images_;
     } else if (page.error().code == ErrorCode::kUnavailable) {
-      rules_.interpreter = nullptr;  // each further one would wait for the object store, too
+      rules_.interpreter = nullptr;  // Create no more images, because each would also wait for the object store.
     }
   }
   for (const auto& [version, share_id] : waiting_) HELIUM_TRY(output_.add(key_, version, share_id));

@@ -1,11 +1,13 @@
-// VersionSieve: what becomes of versions on their way into a delta layer.
+// VersionSieve filters the versions that are written to a delta layer:
 //
-//   - What no retained LSN sees is left out.
-//   - Records that only one retained LSN sees, all together, become an image where that is lighter.
-//   - A long chain of records ends with an image in place of its last one.
+// - A version that is not visible at any retained LSN is dropped.
+// - Several records that no retained LSN separates are replaced by an image, if that is smaller.
+// - The last record of a long chain is replaced by an image.
 //
-// An image takes the LSN of the newest record in it. Where the interpreter gives none, the records stay.
-// Memory: the versions of one key between two retained LSNs, from the last that stands by itself. Not thread safe.
+// An image gets the LSN of the newest record that it includes. If the interpreter cannot produce the image, the records
+// are kept.
+// It buffers the versions of one key between two retained LSNs, starting at the last one with will_init. Not thread
+// safe.
 
 #pragma once
 
@@ -20,12 +22,12 @@ class VersionSieve {
     const Retention& retention;
     const Interpreter* interpreter;  // may be null
     uint32_t chain_records;
-    Lsn last_lsn;                    // all versions of a key up to here come by
-    Lsn hidden_from = Lsn::max();    // reads from here on end at an image above
+    Lsn last_lsn;                    // the input includes all versions of a key up to this LSN
+    Lsn hidden_from = Lsn::max();    // reads at or after this LSN stop at a newer image
   };
   VersionSieve(const Rules& rules, LayerOutput& output) : rules_(rules), output_(output) {}
 
-  Status add(const Key& key, Version version, uint64_t share_id);  // ascending
+  Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
   Status finish() { return pass_on(true); }
   uint64_t images() const { return images_; }
 
@@ -35,9 +37,9 @@ class VersionSieve {
   Rules rules_;
   LayerOutput& output_;
   Key key_;
-  Lsn seen_at_;                                       // the first retained LSN that sees …
-  std::vector<std::pair<Version, uint64_t>> waiting_;  // … these, with their share ids
-  uint32_t chain_ = 0;                                // records of key_ since a version that stands by itself
+  Lsn seen_at_;  // the first retained LSN at which the versions in waiting_ are visible
+  std::vector<std::pair<Version, uint64_t>> waiting_;  // buffered versions with their share ids
+  uint32_t chain_ = 0;                                // number of records of key_ since its last version with will_init
   uint64_t images_ = 0;
 };
 

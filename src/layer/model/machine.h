@@ -1,7 +1,9 @@
-// For the engine's model: one pageserver's machine. Its disk lies in memory and forgets, its way to the object store fails.
+// Simulates the machine of one pageserver for the engine's model test: an in-memory disk that loses unsynced data, and
+// an unreliable connection to the object store.
 //
-// At a power cut any of the names that were made, changed or removed since their folder's sync stay so, and content that
-// was not synced is cut off. Calls to the store fail, lose their answers, or take effect much later. One thread.
+// At a power loss, a random subset of the directory changes since the last sync of that directory survives, and
+// unsynced file content is truncated. Object store requests can fail, lose their response, or take effect much later.
+// Single-threaded.
 
 #pragma once
 
@@ -14,33 +16,33 @@
 
 namespace helium::layer::model {
 
-// Ways to be wrong, planted at the engine's seams.
+// Bugs that can be planted at the engine's interfaces. The model must detect each of them.
 enum class Bug {
   kNone,
-  kNoLook,              // acts do not wait for the look at the claims
-  kIndexBeforeLayers,   // a layer counts as uploaded while it is on its way
-  kActWithoutIndex,     // … an index does
+  kNoLook,              // irreversible actions do not check for newer claims
+  kIndexBeforeLayers,   // a layer counts as uploaded while its upload is still in flight
+  kActWithoutIndex,     // an index counts as uploaded while its upload is still in flight
   kFileNotSynced,
   kFolderNotSynced,
-  kForgottenPoint,      // a life does not hold the branch points again
+  kForgottenPoint,      // branch points are not held again after a restart
   kForgottenCopy,       // the source of a copied database is not retained
   kForgottenLease,
-  kChildBeforeParent,   // jobs run while an ancestor stands before the branch point
-  kRefusedBecomesPage,  // an image is made of what redo refuses
-  kLastBlockIsDead,     // images take a fork for shorter than it is
-  kInheritedUncut,      // a promoted branch takes its ancestors' layers whole
-  kPromotionForgotten,  // a life does not see that a promotion is unfinished
+  kChildBeforeParent,   // jobs run before an ancestor has reached the branch point
+  kRefusedBecomesPage,  // an image is created although redo failed
+  kLastBlockIsDead,     // images omit the last block of a fork
+  kInheritedUncut,      // a promoted branch does not truncate its ancestors' layers at the branch point
+  kPromotionForgotten,  // an unfinished promotion is not noticed after a restart
   kCount,
 };
 
-// What all machines of a schedule share.
+// The state that all machines of a schedule share.
 struct Fate {
   std::mt19937_64 random;
   Bug bug = Bug::kNone;
-  uint64_t trouble_one_in = 0;  // at each operation; 0: never
+  uint64_t trouble_one_in = 0;  // each operation fails with probability 1/n; 0 means never
   uint64_t operations = 0, cut_before = UINT64_MAX;
   MemoryStore objects;
-  std::vector<std::function<Status()>> late;  // puts and removals that are on their way
+  std::vector<std::function<Status()>> late;  // uploads and removals that are still in flight
 
   uint64_t below(uint64_t bound) { return random() % bound; }
   bool one_in(uint64_t n) { return n > 0 && below(n) == 0; }
@@ -52,9 +54,9 @@ class Machine final : public Disk, public ObjectStore {
  public:
   explicit Machine(Fate& fate) : fate_(fate) {}
 
-  bool is_off = false;                 // everything fails
-  bool sees_claims = true;             // false: it sees those that it saw last
-  std::function<void()> meanwhile;     // before each call to the store
+  bool is_off = false;                 // while true, all operations fail
+  bool sees_claims = true;             // if false, listing the claims returns the previous result
+  std::function<void()> meanwhile;     // called before each object store request
 
   void forget_unsynced() { settle(*root_); }
   void lose_disk() { root_ = std::make_shared<Node>(); }
@@ -81,7 +83,7 @@ class Machine final : public Disk, public ObjectStore {
     HELIUM_ASSIGN(const auto node, find(from));
     return change(from, {from.filename(), to.filename(), node});
   }
-  Status link(const Path& from, const Path& to) override {  // damage hits one name only
+  Status link(const Path& from, const Path& to) override {  // copies the file, so that damage affects only one name
     HELIUM_ASSIGN(const auto file, find(from));
     return change(to, {{}, to.filename(), std::make_shared<Node>(*file)});
   }
@@ -248,7 +250,7 @@ class Machine final : public Disk, public ObjectStore {
   }
   void settle(Node& node) {
     if (!node.is_folder && !std::exchange(node.is_synced, true)) node.content.resize(node.content.size() / 2);
-    std::map<const Node*, bool> is_lost;  // what happens to one file happens in order
+    std::map<const Node*, bool> is_lost;  // the changes to one file become durable in order
     for (const NameChange& change : std::exchange(node.changes, {})) {
       bool& lost = is_lost[change.node.get()];
       lost = fate_.one_in(2) || (lost && change.node);

@@ -13,15 +13,15 @@
 namespace helium::layer::model {
 namespace {
 
-// A timeline as its users know it.
+// The expected state of a timeline, as its users see it.
 struct Branch {
   enum class State { kThere, kInDoubt, kDeleted };
   TimelineId id;
-  Branch* ancestor = nullptr;  // that it was made from
-  std::vector<Record> wal;  // the first one is where it begins
+  Branch* ancestor = nullptr;  // the timeline that it was created from
+  std::vector<Record> wal;  // the first record marks the start of the timeline
   State state = State::kInDoubt;
-  Lsn cutoff_lsn;       // the highest that anybody asked for
-  Lsn wal_dropped_lsn;  // the highest remote_consistent_lsn that anybody told
+  Lsn cutoff_lsn;       // the highest cutoff ever requested
+  Lsn wal_dropped_lsn;  // the highest remote_consistent_lsn ever reported
   std::vector<LsnAndTime> leases;
   bool is_promoted = false;
 };
@@ -45,7 +45,8 @@ class World {
   explicit World(const Schedule& schedule) : schedule_(schedule), fate_{std::mt19937_64(schedule.seed), schedule.bug} {
     has_store_ = schedule.is_calm || !fate_.one_in(6);
     options_.scheduler = nullptr;
-    options_.versions = std::make_shared<VersionCache>(1 << 30);  // the process's has what earlier schedules left
+    // The process-wide cache would have entries from earlier schedules.
+    options_.versions = std::make_shared<VersionCache>(1 << 30);
     options_.clock = [this] { return now_; };
     options_.random = [this] { return fate_.random(); };
     options_.extent_bytes = 12 << 10;
@@ -84,7 +85,7 @@ class World {
   }
 
  private:
-  // --- lives ---
+  // --- starting and stopping pageservers ---
 
   Pageserver& other(Pageserver& server) { return servers_[&server == &servers_[0] ? 1 : 0]; }
 
@@ -185,7 +186,8 @@ class World {
   void act(Pageserver& server, Branch& branch, Opened& opened) {
     TimelineStore& store = *opened.store;
     const uint64_t dice = fate_.below(100);
-    for (int i = 0; i < 8 && !inherits_all(server, branch); ++i) (void)store.run_job({Lsn::max(), Lsn::max()});  // is refused
+    // the store must refuse this
+    for (int i = 0; i < 8 && !inherits_all(server, branch); ++i) (void)store.run_job({Lsn::max(), Lsn::max()});
     if (dice < 36) {
       for (uint64_t i = fate_.below(14); i > 0; --i) branch.wal.push_back(next_record(branch.wal.back(), fate_));
       if (inherits_all(server, branch)) ingest(opened, branch);
@@ -230,7 +232,7 @@ class World {
     opened.last_lsn = branch.wal.back().lsn;
   }
 
-  // Of a layer that the store has, too.
+  // Damages the local copy of a layer that is also in the object store.
   void damage(Pageserver& server, TimelineStore& store) {
     const std::vector<LayerDesc> layers = store.index()->layout.layers();
     if (!has_store_ || layers.empty() || !store.upload()) return;
@@ -242,7 +244,7 @@ class World {
     Record first = ancestor ? recent(*ancestor) : Record{Lsn(1000)};
     const Branch* owner = ancestor;
     if (ancestor && ancestor->ancestor && fate_.one_in(3) && ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
-      owner = ancestor->ancestor;  // rounded down, into what the ancestor inherits
+      owner = ancestor->ancestor;  // simulates a branch point rounded down into the ancestor's inherited history
       first = *std::prev(std::ranges::find(owner->wal, ancestor->wal[0].lsn, &Record::lsn));
     }
     Branch& branch = branches_.emplace_back(Branch{{{uint8_t(branches_.size() + 1)}}, ancestor, {first}});
@@ -255,7 +257,7 @@ class World {
     follow_members(server);
   }
 
-  // Often followed by what it is for: the ancestor goes.
+  // Promotes a branch. It often deletes the former ancestor afterwards, which is the purpose of a promotion.
   void promote(Pageserver& server, Branch& branch) {
     if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kThere) return;
     const std::shared_ptr<TimelineStore> ancestor = server.timelines.at(branch.id).store->ancestor();
@@ -322,7 +324,7 @@ class World {
       if (!read && must_read && (is_promised || read.error().code != ErrorCode::kLsnTooOld))
         violate(name + ": " + read.error().message);
     };
-    // What a promoted branch took along, as far as it says itself.
+    // Check the history that a promoted branch took over. It must be readable from the cutoff that the branch reports.
     const Lsn cutoff_lsn = opened->second.store->gc_cutoff_lsn();
     Lsn before = branch.wal[0].lsn;
     for (const Branch* above = branch.ancestor; above && !opened->second.store->ancestor(); above = above->ancestor) {
@@ -401,7 +403,7 @@ class World {
   int step_ = 0;
   std::deque<Branch> branches_;
   std::array<Pageserver, 2> servers_;
-  Pageserver* active_ = nullptr;  // that was told last to take the tenant
+  Pageserver* active_ = nullptr;  // the pageserver that was last asked to take the tenant
   Outcome outcome_;
 };
 

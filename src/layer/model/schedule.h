@@ -1,10 +1,14 @@
-// The engine's model: two pageservers that take one tenant from each other, by a seed, in one thread.
+// The engine's model test. Two pageservers take one tenant over from each other, in a single thread, following a
+// schedule derived from a seed.
 //
-// Steps: WAL, flushes, jobs, cutoffs, leases, branches, promotions, deletions, uploads, evictions, archives, damage, kills,
-// power cuts, lost disks, take-overs between any two calls to the store. Demanded are:
-//   - nobody, owner or not, ever reads anything but the truth or an error;
-//   - the owner reads everything that was promised: the window, branch points, leases; and has the WAL that it was told to drop;
-//   - jobs end, within their bounds; in the end the store alone has all, is whole, and has nothing that nobody names.
+// The steps are WAL ingest, flushes, jobs, cutoffs, leases, branches, promotions, deletions, uploads, evictions,
+// archiving, file damage, kills, power losses, lost disks, and take-overs between any two object store requests. The
+// model checks that:
+// - Every read, by the owner or not, returns the correct data or an error.
+// - The owner can read everything that must be retained: the history window, branch points and leases. It never needs
+//   WAL that was reported as safe to drop.
+// - Jobs terminate and keep the layout within its bounds. At the end, the object store alone has all data, undamaged,
+//   and has no unreferenced objects.
 
 #pragma once
 
@@ -19,16 +23,17 @@ struct Schedule {
   uint64_t seed = 0;
   int steps = 120;
   Bug bug = Bug::kNone;
-  bool is_calm = false;              // no operation fails by chance
-  uint64_t cut_before = UINT64_MAX;  // the power goes before this operation of disk or store
+  bool is_calm = false;              // if true, no operation fails at random
+  uint64_t cut_before = UINT64_MAX;  // the power fails before this disk or object store operation
 };
 
 struct Outcome {
-  std::string violation;  // empty: none
+  std::string violation;  // empty if all checks passed
   uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0, reads = 0;
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 
+// Runs one schedule. The same schedule always gives the same outcome.
 Outcome run_schedule(const Schedule& schedule);
 
 }  // namespace helium::layer::model

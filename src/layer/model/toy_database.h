@@ -1,7 +1,8 @@
-// For tests of the engine: a database with what makes PostgreSQL's hard to keep, and nothing else.
+// A toy database for engine tests. It has only those features of PostgreSQL that make storage difficult.
 //
-// Relations grow, shrink, go and come again; databases are copied by reference; some records are refused by redo. A page is
-// one number, which depends on every record since the last that began it. The truth is kept beside the WAL, without a store.
+// Relations grow, shrink, are dropped and are created again. Databases are copied by reference, and redo fails for some
+// records. A page is a single number that depends on every record since the last one that initialized it. Each WAL
+// record carries the expected state of the database, which is computed without a store.
 
 #pragma once
 
@@ -11,14 +12,15 @@
 
 namespace helium::layer::model {
 
-inline constexpr uint64_t kRefused = 0;  // as a record, and as the page from then on
+// A record that fails redo, and also the value of the page after such a record.
+inline constexpr uint64_t kRefused = 0;
 inline uint64_t redo(uint64_t page, uint64_t record) {
   return page == kRefused || record == kRefused ? kRefused : (page * 31 + record) | 1;
 }
 
 struct Size {
   uint32_t blocks = 0;
-  uint32_t from_database = 0;  // if it is a copy
+  uint32_t from_database = 0;  // the source database, if the relation is a copy
   uint64_t from_blocks = 0;
   Lsn from_lsn;
 };
@@ -28,7 +30,7 @@ struct Relation {
   Lsn sized_at;
   friend bool operator==(const Relation& x, const Relation& y) { return x.pages == y.pages && x.sized_at == y.sized_at; }
 };
-using Database = std::map<Key, Relation>;  // by the keys of their sizes
+using Database = std::map<Key, Relation>;  // keyed by each relation's size key
 
 struct Record {
   struct Change {
@@ -43,7 +45,7 @@ struct Record {
 
   Status write_to(TimelineStore& store) const {
     std::vector<Put> puts;
-    for (const Change& change : changes) {  // records of one size are the same record
+    for (const Change& change : changes) {  // adjacent changes with equal bytes share one value
       const bool is_shared = !puts.empty() && std::ranges::equal(puts.back().bytes, change.bytes);
       puts.push_back({change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
     }
@@ -166,7 +168,7 @@ class ToyReader final : public Interpreter {
       const auto value = load<uint64_t>(version->bytes.data());
       page = version->will_init ? value : redo(page, value);
     }
-    // Not all of them: the cache would hide a layer that went too early.
+    // Cache only some pages, because the cache would hide a layer that was removed too early.
     if (block % 2 == 1) store_.remember(histories[0], SharedBytes::copy_of(padded(page)));
     return page;
   }
