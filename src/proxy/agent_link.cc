@@ -7,7 +7,8 @@
 namespace helium::proxy {
 namespace {
 
-constexpr size_t kQuestionsAsked = 32;  // so few that they, and their answers, always find room in the socket
+// The most requests in flight. It is small enough that they and their responses always fit into the socket buffer.
+constexpr size_t kQuestionsAsked = 32;
 constexpr size_t kQuestionsWaiting = 4096;
 
 }  // namespace
@@ -28,7 +29,7 @@ Task<> AgentLink::run() {
   for (const std::shared_ptr<Question>& question : questions_) question->answered.notify_all();
 }
 
-// False: that is nothing for an agent to say.
+// Handles a message from the agent. Returns false if the message violates the protocol.
 bool AgentLink::hear(const wire::LinkMessage& message) {
   if (const auto* open = std::get_if<wire::LinkOpen>(&message)) {
     postgres_ = *open;

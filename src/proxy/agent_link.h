@@ -1,6 +1,8 @@
-// AgentLink: a worker's link to the agent of a running endpoint (wire/proxy_link.h), and the gate to its PostgreSQL.
+// AgentLink is a worker's connection to the agent of a running endpoint (wire/proxy_link.h). It also holds the gate,
+// which determines whether the worker may send to that endpoint's PostgreSQL.
 //
-// Ownership: shared by the sessions that came by it; it ends with the agent. Threads: its worker's.
+// The sessions that were opened through the link share its ownership. The link ends when the agent exits. Use it only
+// on its worker's thread.
 
 #pragma once
 
@@ -17,12 +19,13 @@ class AgentLink {
   AgentLink(asio::io_context& io, std::string folder, Fd socket_folder, Fd socket)
       : folder_(std::move(folder)), socket_folder_(std::move(socket_folder)), stream_(io, std::move(socket)) {}
 
-  Task<> run();  // until the link ends
+  Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
 
-  // Nothing goes to PostgreSQL unless the gate is open, and the sender holds a Busy since it saw that.
+  // A caller may send to PostgreSQL only if the gate is open, and only if it has held a Busy since it checked that.
   bool is_open() const { return gate_.is_open(); }
-  // False also at the link's end. Only for an authenticated client the agent is asked to stay.
+  // wait_until_open() returns false at the deadline, or if the link has ended. Only for an authenticated client
+  // (kClient) does it ask the agent to cancel a pending suspend.
   enum class For { kClient, kStranger };
   Task<bool> wait_until_open(Clock::time_point deadline, For whom = For::kClient);
   class Busy {
@@ -35,14 +38,16 @@ class AgentLink {
     AgentLink& link_;
   };
 
-  // Once it has been open.
+  // Valid once the gate has been open.
   const wire::LinkOpen& postgres() const { return postgres_; }
   const std::string& folder() const { return folder_; }
   Result<Fd> connect_to_postgres() const;
-  // As pg_authid has it after this call began. Nothing: no answer, or too many questions wait.
+  // Returns the role as read from pg_authid after this call began. Returns nullopt if the agent gives no result, or if
+  // too many requests are waiting.
   Task<std::optional<wire::LinkRole>> role(const std::string& hex_name, Clock::time_point deadline);
 
-  // A few log in at a time, in the order of their coming: a thousand forks at once would serve nobody.
+  // Waits for a login slot. Only a few clients log in at a time, in arrival order, because a thousand concurrent forks
+  // would slow all of them down.
   Task<> take_turn();
   void end_turn();
   void note_login() { last_login_ = Clock::now(); }
@@ -69,7 +74,7 @@ class AgentLink {
   size_t busy_ = 0;
 
   std::deque<std::shared_ptr<Question>> questions_;
-  size_t asked_ = 0;  // the first of them
+  size_t asked_ = 0;  // the first asked_ entries of questions_ have been sent
 
   size_t free_turns_ = 4;
   Signal turn_;

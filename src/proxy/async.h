@@ -1,14 +1,15 @@
-// What the proxy's coroutines wait with. Each object belongs to one worker's thread.
+// Waiting primitives for the proxy's coroutines. Each object belongs to one worker's thread.
 //
-// g++ 12 destroys aggregates and lambdas twice that are temporaries of a co_await, and mistreats a co_await in a condition:
-// each one here is a statement of its own, with named arguments.
+// g++ 12 has two coroutine bugs. It destroys aggregates and lambdas twice if they are temporaries in a co_await
+// expression, and it miscompiles a co_await in a condition. In the proxy, every co_await is therefore a separate
+// statement with named arguments.
 
 #pragma once
 
 #include <chrono>
 #include <list>
 #include <utility>
-// Boost's headers count on <utility>.
+// Boost's headers need <utility> to be included first.
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/awaitable.hpp>
 #include <boost/asio/io_context.hpp>
@@ -26,16 +27,16 @@ using Task = asio::awaitable<T>;
 inline constexpr auto kAwait = asio::as_tuple(asio::use_awaitable);
 inline constexpr Clock::time_point kNever = Clock::time_point::max();
 
-// From any thread. An exception is logged, and ends that task alone.
+// Starts a task on `io`. Safe from any thread. An exception is logged and ends only that task.
 void spawn(asio::io_context& io, Task<> task);
 Task<> rest_for(Clock::duration time);
 
-// A condition variable: waiters look again at what they wait for.
+// A condition variable for coroutines. A waiter must check its condition again after it wakes up.
 class Signal {
  public:
   Task<> wait(Clock::time_point deadline);
   void notify_all();
-  bool notify_oldest();  // false: nobody waits
+  bool notify_oldest();  // returns false if there is no waiter
 
  private:
   std::list<asio::steady_timer*> waiting_;

@@ -15,7 +15,8 @@ namespace helium::proxy {
 namespace {
 
 constexpr size_t kPasswordMessageBytes = 2048;
-constexpr uint32_t kCleartextIterations = 100'000;  // tenants choose theirs, and we would do the work
+// Limits the hashing work for a cleartext password, because tenants choose the iteration count.
+constexpr uint32_t kCleartextIterations = 100'000;
 constexpr size_t kHashesWaiting = 256;
 
 class Authentication {
@@ -42,7 +43,7 @@ class Authentication {
     }
     shared_.guesses.count_right(Clock::now(), attempt());
     if (client_.role_oid != 0) co_return Verdict<void>();
-    // PostgreSQL would answer the same, but a role that cannot log in must not wake the endpoint.
+    // PostgreSQL would return the same error, but a role that cannot log in must not wake the endpoint.
     co_await tell(kAuthOk, "");
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
   }
@@ -50,7 +51,8 @@ class Authentication {
  private:
   void give_time() { stream_.end_at(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds)); }
 
-  // 0 if the endpoint is unknown, or if only the password will name it.
+  // Returns the endpoint's PostgreSQL major version. Returns 0 if the client requested protocol 3.0, the endpoint is
+  // unknown, or only the password will name it.
   int pg_version() const {
     if (client_.greeting.minor_version == 0 || target_.id.empty()) return 0;
     return shared_.directory.route(target_.id).value_or(wire::Route()).pg_version;
@@ -89,7 +91,8 @@ class Authentication {
     }
   }
 
-  // The client takes our hanging up for the sign that its next statement is safe.
+  // Forwards a cancel request and waits until PostgreSQL has handled it. The client treats the closing of its
+  // connection as the signal that its next statement will not be canceled.
   Task<> cancel(const std::string& key) {
     Result<Fd> socket = shared_.cancel_keys.cancel(shared_.directory, key);
     if (!socket) {
@@ -128,7 +131,7 @@ class Authentication {
     }
     HELIUM_CO_ASSIGN(const wire::LinkRole role, co_await worker_.endpoints.role(target_, client_.greeting.role, deadline));
     give_time();
-    // A superuser gets the exchange of a wrong password, so that nobody can test its password from the network.
+    // A superuser gets the exchange of a wrong password, so that its password cannot be tested from the network.
     if (role.is_superuser && !shared_.limits.allows_superusers) co_return Verdict<void>();
     client_.role_is_from_copy = role.is_from_copy;
     const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
@@ -147,7 +150,8 @@ class Authentication {
     const std::string_view mechanism = first.c_str();
     const size_t start = mechanism.size() + 1 + 4;
     std::string client_first = first.substr(std::min(start, first.size()));
-    if (start == first.size() && number_at(first, start - 4) == UINT32_MAX) {  // it comes after an empty challenge
+    // the client sends its first message after an empty challenge
+    if (start == first.size() && number_at(first, start - 4) == UINT32_MAX) {
       HELIUM_CO_ASSIGN(client_first, co_await ask(kAuthSaslContinue, ""));
     } else if (start + number_at(first, start - 4) != first.size()) {
       co_return refuse(kProtocolViolation, "malformed SASLInitialResponse");
@@ -165,7 +169,7 @@ class Authentication {
     co_return Verdict<void>();
   }
 
-  // For clients that can name their endpoint nowhere else.
+  // Authenticates with a cleartext password, for clients that can name their endpoint only inside the password.
   Task<Verdict<void>> by_cleartext() {
     if (!stream_.has_tls()) co_return no_endpoint_named();
     HELIUM_CO_ASSIGN(const std::string answer, co_await ask(kAuthCleartext, ""));
@@ -207,8 +211,9 @@ class Authentication {
     if (!shared_.guesses.are_used_up(Clock::now(), attempt())) return {};
     return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
   }
-  // Call just before the client learns whether its password is right: many may have come this far side by side. A
-  // right password waits as well, or the absence of a quick response would tell a guesser enough.
+  // Applies the limits on password guessing. Call it just before the client learns whether its password is correct,
+  // because many connections may have come this far concurrently. A correct password waits too, since otherwise the
+  // delay alone would reveal that a guess was wrong.
   Task<Verdict<void>> wait_for_turn() {
     stream_.end_at(kNever);
     for (const Clock::time_point since = Clock::now(), deadline = since + shared_.patience(); !is_evicted_;) {

@@ -1,7 +1,8 @@
-// From a stranger's first byte to an authenticated client: TLS, the startup packet or a cancel request, SCRAM.
+// Handles a connection from its first byte until the client is authenticated: TLS, the startup packet or a cancel
+// request, and SCRAM.
 //
-// An unknown endpoint or role, and a role without a valid SCRAM password, get the same exchange and error as a wrong password.
-// Threads: the worker's.
+// An unknown endpoint, an unknown role and a role without a valid SCRAM password all get the same exchange and error as
+// a wrong password. Runs on the worker's thread.
 
 #pragma once
 
@@ -10,7 +11,7 @@
 
 namespace helium::proxy {
 
-// What follows the type byte of an Authentication message.
+// The subtype codes of PostgreSQL's Authentication message.
 enum AuthenticationCode : uint32_t { kAuthOk = 0, kAuthCleartext = 3, kAuthSasl = 10, kAuthSaslContinue = 11, kAuthSaslFinal = 12 };
 
 struct Client {
@@ -23,7 +24,8 @@ struct Client {
   auth::ScramKey key{};
 };
 
-// Fills `client` in, as far as it gets. AuthenticationOk is not sent: PostgreSQL has the last word.
+// Authenticates the connection and fills in `client`, partially if it fails. On success it does not send
+// AuthenticationOk, because PostgreSQL makes the final decision.
 Task<Verdict<void>> authenticate(Worker& worker, Stream& stream, Client& client);
 
 }  // namespace helium::proxy

@@ -13,17 +13,18 @@ constexpr size_t kWelcomeBytes = 64 << 10;
 constexpr std::chrono::milliseconds kFirstLoginPause{5}, kLongestLoginPause{200};
 constexpr std::chrono::seconds kSlowLogin{1};
 
-// With a role's, a database's or the walsenders' own limit a client does not wait: it would hold up those of others.
+// Returns true if a refused login should be retried. It is not retried at the connection limit of a role, a database or
+// the walsenders, because the waiting client would delay clients that this limit does not affect.
 bool may_pass(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
-  // The routine tells these limits apart in every language of lc_messages.
+  // The name of the routine identifies these limits regardless of lc_messages.
   const bool is_own_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
                             refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
          (refusal.sqlstate == kTooManyConnections && !is_own_limit);
 }
 
-// The value of one field in the payload of an ErrorResponse; empty if it is absent.
+// Returns one field of an ErrorResponse payload, or an empty string if the field is absent.
 std::string error_field(const std::string& payload, char code) {
   for (size_t at = 0; at < payload.size() && payload[at] != '\0'; at += std::strlen(&payload[at]) + 1) {
     if (payload[at] == code) return payload.c_str() + at + 1;
@@ -79,7 +80,7 @@ class Login {
     co_return message.payload.substr(4);
   }
 
-  // Parameters and notices go into the welcome.
+  // Returns PostgreSQL's next message. ParameterStatus and notices are appended to `welcome` instead.
   Task<Verdict<Message>> next() {
     while (backend_.welcome.view().size() < kWelcomeBytes) {
       const Verdict<Message> message = co_await stream_.read_message(kWelcomeBytes);
@@ -102,7 +103,8 @@ class Login {
   Stream& stream_;
 };
 
-// A turn that was taken. A login that takes long waits for a lock, not for a processor: it goes on without.
+// Holds a login slot. A slow login releases its slot early and continues, because it is waiting for a lock rather than
+// for CPU time.
 class Turn : public std::enable_shared_from_this<Turn> {
  public:
   Turn(asio::io_context& io, Endpoints::Link link) : link_(std::move(link)), slow_(io) {}
@@ -124,7 +126,8 @@ class Turn : public std::enable_shared_from_this<Turn> {
   asio::steady_timer slow_;
 };
 
-// Again and again, while the link lasts and there is hope: at a full server, for as long as others get in.
+// Retries the login until it succeeds, fails permanently or times out, or the link ends. If the server has no free
+// connections, the timeout restarts whenever another client logs in.
 Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const Endpoints::Link& link, Clock::time_point came) {
   co_await link->take_turn();
   const auto turn = std::make_shared<Turn>(worker.io, link);
@@ -160,7 +163,8 @@ Task<Verdict<void>> check_same_role(AgentLink& link, const Client& client, Clock
   co_return refuse(kNotAuthorized, fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
 }
 
-// The role was checked against a copy, or against another point in time. This asks the server that the client will get.
+// Checks again for a superuser, on the server that the client will use. The first check used the saved copy of the
+// roles, or the roles of another point in time.
 Task<Verdict<void>> check_no_superuser(AgentLink& link, const Client& client, Clock::time_point deadline) {
   const std::string name = wire::hex_name(client.greeting.role);
   const std::optional<wire::LinkRole> role = co_await link.role(name, deadline);

@@ -1,10 +1,12 @@
-// Logging an authenticated client in to its endpoint's PostgreSQL, which is woken for it if need be.
+// Logs an authenticated client in to its endpoint's PostgreSQL, waking the endpoint if necessary.
 //
-// We prove the client's key by SCRAM, and PostgreSQL must prove its verifier: so the password counts as it is at this moment, and
-// no other server can stand in. Only a point in time, whose passwords are the past's, takes our word,
-// for a role of the same oid; point_in_time.h has the checks that must come first.
-// A client waits while PostgreSQL starts or is full, for as long as those before it get in.
-// Errors: PostgreSQL's own, unchanged, and those of Endpoints. Threads: the worker's.
+// The proxy authenticates by SCRAM with the client's key, and PostgreSQL must prove that it has the verifier. This
+// checks the password as it is at that moment, and no other server can impersonate PostgreSQL. The exception is a
+// point-in-time compute, which has outdated passwords. It trusts the proxy, and the role must have the same oid there.
+// point_in_time.h has the checks that must come first.
+// A client waits while PostgreSQL is starting. If PostgreSQL has no free connections, the client waits as long as
+// earlier clients keep getting in.
+// Errors: PostgreSQL's own errors, unchanged, and those of Endpoints. Runs on the worker's thread.
 
 #pragma once
 
@@ -15,8 +17,8 @@ namespace helium::proxy {
 
 struct Backend {
   Endpoints::Link link;
-  std::unique_ptr<Stream> stream;  // after BackendKeyData: what follows is relayed
-  std::string key;                 // for cancel requests
+  std::unique_ptr<Stream> stream;  // positioned after BackendKeyData; everything after that is relayed
+  std::string key;                 // the backend's cancel key
   wire::MessageWriter welcome;     // AuthenticationOk, parameters and notices, as PostgreSQL sent them
 };
 

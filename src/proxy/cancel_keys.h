@@ -1,7 +1,8 @@
-// CancelKeys: finds the backend for a cancel request, which names no endpoint.
+// CancelKeys finds the backend for a cancel request, which does not name an endpoint.
 //
-// A client's key is the backend's process id, which clients compare with pg_backend_pid() and with the sender of a
-// notification, followed by a random secret of ours as long as PostgreSQL's own. Threads: any.
+// The key that a client gets starts with the backend's process id, because clients compare that with pg_backend_pid()
+// and with the sender of a notification. The rest is a random secret of the proxy, of the same length as PostgreSQL's
+// own. Safe from any thread.
 
 #pragma once
 
@@ -14,9 +15,10 @@
 namespace helium::proxy {
 
 inline constexpr size_t kCancelKeyBytes = 8;             // protocol 3.0: the process id and four bytes
-inline constexpr size_t kLongCancelKeyBytes = 4 + 256;  // the most that protocol 3.2 allows
+inline constexpr size_t kLongCancelKeyBytes = 4 + 256;  // the maximum in protocol 3.2
 
-// The form in which a key is looked up, and passed to the previous proxy: a key longer than kCancelKeyBytes is hashed.
+// Returns the form in which a key is looked up and passed to the previous proxy. A key longer than kCancelKeyBytes is
+// hashed.
 std::string short_cancel_key(const std::string& key);
 
 class CancelKeys {
@@ -24,13 +26,14 @@ class CancelKeys {
   struct Backend {
     std::string folder;
     uint16_t port = 0;
-    std::string key;  // its own
+    std::string key;  // the backend's own cancel key
   };
 
-  // add() returns the client's key, and remove() takes it. cancel() takes its short form.
+  // Registers a backend and returns the key for the client. remove() takes that key, and cancel() takes its short form.
   std::string add(Backend backend);
   void remove(const std::string& key);
-  // Sends the request; PostgreSQL closes the connection when it has acted. Errors: kNotFound: the key is not ours.
+  // Sends the cancel request and returns the connection, which PostgreSQL closes when it has handled the request. Fails
+  // with kNotFound if this proxy did not issue the key.
   Result<Fd> cancel(const Directory& directory, const std::string& key);
 
  private:

@@ -22,7 +22,8 @@ Result<std::string> read_below(const Fd& folder, const std::string& name) {
   return read_untrusted_file(file, wire::kRolesCopyBytes);
 }
 
-// Root steps down later, and must still pass through it then.
+// Creates and opens a directory. When running as root, it makes the directory searchable by all users, so that the
+// proxy can still use it after dropping privileges.
 Result<Fd> open_passage(const std::filesystem::path& path) {
   HELIUM_TRY(make_folders(path));
   HELIUM_ASSIGN(Fd folder, open_file(path, O_RDONLY | O_DIRECTORY));

@@ -13,7 +13,8 @@ namespace {
 constexpr std::chrono::milliseconds kAfterFailedWake{500};
 constexpr std::chrono::milliseconds kAfterMissedAgent{20};
 constexpr std::chrono::milliseconds kPendingPoll{100};
-constexpr ptrdiff_t kPointsStarting = 8;  // of one branch: each takes a thread of the control plane
+// The most points in time of one branch that may start at once. Each occupies a thread of the control plane.
+constexpr ptrdiff_t kPointsStarting = 8;
 
 std::string wake_request(const Target& target) {
   const std::string body = fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
@@ -26,7 +27,8 @@ Result<std::string> folder_in_answer(const std::string& answer) {
       nlohmann::json::parse(answer.substr(std::min(answer.find("\r\n\r\n"), answer.size())), nullptr, false);
   if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane does not answer");
   if (answer.starts_with("HTTP/1.1 200")) return body.value("folder", "");
-  const bool is_final = answer.starts_with("HTTP/1.1 4") && !answer.starts_with("HTTP/1.1 423");  // 423: an operation has it
+  // 423 means that an operation has locked the endpoint, which is retryable.
+  const bool is_final = answer.starts_with("HTTP/1.1 4") && !answer.starts_with("HTTP/1.1 423");
   return fail(is_final ? ErrorCode::kInvalid : ErrorCode::kUnavailable, body.value("message", ""));
 }
 
@@ -154,7 +156,7 @@ Task<Verdict<wire::LinkRole>> Endpoints::role(const Target& target, const std::s
     reason = link.error().message;
     break;
   }
-  // The reason may quote PostgreSQL's log, and this client has proved nothing.
+  // The reason is only logged, because it may quote PostgreSQL's log and this client is not authenticated.
   [&] { log::info("the roles of an endpoint are not to be had", {{"endpoint", target.id}, {"why", reason}}); }();
   co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id), "The proxy's log says why.");
 }

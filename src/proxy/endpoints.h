@@ -1,6 +1,8 @@
-// Endpoints: how a worker gets to one: by its link if it runs, else by one request to the control plane for all who wait.
+// Endpoints connects a worker to endpoints. A running endpoint is reached through its AgentLink. Otherwise all waiting
+// clients share one wake request to the control plane.
 //
-// Errors: kCannotConnectNow with the control plane's reason; kTooManyConnections. Threads: its worker's.
+// Errors: kCannotConnectNow with the control plane's reason, and kTooManyConnections. Use it only on its worker's
+// thread.
 
 #pragma once
 
@@ -13,7 +15,7 @@
 
 namespace helium::proxy {
 
-// What a client is told when the route is disabled. A branch's route is disabled when its primary is.
+// Returns the error message for a disabled route. A branch's route is disabled when its primary is.
 std::string disabled_message(const Target& target, const wire::Route& route);
 
 class Endpoints {
@@ -21,9 +23,10 @@ class Endpoints {
   using Link = std::shared_ptr<AgentLink>;
   Endpoints(asio::io_context& io, Shared& shared) : io_(io), shared_(shared) {}
 
-  // An open link, to a compute of the timeline that the route names now.
+  // Returns an open link to a compute of the timeline that the route currently names. Wakes the endpoint if necessary.
   Task<Verdict<Link>> reach(const Target& target, Clock::time_point deadline);
-  // From a running agent, else from the copy that it left. Only when there is neither, the endpoint is woken for it.
+  // Looks up a role at the running agent, or else in the copy of the roles that the agent saved. The endpoint is woken
+  // only if neither is available.
   Task<Verdict<wire::LinkRole>> role(const Target& target, const std::string& name, Clock::time_point deadline);
   // Returns when no operation of the control plane is creating or changing the role or the database of that name.
   // `list` is Route::pending_roles or Route::pending_databases.
@@ -36,11 +39,13 @@ class Endpoints {
     std::string id;
     Signal done;
     size_t waiters = 0;
-    Result<std::string> folder = fail(ErrorCode::kTimeout, "it is still starting");  // kInvalid: asking again is of no use
+    // the result; kInvalid means that a retry is pointless
+    Result<std::string> folder = fail(ErrorCode::kTimeout, "it is still starting");
   };
 
   Verdict<wire::Route> route_of(const std::string& id) const;
-  Task<Link> running(const wire::Route& route, Clock::time_point deadline, AgentLink::For whom);  // or null
+  // Returns the open link to the route's endpoint, or null if it is not running.
+  Task<Link> running(const wire::Route& route, Clock::time_point deadline, AgentLink::For whom);
   Task<> keep(Link link);
   Task<std::optional<wire::LinkRole>> role_without_wake(const wire::Route& route, const std::string& hex_name,
                                                         Clock::time_point deadline);
@@ -49,8 +54,8 @@ class Endpoints {
 
   asio::io_context& io_;
   Shared& shared_;
-  std::map<std::string, Link> links_;                   // by folder
-  std::map<std::string, std::shared_ptr<Wake>> wakes_;  // by request
+  std::map<std::string, Link> links_;                   // keyed by endpoint directory
+  std::map<std::string, std::shared_ptr<Wake>> wakes_;  // keyed by the text of the wake request
 };
 
 }  // namespace helium::proxy

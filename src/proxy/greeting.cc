@@ -39,7 +39,7 @@ Verdict<void> name_target(Target& target, std::string_view id) {
   return {};
 }
 
-// False: the word is not for us.
+// Applies one word of the options to `target`. Returns false if it is not one of the proxy's own options.
 Verdict<bool> read_option(std::string_view word, Target& target) {
   if (cut_prefix(word, "endpoint=") || cut_prefix(word, "project=")) {
     HELIUM_TRY(name_target(target, word));
@@ -57,7 +57,7 @@ Verdict<bool> read_option(std::string_view word, Target& target) {
   return true;
 }
 
-// Returns the others, as they were written.
+// Applies the proxy's own options to `target`, and returns the other options unchanged.
 Verdict<std::string> take_own_options(std::string_view options, Target& target) {
   constexpr std::string_view kSpaces = " \t\n\v\f\r";  // PostgreSQL splits at each of them
   std::string others;
@@ -117,7 +117,7 @@ Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_ver
     role.erase(at);
   }
   if (role.empty()) return refuse(kNotAuthorized, "no PostgreSQL user name specified in startup packet");
-  // PostgreSQL gets the name that we have checked, so both mean the same role.
+  // PostgreSQL gets the truncated name that the proxy has checked, so that both refer to the same role.
   greeting.role = role.substr(0, wire::kSqlNameBytes);
   if (wire::is_reserved_role(greeting.role)) {
     return refuse(kNotAuthorized, fmt::format("role \"{}\" does not come through the proxy", printable(greeting.role)),
@@ -136,7 +136,7 @@ Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_ver
   return greeting;
 }
 
-// PostgreSQL 18 added protocol 3.2. No version up to 18 knows an extension.
+// PostgreSQL 18 added protocol 3.2. No version up to 18 supports a protocol extension.
 Bytes negotiate(Greeting& greeting, int pg_version) {
   const uint16_t latest = pg_version >= 18 ? 2 : 0;
   if (greeting.minor_version <= latest && greeting.extensions.empty()) return {};

@@ -1,7 +1,9 @@
-// Greeting: what a client asks for, from its TLS server name and its startup packet. Pure; all input is a stranger's.
+// A Greeting is what a client requests in its TLS server name and its startup packet. The functions here are pure, and
+// all their input is untrusted.
 //
-// An endpoint is named by the host's first label, by options=endpoint=ID, by user@ID, or by "endpoint=ID;" before the password.
-// "-pooler" behind the id is dropped. A branch's id comes with neon_lsn:LSN or neon_timestamp:TIME in the options.
+// A client names an endpoint by the first label of the host name, by options=endpoint=ID, by user@ID, or by
+// "endpoint=ID;" before the password. A "-pooler" suffix of the id is ignored. A branch id must come with neon_lsn:LSN
+// or neon_timestamp:TIME in the options.
 
 #pragma once
 
@@ -16,38 +18,41 @@
 namespace helium::proxy {
 
 struct Target {
-  std::string id;  // "ep-…" or "br-…", of a-z, 0-9 and "-"; empty while the password may still name it
-  std::string lsn, timestamp;  // at most one, in one spelling for each value
+  std::string id;  // "ep-…" or "br-…", using only a-z, 0-9 and "-". Empty if the password may still name the endpoint.
+  std::string lsn, timestamp;  // at most one is set, in canonical form
   bool is_in_the_past() const { return !lsn.empty() || !timestamp.empty(); }
 };
 
-// In the order of the startup packet, in which PostgreSQL applies them. A name may occur more than once.
+// The parameters in the order of the startup packet, which is the order in which PostgreSQL applies them. A name may
+// occur more than once.
 using StartupParameters = std::vector<std::pair<std::string, std::string>>;
 
 struct Greeting {
   Target target;
-  std::string role, database;           // cut to 63 bytes, as PostgreSQL cuts them
-  StartupParameters parameters;         // for PostgreSQL: without what was meant for us
-  uint16_t minor_version = 0;           // of protocol 3: as requested, and after negotiate() as agreed
+  std::string role, database;           // truncated to 63 bytes, as PostgreSQL does
+  StartupParameters parameters;         // to be sent to PostgreSQL, without the proxy's own options
+  uint16_t minor_version = 0;           // of protocol 3; the requested version, and after negotiate() the agreed one
   std::vector<std::string> extensions;  // the "_pq_." options that the client requested
 };
 
-// `body`: a StartupMessage after its length word, which wire::parse_startup_packet() has accepted.
+// Parses `body`, a StartupMessage without its length word that wire::parse_startup_packet() has accepted.
 StartupParameters startup_parameters(std::string_view body);
+// Extracts the target, role and database. Refuses malformed or conflicting endpoint ids, and reserved roles.
 Verdict<Greeting> read_greeting(std::string_view server_name, uint16_t minor_version,
                                 const StartupParameters& parameters);
 // Lowers the protocol version to what that major version of PostgreSQL supports. Returns the NegotiateProtocolVersion
-// message that it would send, or nothing. The message precedes authentication, so the proxy must make it.
+// message that PostgreSQL would send, or no bytes. The proxy must create this message itself, because it precedes
+// authentication.
 Bytes negotiate(Greeting& greeting, int pg_version);
-// The StartupMessage for PostgreSQL.
+// Returns the StartupMessage to send to PostgreSQL.
 Bytes encode_startup(const Greeting& greeting);
-// Returns the password proper.
+// Moves the endpoint id from the password's "endpoint=ID;" prefix into `target`, and returns the actual password.
 Verdict<std::string> take_endpoint_from_password(std::string_view password, Target& target);
 std::unexpected<Refusal> no_endpoint_named();
 
-// RFC 4013 as PostgreSQL applies it: a password that it does not allow stays as it is.
+// Applies SASLprep (RFC 4013) as PostgreSQL does. A password that SASLprep rejects is returned unchanged.
 std::string sasl_prepared(const std::string& password);
-// For messages and logs: printable ASCII, the rest as \xNN.
+// Escapes text for messages and logs. Bytes other than printable ASCII become \xNN.
 std::string printable(std::string_view text);
 
 }  // namespace helium::proxy

@@ -1,5 +1,6 @@
-// All that a stranger may say before SCRAM (auth/scram_fuzz.cc): a server name up to the first newline, then a startup packet;
-// the same bytes as a password, and as a session's traffic.
+// Fuzzes everything that an unauthenticated client can send before SCRAM (for SCRAM, see auth/scram_fuzz.cc). The input
+// is a server name up to the first newline, followed by a startup packet. The same bytes are also used as a password
+// and as session traffic.
 
 #include "base/check.h"
 #include "proxy/greeting.h"
@@ -12,7 +13,7 @@ namespace {
 using namespace helium;
 using namespace helium::proxy;
 
-// These go into a path and into JSON.
+// These fields are inserted into a file path and into JSON without escaping.
 void check_harmless(const Target& target) {
   CHECK(target.id.find_first_of(std::string_view("./\0", 3)) == std::string::npos);
   CHECK((target.id + target.lsn + target.timestamp).find_first_of("\"\\\r\n") == std::string::npos);

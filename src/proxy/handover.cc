@@ -8,7 +8,7 @@
 namespace helium::proxy {
 namespace {
 
-// One byte, and one descriptor with it.
+// A message of one byte that carries one file descriptor.
 struct Envelope {
   char byte = 0;
   iovec part{&byte, 1};

@@ -1,10 +1,15 @@
-// Handover: how a proxy gives its listening socket to its successor, so that no connection is refused or dropped.
+// The protocol by which a proxy passes its listening socket to its successor, so that no connection is refused or
+// dropped:
 //
-//   successor    connects ........................ serves, says "taken"    passes on cancel keys that it does not know, and "stop"
-//   predecessor        frees its HTTP port, sends the socket ......... accepts no more, drains
+//   1. The successor connects to the handover socket.
+//   2. The predecessor frees its HTTP port and sends the listening socket.
+//   3. The successor starts to serve and sends "taken".
+//   4. The predecessor stops accepting clients and drains its sessions.
+//   5. The successor forwards cancel keys that it does not know, and sends "stop" when it stops.
 //
-// A successor that fails before "taken" has changed nothing. Each note has eight bytes; no cancel key begins with 0xff.
-// Errors: kUnavailable. Threads: send_note() any, the rest one.
+// If the successor fails before it sends "taken", the predecessor continues as before. Each note, which is a message
+// from the successor, has eight bytes. "taken" and "stop" begin with 0xff, and no cancel key does.
+// Errors: kUnavailable. send_note() is safe from any thread. The other functions are for one thread.
 
 #pragma once
 
@@ -21,9 +26,11 @@ inline constexpr const char* kHandoverSocket = "handover.sock";
 inline constexpr std::string_view kTakenNote = "\xfftaken  ", kStopNote = "\xffstop   ";
 
 Status send_listener(const Fd& successor, const Fd& listener);
-Result<Fd> receive_listener(const Fd& predecessor);  // waits some seconds
+Result<Fd> receive_listener(const Fd& predecessor);  // waits for up to 20 seconds
 
-void send_note(const Fd& predecessor, std::string_view note);  // if there is one, and it has room
-std::optional<std::string> receive_note(const Fd& successor);  // when it is readable; nothing: it has gone
+// Does nothing if there is no predecessor or its socket buffer is full.
+void send_note(const Fd& predecessor, std::string_view note);
+// Call this when the socket is readable. Returns nullopt if the successor has disconnected.
+std::optional<std::string> receive_note(const Fd& successor);
 
 }  // namespace helium::proxy

@@ -1,5 +1,6 @@
-// What strangers may take: places in the lobby, and guesses. Pure but for their locks; any thread.
-// One who has an IPv6 address has its /64, so that counts as one address.
+// Limits for unauthenticated clients: the number of their connections and of their password guesses. The classes do no
+// I/O and are safe from any thread.
+// An IPv6 /64 network counts as one address, because a client normally controls all of it.
 
 #pragma once
 
@@ -18,22 +19,22 @@ struct Limits {
   uint32_t strangers = 2000;  // connections that are not authenticated yet
   uint32_t sessions_per_endpoint = 10'000;
   uint32_t guesses_per_minute = 10;
-  uint32_t login_seconds = 15;  // for a client to say who it is, and again to prove it
-  uint32_t wait_seconds = 30;   // for an endpoint to start, or to have room
+  uint32_t login_seconds = 15;  // timeout for the startup packet, and again for the password exchange
+  uint32_t wait_seconds = 30;   // how long a client waits for an endpoint to start or to have a free connection
   bool allows_superusers = false;  // roles that are superusers, or members of one, may log in
 };
 
 bool is_loopback(const wire::IpAddress& address);
 
-// Connections that are not authenticated yet. When it is full, the oldest one of the address that has the most must go: who fills
-// it with silent connections keeps nobody else out.
+// Limits the number of unauthenticated connections. At the limit, it evicts the oldest connection of the address that
+// has the most. An attacker who opens many idle connections therefore cannot lock other clients out.
 class Lobby {
  public:
   explicit Lobby(size_t places) : places_(places) {}
 
   class Place {
    public:
-    // `evict` is called on any thread, at most once, and not after the destructor.
+    // Registers a connection. `evict` may be called on any thread, at most once, and never after the destructor.
     Place(Lobby& lobby, const wire::IpAddress& address, std::function<void()> evict);
     ~Place();
     Place(const Place&) = delete;
@@ -54,7 +55,8 @@ class Lobby {
   uint64_t entered_ = 0;
 };
 
-// Strangers who wait for an endpoint to tell their role. They keep their descriptors meanwhile, even if the lobby has sent them away.
+// Limits the unauthenticated clients that wait for a role lookup, per endpoint. This separate limit is needed because
+// they keep their descriptors while they wait, even if the Lobby has evicted them.
 class Waiters {
  public:
   explicit Waiters(size_t per_endpoint) : per_endpoint_(per_endpoint) {}
@@ -78,17 +80,17 @@ class Waiters {
   std::map<std::string, size_t> counts_;
 };
 
-// Counts wrong passwords, and decides when the next one may be checked. All counts are reset once a minute.
+// Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.
 //
-// A role is refused at an address that has sent `per_minute` wrong passwords for it. Other roles are never refused
-// for that. An address that tries many roles or endpoints is slowed down instead: its checks must be kPause apart,
-// except for the roles whose password it has proved before. Memory is bounded by kEntriesMax.
+// A role is refused at an address that has sent `per_minute` wrong passwords for it. This never locks out other roles.
+// An address that tries many roles or endpoints is throttled instead. Its checks must then be kPause apart, except for
+// roles that it has authenticated as before. Memory is bounded by kEntriesMax.
 class Guesses {
  public:
   using Time = std::chrono::steady_clock::time_point;
   static constexpr std::chrono::milliseconds kPause{500};
   static constexpr size_t kEntriesMax = 100'000;  // a full table is cleared
-  // Slowing down begins after this many times `per_minute` wrong passwords for one endpoint, or for all of them.
+  // Throttling begins after this many times `per_minute` wrong passwords for one endpoint, or for all endpoints.
   static constexpr uint64_t kEndpointFactor = 3, kAddressFactor = 30;
 
   struct Attempt {
@@ -99,9 +101,11 @@ class Guesses {
 
   explicit Guesses(uint32_t per_minute) : per_minute_(per_minute) {}
 
+  // Returns true if this address has reached the limit of wrong passwords for this role.
   bool are_used_up(Time now, const Attempt& attempt);
-  // Returns `now` if the password may be checked. Otherwise the caller asks again at the time returned.
-  // `since` is when the caller first asked. A turn is held for half of kPause for the caller that has waited longest.
+  // Returns `now` if the password may be checked. Otherwise the caller must retry at the returned time. `since` is the
+  // time of the caller's first attempt. Each turn is reserved for half of kPause for the caller that has waited
+  // longest.
   Time take_turn(Time now, const Attempt& attempt, Time since);
   void count_wrong(Time now, const Attempt& attempt);
   void count_right(Time now, const Attempt& attempt);
@@ -111,10 +115,10 @@ class Guesses {
   struct Count {
     uint64_t wrong = 0;
     Time next_check;
-    Time oldest_waiter = Time::max();  // the earliest `since` of those that were put off after the last turn
+    Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last turn
   };
   void expire(Time now);
-  // The count of the endpoint or the address that makes this attempt wait for its turn, or null.
+  // Returns the count, of the endpoint or of the address, that throttles this attempt, or null.
   Count* slowing_count(const Attempt& key);
 
   const uint32_t per_minute_;

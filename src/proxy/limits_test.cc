@@ -41,7 +41,7 @@ TEST(Guesses, CountByAddressEndpointAndRoleForAMinute) {
   EXPECT_FALSE(guesses.are_used_up(now + std::chrono::seconds(60), {ip("1::1"), "ep-a", "ann"}));
 }
 
-// How many new names an address gets checked in 59 seconds if it asks every 10 ms.
+// Returns how many different role names one address gets checked in 59 seconds if it tries every 10 ms.
 uint64_t sprayed_in_a_minute(Guesses& guesses, bool varies_endpoint) {
   uint64_t checked = 0;
   for (Guesses::Time now; now < Guesses::Time() + std::chrono::seconds(59); now += std::chrono::milliseconds(10)) {
@@ -83,10 +83,10 @@ TEST(Guesses, TheLongestWaiterGetsTheTurnUnlessItHasLeft) {
   EXPECT_EQ(guesses.take_turn(start, eve, start), start);
   EXPECT_EQ(guesses.take_turn(start, bob, start), turn);
   EXPECT_EQ(guesses.take_turn(later, eve, later), turn);
-  EXPECT_GT(guesses.take_turn(turn, eve, later), turn);  // the guesser asks first, but has waited less
+  EXPECT_GT(guesses.take_turn(turn, eve, later), turn);  // the guesser retries first, but has waited less
   EXPECT_EQ(guesses.take_turn(turn, bob, start), turn);
 
-  const Guesses::Time next = guesses.take_turn(turn, eve, later);  // this client leaves
+  const Guesses::Time next = guesses.take_turn(turn, eve, later);  // this client disconnects
   const Guesses::Time released = guesses.take_turn(next, bob, next);
   EXPECT_EQ(released, next + Guesses::kPause / 2);
   EXPECT_EQ(guesses.take_turn(released, bob, next), released);

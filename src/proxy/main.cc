@@ -1,4 +1,4 @@
-// helium_proxy: the door to all endpoints. See src/proxy/README.md.
+// helium_proxy is the single entry point for the clients of all endpoints. See src/proxy/README.md.
 
 #include <sys/stat.h>
 

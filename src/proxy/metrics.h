@@ -1,5 +1,5 @@
-// The proxy's metrics, and among them what each endpoint is used for: docs/metrics.md.
-// No label comes from a stranger. Threads: any.
+// The proxy's metrics, including the usage of each endpoint. See docs/metrics.md.
+// No label value comes from an unauthenticated client. Safe from any thread.
 
 #pragma once
 

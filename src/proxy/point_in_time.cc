@@ -7,12 +7,12 @@ namespace {
 
 constexpr size_t kAccessMessageBytes = 64 << 10;
 
-// What one server says about the role and the database of a session.
+// What one server reports about the role and the database of a session.
 struct Access {
   std::string database_oid;
   bool is_owner = false;
-  bool is_superuser = false;       // or a member of one
-  bool uses_server_files = false;  // a member of a predefined role that reaches the machine's files or programs
+  bool is_superuser = false;       // also true for a member of a superuser role
+  bool uses_server_files = false;  // a member of a predefined role with access to the server's files or programs
   bool is_replication = false;
 };
 
@@ -74,7 +74,7 @@ Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
   Target primary;
   primary.id = client.route.roles_from;
   HELIUM_CO_ASSIGN(const Access now, co_await read_access(worker, client, primary));
-  // Such a connection accepts BASE_BACKUP, which would return the past of the databases of other owners too.
+  // A replication connection accepts BASE_BACKUP, which would also expose the past state of other owners' databases.
   if (now.is_replication) {
     co_return refuse(kFeatureNotSupported, "a point in time accepts no replication connections",
                      "Make a branch at that moment, and connect to its endpoint.");

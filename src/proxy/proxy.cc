@@ -27,11 +27,11 @@
 namespace helium::proxy {
 namespace {
 
-// What is opened before root steps down.
+// The sockets that are opened before root privileges are dropped.
 struct Doors {
   Fd clients;
   Fd successors;
-  Fd predecessor;  // if there is one
+  Fd predecessor;  // invalid if there is no predecessor
 };
 
 Result<Bytes> secret_in(const std::filesystem::path& path) {
@@ -39,7 +39,8 @@ Result<Bytes> secret_in(const std::filesystem::path& path) {
   return read_file(path);
 }
 
-// A successor gets both sockets, so that the predecessor can still be found should it fail.
+// Opens the listening sockets, or receives them from the running proxy. A successor receives the handover socket too,
+// instead of replacing it, so that the predecessor stays reachable if the successor fails.
 Result<Doors> open_doors(const ProxyOptions& options, const Fd& folder) {
   Doors doors;
   if (Result<Fd> predecessor = options.takes_over ? connect_in(folder, kHandoverSocket) : Fd(); predecessor && *predecessor) {
@@ -64,7 +65,8 @@ Fd stop_signals() {
   return Fd(::signalfd(-1, &set, SFD_CLOEXEC));
 }
 
-// Once root has stepped down, the log cannot be renamed any more; and strangers write to it by being refused.
+// Truncates the log when it is too large. The log cannot be rotated after root privileges are dropped, and
+// unauthenticated clients can make it grow, because each refusal is logged.
 void keep_log_bounded() {
   struct stat status {};
   if (std::getenv(kLogFileVariable) == nullptr || ::fstat(STDERR_FILENO, &status) != 0) return;
@@ -79,7 +81,7 @@ void run_for_ever(asio::io_context& io) {
   }).detach();
 }
 
-// The main thread.
+// The main thread, which accepts clients and handles signals and the handover.
 class Proxy {
  public:
   Proxy(const ProxyOptions& options, Shared& shared, Doors& doors) : options_(options), shared_(shared), doors_(doors) {}
@@ -92,7 +94,8 @@ class Proxy {
     return http_->start(options_.http_address);
   }
 
-  // Sessions hold nothing that must be saved: they end with the process, and PostgreSQL rolls their transactions back.
+  // Runs until the proxy stops, and then exits the process. Sessions have no state to save. They end with the process,
+  // and PostgreSQL rolls back their transactions.
   [[noreturn]] void run(const Fd& folder) {
     run_for_ever(hashing_);
     while (workers_.size() < options_.threads) run_for_ever(workers_.emplace_back(shared_, hashing_).io);
@@ -174,7 +177,9 @@ class Proxy {
   std::deque<Worker> workers_;
   uint64_t accepted_ = 0;
   AcceptBackoff backoff_;
-  bool has_predecessor_ = static_cast<bool>(doors_.predecessor);  // notes reach it through us, so we stay while it does
+  // Cancel keys reach the predecessor only through this proxy, so this proxy keeps running as long as the predecessor
+  // does.
+  bool has_predecessor_ = static_cast<bool>(doors_.predecessor);
   Fd successor_;
   Clock::time_point drain_deadline_ = kNever, swept_at_ = Clock::now();
   std::string why_stop_;
@@ -197,12 +202,14 @@ Status run_proxy(const ProxyOptions& options) {
 
   Shared shared{options.limits, std::move(tls), std::move(secret), std::move(directory),
                 [&doors](const std::string& key) {
-                  if (key[0] != kStopNote[0]) send_note(doors.predecessor, key);  // a stranger chose these bytes
+                  // An unauthenticated client chose the key, so it must not pass as a "stop" or "taken" note.
+                  if (key[0] != kStopNote[0]) send_note(doors.predecessor, key);
                 }};
   Proxy proxy(options, shared, doors);
   HELIUM_TRY(proxy.serve_http());
   if (user) HELIUM_TRY(step_down(*user));
-  ::prctl(PR_SET_DUMPABLE, 0);  // clients' keys are in this memory, and PostgreSQL runs as the same user
+  // This prevents ptrace and core dumps. The process holds clients' keys, and PostgreSQL runs as the same user.
+  ::prctl(PR_SET_DUMPABLE, 0);
   proxy.run(folder);
 }
 

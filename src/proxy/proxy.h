@@ -1,4 +1,5 @@
-// The proxy as a process: its files, its threads, its listening socket, its predecessor and successor. docs/proxy.md.
+// Runs the proxy process. This part manages its files, threads and listening socket, and the handover between an old
+// and a new proxy. See docs/proxy.md.
 
 #pragma once
 
@@ -14,14 +15,15 @@ struct ProxyOptions {
   std::filesystem::path cluster;
   HostPort address, http_address;
   std::string domain = "helium.localhost";
-  std::string certificate, key;  // files; none: of our own CA
+  std::string certificate, key;  // file paths; if empty, the proxy's own CA issues a certificate
   bool takes_over = false;
   uint32_t threads = 1;
   uint32_t drain_seconds = 3600;
   Limits limits;
 };
 
-// Returns only if it cannot start; else it ends the process, on SIGTERM or when it has drained. On the only thread.
+// Runs the proxy, and returns only if it cannot start. Otherwise it exits the process on SIGTERM or when it has
+// drained. Call it before any other thread exists.
 Status run_proxy(const ProxyOptions& options);
 
 }  // namespace helium::proxy

@@ -1,4 +1,4 @@
-// Refusal: why a client is sent away, as it is told. A plain value.
+// A Refusal is the error with which a client is rejected. It is a plain value.
 
 #pragma once
 
@@ -17,12 +17,12 @@ inline constexpr const char* kTooManyConnections = "53300";
 inline constexpr const char* kCannotConnectNow = "57P03";
 
 struct Refusal {
-  std::string sqlstate;  // empty: there is nothing to say, or nobody to say it to
+  std::string sqlstate;  // if empty, the connection is closed without an error message
   std::string message;
   std::string hint;
   // When PostgreSQL refused the login: its messages up to the ErrorResponse, which the client gets unchanged.
   std::string response{};
-  std::string routine{};  // the field R of that ErrorResponse
+  std::string routine{};  // the R (routine) field of that ErrorResponse
 };
 
 template <typename T>

@@ -23,7 +23,8 @@ std::optional<wire::IpAddress> address_of_peer(int socket) {
   return address;
 }
 
-// A client that vanished inside a transaction would keep its locks, and the endpoint awake, for hours.
+// Enables TCP keepalives. Without them, a client that vanished inside a transaction would hold its locks and keep the
+// endpoint awake for hours.
 void tune_client_socket(int socket) {
   const auto set = [socket](int level, int name, int value) { ::setsockopt(socket, level, name, &value, sizeof(value)); };
   set(IPPROTO_TCP, TCP_NODELAY, 1);
@@ -34,7 +35,7 @@ void tune_client_socket(int socket) {
 
 class Session {
  public:
-  using Self = std::shared_ptr<Session>;  // each of its tasks holds it
+  using Self = std::shared_ptr<Session>;  // each task of the session holds one
 
   Session(Worker& worker, Fd socket) : worker_(worker), shared_(worker.shared), client_(worker.io, std::move(socket)) {
     shared_.metrics.connections.Increment();
@@ -45,7 +46,8 @@ class Session {
     shared_.metrics.connections.Decrement();
   }
 
-  // It ends before the relay does, and what it knew of the client's secret with it.
+  // Authenticates the client, logs it in and starts the relay tasks. This coroutine then ends, so the client's key is
+  // not kept for the rest of the session.
   Task<> begin(Self self) {
     const std::optional<wire::IpAddress> address = address_of_peer(client_.descriptor());
     if (!address) co_return;
@@ -58,7 +60,7 @@ class Session {
     co_await client_.write(as_text(answer));
     if (!admitted) co_return;
     client_.end_at(kNever);
-    // A client that reads nothing would outlive its backend, and keep the endpoint awake.
+    // Without this timeout, a client that reads nothing would outlive its backend and keep the endpoint awake.
     backend_.stream->on_hang_up([self] { self->client_.end_at(Clock::now() + self->shared_.patience()); });
     spawn(worker_.io, relay_requests(self));
     spawn(worker_.io, relay_answers(self));
@@ -101,7 +103,8 @@ class Session {
     else if (!busy_) busy_.emplace(*backend_.link);
   }
 
-  // However it ends, what PostgreSQL still says reaches the client: above all why it stops.
+  // Relays from the client to PostgreSQL. When this direction ends, PostgreSQL's remaining output still reaches the
+  // client, most importantly the reason for a shutdown.
   Task<> relay_requests([[maybe_unused]] Self self) {
     for (bool goes_on = true; goes_on;) {
       std::string_view bytes = co_await client_.read_some();

@@ -1,4 +1,4 @@
-// A client's connection from its beginning to its end: authentication, login, and then bytes in both directions.
+// Handles a client connection from start to end: authentication, login to PostgreSQL, and relaying in both directions.
 
 #pragma once
 
@@ -6,7 +6,7 @@
 
 namespace helium::proxy {
 
-// From any thread; it runs on the worker's.
+// Starts a session, which runs on the worker's thread. Safe from any thread.
 void start_session(Worker& worker, Fd socket);
 
 }  // namespace helium::proxy

@@ -1,4 +1,4 @@
-// What all workers of a proxy have in common. Each part is constant or has its lock.
+// The state that all workers of a proxy share. Each member is constant or has its own lock.
 
 #pragma once
 
@@ -16,7 +16,7 @@ namespace helium::proxy {
 struct Shared {
   const Limits limits;
   const Tls tls;
-  const Bytes secret;  // for the salts of roles that do not exist
+  const Bytes secret;  // used to derive mock salts for roles that do not exist
   const Directory directory;
   const std::function<void(const std::string&)> on_unknown_cancel_key;
   Lobby lobby{limits.strangers};

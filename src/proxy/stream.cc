@@ -11,7 +11,8 @@
 namespace helium::proxy {
 namespace {
 
-// OpenSSL works through TLS 1.3's KeyUpdates for as long as they come, without returning to us.
+// Limits consecutive TLS 1.3 KeyUpdate messages, because OpenSSL processes them without returning for as long as they
+// arrive.
 constexpr uint8_t kKeyUpdatesInARow = 16;
 
 void count_key_update(int is_sent, int, int kind, const void* message, size_t size, SSL* ssl, void* count) {
@@ -19,13 +20,14 @@ void count_key_update(int is_sent, int, int kind, const void* message, size_t si
   if (++*static_cast<uint8_t*>(count) > kKeyUpdatesInARow) SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
 }
 
-// OpenSSL would keep both halves of the key exchange for as long as the connection: up to 5 kB, and a secret that is done with.
+// Clears both ephemeral keys of the key exchange. OpenSSL would otherwise keep them for the whole connection, although
+// they take up to 5 kB and include a secret that is no longer needed.
 void forget_key_exchange(SSL* ssl) {
   EVP_PKEY *ours = nullptr, *theirs = nullptr;
   SSL_get_tmp_key(ssl, &ours);
   SSL_get_peer_tmp_key(ssl, &theirs);
   for (EVP_PKEY* key : {ours, theirs}) {
-    if (key != nullptr) EVP_PKEY_set_type(key, EVP_PKEY_X25519);  // empties it
+    if (key != nullptr) EVP_PKEY_set_type(key, EVP_PKEY_X25519);  // frees the key material
     EVP_PKEY_free(key);
   }
   ERR_clear_error();
@@ -63,7 +65,8 @@ void Stream::end() {
   ::shutdown(descriptor(), SHUT_RDWR);
 }
 
-// Leaves the thread's queue of OpenSSL errors empty, as the next stream's call needs it.
+// Interprets the result of an I/O call. Clears the thread's OpenSSL error queue, which must be empty for the next call
+// on any stream.
 Stream::Progress Stream::progress_of(ssize_t result, Readiness direction) const {
   if (result > 0) return {static_cast<size_t>(result)};
   if (ssl_ == nullptr) return result < 0 && errno == EAGAIN ? Progress{0, direction} : Progress{};
@@ -120,7 +123,8 @@ std::string Stream::server_name() const {
   return name ? name : "";
 }
 
-// It waits first: that spares a read which finds nothing, and lets others run beside a stream that always has more.
+// This waits before it reads. That avoids a read that finds no data, and lets other tasks run even if this stream
+// always has data.
 Task<std::string_view> Stream::read_some() {
   static thread_local char buffer[64 << 10];
   Progress progress{0, Readiness::wait_read};

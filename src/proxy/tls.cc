@@ -14,7 +14,7 @@ namespace {
 
 constexpr long kDaySeconds = 86'400;
 constexpr long kCaDays = 7300;
-constexpr long kLeafDays = 820;  // Apple's libraries take no more than 825
+constexpr long kLeafDays = 820;  // Apple's libraries accept at most 825 days
 
 struct OpenSslFree {
   void operator()(BIO* p) const { BIO_free(p); }
@@ -37,7 +37,7 @@ std::unexpected<Error> openssl_failed(std::string_view what) {
   return fail(ErrorCode::kInvalid, fmt::format("{}: {}", what, words));
 }
 
-// Without an issuer it signs itself.
+// Creates a key and a certificate. If `issuer` is null, the certificate is self-signed.
 Result<Identity> issue(const std::string& name, long days, const Identity* issuer,
                        std::vector<std::pair<int, std::string>> extensions) {
   Identity made{Owned<EVP_PKEY>(EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256")), Owned<X509>(X509_new())};
@@ -66,7 +66,7 @@ Status write_pem(const std::filesystem::path& path, BIO* memory) {
   return write_durable(path, as_bytes(std::string_view(text, static_cast<size_t>(size))));
 }
 
-// The certificate comes last: where it is, its key is too.
+// The certificate is written last, so that its presence implies that the key exists.
 Status make_ca(const std::filesystem::path& folder) {
   HELIUM_ASSIGN(const Identity ca,
                 issue("Helium CA " + auth::random_password().substr(0, 8), kCaDays, nullptr,

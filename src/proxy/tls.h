@@ -1,7 +1,8 @@
-// The proxy's TLS: the administrator's certificate, or one for *.DOMAIN that a CA of our own signs anew at each start.
+// The proxy's TLS setup. It uses the administrator's certificate, or a certificate for *.DOMAIN that the proxy's own CA
+// issues at each start.
 //
-// Keys are P-256, since libpq cannot bind a channel to Ed25519. Errors: kInvalid with OpenSSL's words, or those of files.
-// Threads: any.
+// Keys are P-256, because libpq does not support channel binding with Ed25519.
+// Errors: kInvalid with OpenSSL's message, and file errors. Safe from any thread.
 
 #pragma once
 
@@ -18,12 +19,12 @@ namespace helium::proxy {
 
 struct Tls {
   std::shared_ptr<ssl_ctx_st> context;
-  Bytes binding;  // tls-server-end-point (RFC 5929)
+  Bytes binding;  // channel binding data of type tls-server-end-point (RFC 5929)
 };
 
-// Makes ca.key and ca.crt in `folder` unless they are there.
+// Issues a certificate with the proxy's own CA. Creates ca.key and ca.crt in the given directory if they do not exist.
 Result<Tls> tls_of_own_ca(const std::filesystem::path& folder, const std::string& domain);
-// PEM files; the first may hold a chain.
+// Loads the certificate and the key from PEM files. The certificate file may contain a chain.
 Result<Tls> tls_of_files(const std::string& certificate, const std::string& key);
 
 }  // namespace helium::proxy

@@ -37,7 +37,8 @@ void Traffic::pop(size_t count) {
 }
 
 void Traffic::from_client(ByteView bytes) {
-  // More requests than fit into the sockets between us and PostgreSQL. It has discarded or ignored the older ones.
+  // This is more requests than fit into the socket buffers to PostgreSQL, so PostgreSQL must have discarded or ignored
+  // any older ones.
   constexpr size_t kQueuedRequestsMax = 1 << 17;
   while (const std::optional<char> type = client_.next(bytes)) {
     if (*type == 'd' || *type == 'H' || *type == 'X') continue;  // CopyData, Flush and Terminate get no response
@@ -49,7 +50,7 @@ void Traffic::from_client(ByteView bytes) {
 
 void Traffic::from_server(ByteView bytes) {
   while (const std::optional<char> type = server_.next(bytes)) {
-    if (*type == 'N' || *type == 'A' || *type == 'S') continue;  // these come at any time
+    if (*type == 'N' || *type == 'A' || *type == 'S') continue;  // asynchronous messages, which can come at any time
     *type == 'Z' ? on_ready() : on_response(*type);
     drop_stray_copy_ends();
   }
@@ -63,7 +64,8 @@ void Traffic::drop_stray_copy_ends() {
 void Traffic::on_response(char type) {
   may_repeat_ready_ = false;
   if (current_ == 0) {
-    while (type != 'E' && front() == 'S') pop();  // only an error can be a response to Sync, so these are in the past
+    // Sync has no response other than an error or ReadyForQuery, so PostgreSQL has already passed these.
+    while (type != 'E' && front() == 'S') pop();
     current_ = front();
     pop();
   }
@@ -71,14 +73,15 @@ void Traffic::on_response(char type) {
   if (in_copy_ && (type == 'C' || type == 'E')) end_copy(type == 'E');
   if (current_ == 0 || current_ == 'Q' || current_ == 'F' || current_ == 'S') return;  // these end with ReadyForQuery
 
-  if (current_ != 'C') in_transaction_ = true;  // at least an implicit one, until ReadyForQuery says otherwise
+  if (current_ != 'C') in_transaction_ = true;  // at least an implicit transaction, until the next ReadyForQuery
   if (type == 'E') discards_ = true;
-  // ErrorResponse, and the last response to Parse, Bind, Close, Describe (two kinds) and Execute (three kinds).
+  // These end a request: ErrorResponse, and the last response to Parse, Bind, Close, Describe (two kinds) and Execute
+  // (three kinds).
   if (std::string_view("E123TnCIs").contains(type)) current_ = 0;
 }
 
-// PostgreSQL has ignored every Sync up to the CopyDone, unless the COPY failed before it read them. No response says
-// how far it has read, so a ReadyForQuery for each of them may still come.
+// PostgreSQL has ignored every Sync up to the CopyDone, unless the COPY failed before it read them. The responses do
+// not show how far it has read, so a ReadyForQuery may still come for each of them.
 void Traffic::end_copy(bool has_failed) {
   in_copy_ = false;
   may_repeat_ready_ = has_failed && front() == 'S';

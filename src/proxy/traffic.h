@@ -1,9 +1,10 @@
-// Traffic: tells whether a session is idle, from the bytes that pass in both directions after BackendKeyData.
+// Traffic determines whether a session is idle, from the bytes that pass in both directions after BackendKeyData.
 //
-// It queues the types of the client's requests and matches PostgreSQL's responses to them. The responses say what
-// happened to a request: after an error in the extended protocol PostgreSQL discards everything up to the next Sync,
-// and during COPY FROM STDIN it ignores Sync. Traffic reads headers only, and never changes or refuses a message.
-// Pure. Source: PostgreSQL 18 documentation, "Frontend/Backend Protocol", section "Message Flow".
+// It queues the types of the client's requests and matches PostgreSQL's responses to them. Not every request gets a
+// response. After an error in the extended protocol, PostgreSQL discards everything up to the next Sync, and during
+// COPY FROM STDIN it ignores Sync. Traffic reads only message headers, never changes or refuses a message, and does no
+// I/O.
+// Source: PostgreSQL 18 documentation, "Frontend/Backend Protocol", section "Message Flow".
 
 #pragma once
 
@@ -25,7 +26,7 @@ class Traffic {
 
  private:
   struct Scanner {
-    // Takes bytes up to the end of a message, and gives its type if that was reached.
+    // Consumes bytes up to the end of the current message. Returns the message type if the end was reached.
     std::optional<char> next(ByteView& bytes);
     char type = 0, last_byte = 0;
     uint8_t header_size = 0;
@@ -46,7 +47,7 @@ class Traffic {
   char current_ = 'Q';  // the request whose response has begun, or 0; the login ends like a Query
   bool in_copy_ = false;           // PostgreSQL reads the data of COPY FROM STDIN
   bool discards_ = false;          // PostgreSQL discards requests up to the next Sync
-  bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still answer the Syncs sent during it
+  bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still respond to Syncs sent during it
   bool in_transaction_ = false;
 };
 

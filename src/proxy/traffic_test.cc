@@ -7,8 +7,9 @@
 namespace helium::proxy {
 namespace {
 
-// Words alternate between the client's messages and PostgreSQL's, a letter for each. "." and "," are ReadyForQuery
-// outside and inside a transaction. Gives a mark after each word: # busy, _ idle.
+// Replays a conversation. Its words alternate between the client's messages and PostgreSQL's, with one letter per
+// message. "." and "," are ReadyForQuery outside and inside a transaction. Returns one character per word: # for busy
+// and _ for idle.
 std::string states_of(std::string_view talk) {
   Traffic traffic;
   traffic.from_server(wire::MessageWriter().ready_for_query().view());

@@ -1,5 +1,5 @@
-// Worker: one thread's share of the clients. It has links of its own, so that to an agent each worker is a proxy, and nothing on
-// a session's way needs a lock.
+// A Worker is one thread that serves a share of the clients. It has its own agent links, so an agent sees each worker
+// as a separate proxy, and relaying a session needs no lock.
 
 #pragma once
 
@@ -11,7 +11,7 @@ struct Worker {
   Worker(Shared& shared, asio::io_context& hashing) : shared(shared), hashing(hashing) {}
 
   Shared& shared;
-  asio::io_context& hashing;  // another thread's, for cleartext passwords
+  asio::io_context& hashing;  // runs on another thread and hashes cleartext passwords
   size_t hashes_waiting = 0;
   asio::io_context io{1};
   Endpoints endpoints{io, shared};
