@@ -31,7 +31,7 @@ json describe(const TimelineEntry& entry) {
   info["remote_consistent_lsn"] = to_string(timeline.store()->uploaded_lsn());
   info["oldest_lsn"] = to_string(timeline.oldest_lsn());
   info["known_commit_lsn"] = to_string(timeline.known_commit_lsn());
-  info["term_history"] = json::array();  // read after last_record_lsn, so that it covers that position
+  info["term_history"] = json::array();  // Read after last_record_lsn, so that it covers that position.
   for (const TermSwitch& each : timeline.term_history())
     info["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
   info["latest_term"] = timeline.fence().latest_term();
@@ -166,7 +166,7 @@ Result<json> rebuild(Tenants& tenants, const http::Request& request) {
   return json{{"timelines", timelines}};
 }
 
-// Counts by record type, with sums.
+// Returns the counts for each record type, and their totals.
 json describe(const std::map<std::string, Oracle::Count>& counts) {
   json types = json::object();
   Oracle::Count sum;

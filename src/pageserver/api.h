@@ -1,13 +1,13 @@
-// The management API over HTTP, in the shape of Neon's: docs/pageserver_api.md lists routes and fields.
+// The pageserver's HTTP management API, modeled on Neon's. docs/pageserver_api.md lists all routes and fields.
 //
 //   GET|POST /v1/tenant                              list, create
 //   GET|POST /v1/tenant/:tenant/timeline             list, create (root or branch)
 //   GET      /v1/tenant/:tenant/timeline/:timeline
-//   PUT      …/checkpoint                            everything to disk
+//   PUT      …/checkpoint                            flush everything to disk
 //   GET      …/oracle                                counters of the check-redo mode
-//   POST|GET|DELETE …/verify                         check stored WAL and pages: start, look, cancel
+//   POST|GET|DELETE …/verify                         start, poll or cancel a check of stored WAL and pages
 //
-// Errors are JSON {"msg": …} with the status that http/server.h gives them.
+// An error response is the JSON object {"msg": …}, with the status code that http/server.h assigns to the error.
 
 #pragma once
 
@@ -17,7 +17,7 @@
 
 namespace helium::pageserver {
 
-// `tenants` must outlive the server.
+// Registers the routes with `server`. `tenants` must outlive the server.
 void add_routes(http::Server& server, Tenants& tenants, Verifications& verifications, uint64_t pageserver_id);
 
 }  // namespace helium::pageserver

@@ -1,4 +1,4 @@
-// The management API's part about history, space and the lives of tenants (docs/pageserver_api.md).
+// The management API routes for history retention, disk space and the tenant lifecycle (docs/pageserver_api.md).
 
 #include "pageserver/api_support.h"
 #include "pageserver/lsn_at_time.h"
@@ -41,12 +41,13 @@ Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
 Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
   const auto tenant = tenants.tenant(id.tenant);
-  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message);  // 404 would say that the timeline is gone
+  // A 404 response would mean that the timeline is already deleted.
+  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message);
   HELIUM_TRY((*tenant)->delete_timeline(id.timeline));
   return json::object();
 }
 
-// Names all of its branches, so that a repeated call tells the same.
+// Promotes a timeline. The response lists all of its branches, so that a repeated request gets the same response.
 Result<json> promote(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
@@ -65,14 +66,16 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   return json{{"lsn", to_string(lsn)}};
 }
 
-// At or before `asked`. From a record's end that only memory knows, nobody could start later.
+// Returns a position at or before `asked` at which a compute can also start later. A record end that is known only in
+// memory does not qualify.
 Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(asked, Timeline::Rounding::kDown));
   HELIUM_ASSIGN(const auto stored, timeline.store()->get_latest(layer::Key::wal_position(), point.lsn));
   return stored && point.lsn != timeline.start_lsn() ? stored->lsn : point.lsn;
 }
 
-// It waits for the object store. When that stalls, renewals leave half of the API's workers to others.
+// Runs `store_lease`, which waits for the object store. At most two calls wait at once, so that lease renewals leave
+// half of the API's threads free when the object store stalls.
 Status lease_durably(const std::function<Status()>& store_lease) {
   static std::atomic<int> waiting = 0;
   const Status granted =
@@ -87,23 +90,24 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const std::string text, text_field(body, "lsn"));
   HELIUM_ASSIGN(Lsn asked, parse_lsn(text));
   const bool is_standby = body.contains("standby");
-  // Its holder must tell "not yet" from "not any more": after a crash we are behind what we have granted.
+  // The lease holder must be able to distinguish "not ingested yet" from "no longer retained". After a crash, ingest
+  // can lag behind an LSN that was already leased.
   if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(asked) > end) {
     if (!is_standby || !timeline->inherits_all())
       return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
     asked = end;
   }
-  // The cutoff stops at a standby's lease, so that one must be the end of a record, whatever the request says.
+  // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
   const bool is_exact = body.contains("renewal") && !is_standby;
   HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
-  // A branch that began inside a transaction has the position before that from an ancestor.
+  // If the branch was created inside a transaction, the preceding position belongs to an ancestor.
   std::shared_ptr<layer::TimelineStore> holder = timeline->store();
   while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
   const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
   if (is_standby) {
     HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
     HELIUM_ASSIGN(const bool needs_upload, timeline->lease_to_standby(name, {lsn, until}));
-    // A standby runs without the object store, too. If this upload fails, the background repeats it.
+    // A standby must also run while the object store is down. If this upload fails, it is retried in the background.
     if (needs_upload) (void)lease_durably([&] { return timeline->store()->upload(); });
   } else {
     HELIUM_TRY(lease_durably([&] { return holder->lease({lsn, until}); }));
@@ -130,7 +134,8 @@ Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
               {"is_archived", timeline->is_archived()}};
 }
 
-// Apart from the size, which does not wait for the object store.
+// Reports how much WAL is retained, and why. This is separate from the size route, which must not wait for the object
+// store.
 Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
@@ -143,7 +148,7 @@ Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
   return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.by}};
 }
 
-// By the system's clock: who asks agrees with it.
+// Advances the GC cutoff by the system clock instead of HistoryClock. An explicit request confirms that clock.
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
@@ -152,7 +157,8 @@ Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
 }
 
-// For about a second: it holds one of the API's few threads, and who asks again can show progress.
+// Runs compaction jobs for about a second, because the request occupies one of the API's few threads. The client
+// repeats the request until it is done, and can show progress in between.
 Result<json> compact(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   layer::JobOrder order;

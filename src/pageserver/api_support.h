@@ -1,4 +1,4 @@
-// What the parts of the management API share: JSON in and out, ids from paths.
+// Helpers shared by the management API routes: JSON requests and responses, and ids in request paths.
 
 #pragma once
 
@@ -18,7 +18,8 @@ inline http::Response answer(int status, const json& body) {
 
 inline http::Response answer(Result<json> body, int status = 200) {
   if (body) return answer(status, *body);
-  if (body.error().code == ErrorCode::kFenced) body.error().code = ErrorCode::kUnavailable;  // here, until it is attached again
+  // The tenant is unavailable on this pageserver until it is attached again.
+  if (body.error().code == ErrorCode::kFenced) body.error().code = ErrorCode::kUnavailable;
   return http::error_response(body.error());
 }
 
@@ -41,6 +42,6 @@ inline Result<TenantTimelineId> ids_of(const http::Request& request) {
   return id;
 }
 
-void add_engine_routes(http::Server& server, Tenants& tenants);  // api_engine.cc
+void add_engine_routes(http::Server& server, Tenants& tenants);  // Defined in api_engine.cc.
 
 }  // namespace helium::pageserver

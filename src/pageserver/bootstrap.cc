@@ -19,7 +19,7 @@ using layer::KeyRange;
 using layer::Version;
 using pg::database_folder;
 
-constexpr size_t kFilesTotalMax = size_t{48} << 20;  // for a client that takes one frame
+constexpr size_t kFilesTotalMax = size_t{48} << 20;  // The limit for a client that receives all files in one frame.
 
 Bytes text_bytes(const std::string& text) {
   const ByteView bytes = as_bytes(text);
@@ -44,7 +44,7 @@ struct Collector {
           database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
       reply.folders.push_back(folder);
       if (key.dbnode() == 0) {
-        // Without a location it is in place: a folder and no link.
+        // A tablespace without a location is in place: it has a directory and no symbolic link.
         if (!value.bytes.view().empty())
           reply.files.push_back({fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
       } else if (is_whole_database(value.bytes.view())) {
@@ -65,7 +65,7 @@ struct Collector {
         });
   }
 
-  // Of a branch only those that moved on the branch itself: see ingest_origins.cc.
+  // A branch gets only the origins that advanced on the branch itself. See ingest_origins.cc.
   Status add_replication_origins() {
     std::vector<pg::OriginProgress> origins;
     Status status;
@@ -82,7 +82,7 @@ struct Collector {
     return {};
   }
 
-  // For a client of version 1.
+  // Adds the two-phase and auxiliary files for a client of protocol version 1.
   Status add_all_files() {
     Bytes cursor;
     size_t total = 0;
@@ -107,7 +107,8 @@ struct Collector {
   }
 };
 
-// A branch inherits statistics, hot blocks and what is known of the password alone: see ingest_auxiliary.cc.
+// Returns the stored file piece, or nothing if this timeline must not see it. A branch inherits only the statistics,
+// the list of hot blocks and the admin password file. See ingest_auxiliary.cc.
 Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
   HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);

@@ -1,9 +1,11 @@
-// Bootstrap: what a compute needs before it can start at X and is not loaded lazily.
+// Builds the bootstrap: the data that a compute needs before it can start at an LSN and cannot load on demand.
 //
-// A few KiB: the control file as a template, the checkpoint's counters at X, PG_VERSION files, relation maps, the folders of
-// databases, and which SLRU segments exist. Apart from that, since users can make any number of any size: two-phase and
-// auxiliary files. Errors: kInvalid: X is not a record end that is kept; kCorrupt: a cursor of nobody's.
-// Threads: safe from any.
+// The bootstrap takes a few KiB. It contains the control file as a template, the checkpoint counters at that LSN,
+// PG_VERSION files, relation maps, the database directories, and the list of SLRU segments. Two-phase and auxiliary
+// files are requested separately, because users can create any number of them in any size.
+//
+// The functions return kInvalid if the LSN is not a retained record end, and kCorrupt for an invalid cursor. They are
+// thread safe.
 
 #pragma once
 
@@ -12,11 +14,13 @@
 
 namespace helium::pageserver {
 
-// Precondition: timeline.readable_lsn() >= lsn. The request_id is the caller's to set.
-// all_files: two-phase and auxiliary files as well, for clients that cannot ask for them; kInvalid if they are too large for that.
+// Builds the bootstrap at `lsn`, which must not exceed timeline.readable_lsn(). The caller sets request_id.
+// With `all_files`, the response also contains the two-phase and auxiliary files, for clients that cannot request them
+// separately. The function then returns kInvalid if those files are too large.
 Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, bool all_files = true);
 
-// Two-phase and auxiliary files from the cursor on, until they have `enough_bytes`, and at least one.
+// build_bootstrap_files() returns two-phase and auxiliary files, starting at `cursor`, until their size reaches
+// `enough_bytes`. It returns at least one file if any remain.
 inline constexpr size_t kFilesReplyBytes = size_t{16} << 20;
 Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline, Lsn lsn, ByteView cursor,
                                                         size_t enough_bytes = kFilesReplyBytes);

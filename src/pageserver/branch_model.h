@@ -1,11 +1,13 @@
-// BranchModel: for tests: a pageserver whose timelines branch, take WAL, are flushed one by one and die, against what
-// the WAL itself says.
+// BranchModel is a randomized test model. It creates branches, ingests WAL, flushes single timelines and simulates
+// crashes, and compares the pageserver's data with the state that the WAL describes.
 //
-// A seed is a schedule of one thread: WAL is appended to some timeline (as safekeepers hold it, ingested or not), some
-// timeline ingests a few records, is flushed, gets a branch, or the whole process dies and starts again from what each
-// timeline had on disk. Then sizes, pages and commit bits at any LSN that may be read are compared with a copy of them
-// that the model keeps for each record's end. Disks do not sync: this is about who is how far, not about power cuts.
-// step() and settle() say what is wrong, or nothing.
+// A seed determines a single-threaded schedule. Each step appends WAL to a timeline (as safekeepers would hold it,
+// ingested or not), ingests a few records, flushes a timeline, creates a branch, or restarts all timelines from what
+// each had on disk. The model keeps the expected sizes, pages and commit bits at every record end, and compares them at
+// any readable LSN. Files are not synced, because the model tests the relative progress of timelines and not power
+// loss.
+//
+// step() and settle() return a description of the mismatch, or an empty string.
 
 #pragma once
 
@@ -27,10 +29,11 @@ namespace helium::pageserver {
 
 class BranchModel {
  public:
-  // Ways to be wrong that the model must see.
+  // Bugs that a test can inject to prove that the model detects them.
   enum class Plant {
     kNone,
-    kChildBeforeParent,  // after a start, a branch that has a state takes WAL whatever its ancestor has (rule 22)
+    // After a restart, a branch with a saved ingest state ingests WAL without waiting for its ancestor (rule 22).
+    kChildBeforeParent,
   };
 
   explicit BranchModel(uint64_t seed, Plant plant = Plant::kNone, layer::CacheBug cache_bug = layer::CacheBug::kNone)
@@ -57,7 +60,7 @@ class BranchModel {
     return check(branch);
   }
 
-  // Jobs on one branch, images among them, and perhaps a cutoff before.
+  // Runs compaction jobs on one branch. At random, it first advances the GC cutoff and also requests image layers.
   std::string compact() {
     Branch& branch = *branches_[pick(branches_.size())];
     if (!branch.live->inherits_all()) return "";
@@ -71,9 +74,9 @@ class BranchModel {
     return more ? check_at(branch, branch.live->oldest_lsn()) : describe(branch) + ": " + more.error().message;
   }
 
-  // All WAL comes in, and everything is compared, at many LSNs.
+  // Ingests all remaining WAL, then compares every branch at several LSNs.
   std::string settle() {
-    for (const auto& branch : branches_) {  // ancestors first
+    for (const auto& branch : branches_) {  // Ancestors come first.
       if (auto wrong = ingest(*branch, SIZE_MAX); !wrong.empty()) return wrong;
       if (branch->live->last_record_lsn() != branch->end_lsn()) return describe(*branch) + " did not take all of its WAL";
     }
@@ -83,7 +86,7 @@ class BranchModel {
     return "";
   }
 
-  // What `helium verify` says of sizes, over all WAL of all branches. After settle().
+  // Runs the size checks of `helium verify` over all WAL of all branches. Call it after settle().
   std::string verify_sizes() const {
     for (const auto& branch : branches_) {
       Lsn before = branch->start_lsn;
@@ -97,7 +100,7 @@ class BranchModel {
     return "";
   }
 
-  // All branches begin again from their WAL, as by `helium timeline rebuild`; nothing is planted any more.
+  // Resets all branches so that they ingest their WAL again, like `helium timeline rebuild`. Removes the injected bug.
   std::string rebuild() {
     plant_ = Plant::kNone;
     for (auto it = branches_.rbegin(); it != branches_.rend(); ++it) (*it)->live.reset();
@@ -112,18 +115,18 @@ class BranchModel {
     return start();
   }
 
-  // So many times a branch had to wait for its ancestor, to show that schedules come there.
+  // Returns how often a branch had to wait for its ancestor. Tests use it to prove that schedules reach that case.
   uint64_t waits() const { return waits_; }
 
  private:
   static constexpr size_t kMaxBranches = 7;
   static constexpr uint32_t kRels = 4;
   static constexpr uint32_t kXidsPerClogPage = 32768;
-  static constexpr uint32_t kClogPages = 40;  // more than one segment
+  static constexpr uint32_t kClogPages = 40;  // More than one segment.
 
-  // What PostgreSQL would have.
+  // The state that PostgreSQL would have.
   struct State {
-    std::map<uint32_t, std::vector<uint8_t>> rels;  // by relnode: what fills each block
+    std::map<uint32_t, std::vector<uint8_t>> rels;  // Maps a relnode to the fill byte of each of its blocks.
     std::set<uint32_t> committed;
     uint32_t next_xid = 1000;
   };
@@ -136,9 +139,9 @@ class BranchModel {
     std::filesystem::path dir;
     Branch* ancestor = nullptr;
     Lsn start_lsn;
-    Lsn start_record;             // of the record that ends at start_lsn
-    std::vector<Record> wal;      // as committed
-    std::map<Lsn, State> states;  // at start_lsn and each record's end
+    Lsn start_record;             // The start of the record that ends at start_lsn.
+    std::vector<Record> wal;      // All committed records, ingested or not.
+    std::map<Lsn, State> states;  // The expected state at start_lsn and at each record end.
     std::shared_ptr<Timeline> live;
 
     Lsn end_lsn() const { return wal.empty() ? start_lsn : wal.back().end; }
@@ -187,11 +190,11 @@ class BranchModel {
     branches_.push_back(std::move(root));
   }
 
-  // --- WAL as committed
+  // --- Generating committed WAL
 
   std::string append(Branch& branch) {
     State state = branch.state();
-    if (branch.ancestor != nullptr && branch.wal.empty()) {  // as every compute begins
+    if (branch.ancestor != nullptr && branch.wal.empty()) {  // Every compute first writes a shutdown checkpoint.
       pg::Checkpoint checkpoint = test_control_file().checkpoint();
       checkpoint.next_full_xid = state.next_xid;
       return append(branch, RecordBuilder(pg::Rmgr::kXlog, 0x00).main(pg::encode_checkpoint(checkpoint, 15)), std::move(state));
@@ -200,7 +203,7 @@ class BranchModel {
     const pg::RelTag rel = rel_of(relnode);
     const auto found = state.rels.find(relnode);
     const uint64_t choice = pick(100);
-    if (choice < 55) {  // mostly at the end, now and then behind a gap
+    if (choice < 55) {  // Write a block. Sometimes it extends the relation, possibly after a gap.
       std::vector<uint8_t>& blocks = state.rels[relnode];
       const size_t blkno = pick(3) == 0 ? blocks.size() + pick(3) : pick(blocks.size() + 1);
       const auto fill = static_cast<uint8_t>(1 + pick(255));
@@ -241,9 +244,9 @@ class BranchModel {
     return "";
   }
 
-  // --- the pageserver
+  // --- Driving the pageserver
 
-  // As everybody may read: the ancestors' state counts, whatever the timeline itself believes.
+  // Returns the expected readable LSN, computed from the ancestors' progress independently of Timeline::readable_lsn().
   Lsn readable(const Branch& branch) const {
     if (branch.ancestor != nullptr) {
       const Lsn inherited = readable(*branch.ancestor);
@@ -275,7 +278,8 @@ class BranchModel {
     return "";
   }
 
-  // At the end of its WAL, which the pageserver may not have yet, or at any position, rounded or exact.
+  // Creates a branch at the end of the parent's WAL, which may not be ingested yet, or at a random record end, which is
+  // either exact or rounded down.
   std::string fork(Branch& parent) {
     const bool now = pick(2) == 0;
     const auto rounding = now || pick(2) == 0 ? Timeline::Rounding::kExact : Timeline::Rounding::kDown;
@@ -292,7 +296,7 @@ class BranchModel {
     child->dir = folder_ / std::to_string(branches_.size());
     child->ancestor = &parent;
     child->start_lsn = point->lsn;
-    // Rounded down it may lie before the parent's own start: in what the parent inherits.
+    // A rounded branch point may precede the parent's own start, and so belong to an ancestor.
     const Branch* owner = &parent;
     while (owner->ancestor != nullptr && point->lsn <= owner->start_lsn) owner = owner->ancestor;
     child->start_record = owner->start_record;
@@ -328,17 +332,17 @@ class BranchModel {
           store_options());
       if (!store) return describe(*branch) + " does not open: " + store.error().message;
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
-      // Who knows no ancestor waits for none.
+      // A timeline that is attached without its ancestor does not wait for it.
       if (plant_ == Plant::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
       branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), {});
     }
     return "";
   }
 
-  // --- comparing
+  // --- Comparing with the expected state
 
   std::string check(Branch& branch) {
-    // Any LSN of its own, or of an ancestor's part.
+    // Pick an LSN from the branch's own history or from an ancestor's.
     Branch* of = &branch;
     while (of->ancestor != nullptr && pick(4) == 0) of = of->ancestor;
     const Lsn at = std::next(of->states.begin(), static_cast<ptrdiff_t>(pick(of->states.size())))->first;
@@ -409,7 +413,7 @@ class BranchModel {
   std::filesystem::path folder_;
   const std::shared_ptr<Disk> disk_ = std::make_shared<layer::FaultDisk>(0);
   const std::shared_ptr<layer::VersionCache> versions_;
-  std::vector<std::unique_ptr<Branch>> branches_;  // ancestors first
+  std::vector<std::unique_ptr<Branch>> branches_;  // Ancestors come first.
   uint64_t waits_ = 0;
 };
 

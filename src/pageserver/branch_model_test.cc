@@ -1,6 +1,8 @@
-// Goal: whoever is how far when the pageserver dies, each branch goes on to have exactly what its WAL says.
-// Method: random schedules of branch_model.h. Planted: the model must find by a seed what a release was wrong in.
-// HELIUM_BRANCH_SEED=N runs that schedule alone, HELIUM_BRANCH_COUNT=N so many.
+// Goal: after a pageserver crash, each branch has exactly the data that its WAL describes, however far each timeline
+// had progressed.
+// Method: random schedules from branch_model.h. The model must also detect injected bugs, including one from an earlier
+// release.
+// HELIUM_BRANCH_SEED=N runs only the schedule with that seed. HELIUM_BRANCH_COUNT=N sets the number of schedules.
 
 #include "base/sanitized.h"
 #include "pageserver/branch_model.h"
@@ -11,7 +13,7 @@ namespace {
 constexpr uint64_t kBranchSchedules = kSanitized ? 10 : 60;
 
 constexpr int kSteps = 400;
-// The first schedule in which a branch that ran ahead of its ancestor was damaged for good.
+// The first seed at which a branch that ran ahead of its ancestor was permanently damaged.
 constexpr uint64_t kSeedOfAChildAheadOfItsParent = 23;
 
 struct BranchRun {
@@ -62,14 +64,14 @@ TEST(BranchModel, BugsInTheVersionCacheAreFound) {
   }
 }
 
-// Says which schedules find it: run by hand.
+// Prints the seeds that detect the injected bug. Run it manually.
 TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
   for (uint64_t seed = 1; seed <= number_from_environment("HELIUM_BRANCH_COUNT", 100); ++seed)
     if (const auto run = run_branch_schedule(seed, BranchModel::Plant::kChildBeforeParent); !run.wrong.empty())
       std::printf("%llu: %s\n", static_cast<unsigned long long>(seed), run.wrong.c_str());
 }
 
-// What such a release left: found by the size checks of `helium verify`, and mended from WAL.
+// The size checks of `helium verify` find the damage that this bug caused, and a rebuild from WAL repairs it.
 TEST(BranchModel, WhatAChildAheadOfItsParentLeftIsFoundByVerifyAndMendedByARebuild) {
   BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::Plant::kChildBeforeParent);
   for (int i = 0; i < kSteps; ++i) (void)model.step();

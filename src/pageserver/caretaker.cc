@@ -10,7 +10,8 @@
 namespace helium::pageserver {
 namespace {
 
-// What an earlier life has uploaded, and not told the safekeepers, is told once this life has an index of its own.
+// Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. This run
+// can report that position only after it has uploaded an index of its own.
 Status confirm_unreported_uploads(const Tenant& tenant) {
   for (const TimelineEntry& entry : tenant.timelines()) {
     if (!entry.timeline) continue;
@@ -58,7 +59,7 @@ void Caretaker::look_at_timelines() {
     if (const uint64_t bytes = entry.timeline->store()->memory_bytes(); bytes > 0)
       by_memory.emplace_back(bytes, entry.timeline.get());
   }
-  // The largest pay: a tenant that loads at full speed makes no small one wait.
+  // The largest timelines must release memory, so that a bulk load in one tenant does not stall small tenants.
   std::sort(by_memory.begin(), by_memory.end());
   uint64_t sum = 0;
   for (const auto& [bytes, timeline] : by_memory)
@@ -72,7 +73,7 @@ void Caretaker::look_at_tenants() {
   if (now - last_gc_ >= tenants_.options().gc_period) {
     history_now = clock_.read(tenants_.options().store.clock(), now);
     last_gc_ = now;
-    malloc_trim(0);  // what timelines had while they took WAL lies between what stays
+    malloc_trim(0);  // Memory that ingest has freed is scattered between long-lived allocations.
     layer::Arena::release_spare_pages();
   }
   note(TenantId(), tenants_.discover());
@@ -89,11 +90,13 @@ Status Caretaker::look_at(Tenant& tenant, std::optional<layer::UnixSeconds> hist
   if (done) {
     if (history_now) done = tenant.forget_history(*history_now);
     if (history_now && done) done = confirm_unreported_uploads(tenant);
-    return done || done.error().code == ErrorCode::kUnavailable ? Status() : done;  // an ancestor is behind, say: next time
+    // kUnavailable, for example from a lagging ancestor, is retried in the next period.
+    return done || done.error().code == ErrorCode::kUnavailable ? Status() : done;
   }
   if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
   if (done.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kLeasePeriod);
-  return tenant.is_broken() || tenant.is_closed() || done.error().code == ErrorCode::kFenced ? Status() : done;  // those were said
+  // Those states have already been logged.
+  return tenant.is_broken() || tenant.is_closed() || done.error().code == ErrorCode::kFenced ? Status() : done;
 }
 
 void Caretaker::note(const TenantId& tenant, const Status& status) {

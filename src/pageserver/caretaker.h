@@ -1,9 +1,12 @@
-// Caretaker: what a pageserver does for all its tenants now and then, on two threads.
+// Caretaker runs the periodic maintenance of all tenants on two threads.
 //
-//   five times a second, never waiting   waiters expire, old layers freeze, receivers look around, memory keeps its budget
-//   each second, may wait                tenants are found and attached, deletions end; each gc_period cutoffs rise
+// - The first thread runs five times a second and never blocks. It expires LSN waiters, freezes old in-memory layers,
+//   lets WAL receivers check their sources, and enforces the memory budget.
+// - The second thread runs once a second and may block. It discovers and attaches tenants and completes deletions. Once
+//   per gc_period it advances the GC cutoffs.
 //
-// Trouble is logged when it begins or changes. The constructor waits for the first round, three seconds at most.
+// An error is logged when it first occurs or changes. The constructor waits up to three seconds for the second thread's
+// first round.
 
 #pragma once
 
@@ -21,14 +24,14 @@ class Caretaker {
   ~Caretaker();
 
  private:
-  bool rest(std::chrono::milliseconds time);  // false: stopping
+  bool rest(std::chrono::milliseconds time);  // Sleeps. Returns false if the caretaker is stopping.
   void look_at_timelines();
   void look_at_tenants();
   Status look_at(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
   void note(const TenantId& tenant, const Status& status);
 
   Tenants& tenants_;
-  // The second thread's.
+  // Only the second thread (slow_) uses these fields.
   HistoryClock clock_;
   Clock::time_point last_gc_ = Clock::now();
   std::map<TenantId, ErrorCode> troubles_;

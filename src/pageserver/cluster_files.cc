@@ -10,7 +10,7 @@ namespace {
 namespace fs = std::filesystem;
 using FolderSizes = std::map<std::string, uint64_t>;
 
-// Names, with the sizes of plain files.
+// Returns the directory's entries with their sizes. The size is 0 for anything but a regular file.
 Result<FolderSizes> sizes_in(const fs::path& folder) {
   FolderSizes sizes;
   std::error_code error;
@@ -36,7 +36,8 @@ Status list_relation_files(const fs::path& data_dir, const std::string& folder, 
     const auto file = pg::parse_rel_path(folder + "/" + name);
     if (!file || file->rel.forknum == pg::Fork::kFsm) continue;
     if (file->rel.forknum != pg::Fork::kInit && names.contains(fmt::format("{}_init", file->rel.relnode))) continue;
-    if (bytes > 0 || file->segno == 0) files.rel_bytes[*file] = bytes;  // a truncation leaves empty segments behind
+    // Skip the empty segments that a truncation leaves.
+    if (bytes > 0 || file->segno == 0) files.rel_bytes[*file] = bytes;
   }
   return {};
 }

@@ -1,7 +1,8 @@
-// ClusterFiles: which files of a stock data directory a timeline is made of, in the order of their keys.
+// ClusterFiles lists the files of a stock PostgreSQL data directory that make up a timeline, in key order.
 //
-// Left out: free space maps (VACUUM makes them anew), temporary relations, and of unlogged ones all but the init fork.
-// Memory: some bytes for each file. Errors: kCorrupt: a relation lacks a part; kIo. Threads: any.
+// It omits free space maps (VACUUM recreates them), temporary relations, and all forks of unlogged relations except the
+// init fork. It uses a few bytes of memory per file. list() returns kCorrupt if part of a relation is missing, or kIo.
+// It can be called from any thread.
 
 #pragma once
 
@@ -17,14 +18,15 @@ namespace helium::pageserver {
 struct ClusterFiles {
   static Result<ClusterFiles> list(const std::filesystem::path& data_dir, int pg_version, uint32_t catalog_version);
 
-  std::vector<uint32_t> tablespaces;                                         // but for the two that all have
-  std::map<std::pair<uint32_t, uint32_t>, std::filesystem::path> databases;  // folders by (spcnode, dbnode); also "global"
+  std::vector<uint32_t> tablespaces;                                         // Excludes pg_default and pg_global.
+  // Database directories by (spcnode, dbnode), including "global".
+  std::map<std::pair<uint32_t, uint32_t>, std::filesystem::path> databases;
   std::map<pg::RelFile, uint64_t> rel_bytes;
   std::map<pg::RelTag, uint32_t> fork_blocks;
   std::map<pg::SlruSegment, uint64_t> slru_bytes;
-  std::map<uint32_t, std::filesystem::path> twophase;  // by xid
+  std::map<uint32_t, std::filesystem::path> twophase;  // Two-phase state files by xid.
 
-  uint64_t block_bytes() const;  // of relations and SLRUs
+  uint64_t block_bytes() const;  // Returns the total size of relation and SLRU files.
 };
 
 }  // namespace helium::pageserver

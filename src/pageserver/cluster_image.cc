@@ -25,7 +25,8 @@ Status add_page(layer::ImageImport& import, const Key& key, ByteView page) {
   return import.add(key, ValueKind::kImage, page);
 }
 
-// Zeros behind the last whole page are an extension that failed; PostgreSQL does not count them either.
+// Calls `visit` for each page of a file. Zeros after the last whole page come from a failed extension and are ignored,
+// as PostgreSQL ignores them.
 Status for_pages_of_file(const fs::path& path, uint64_t bytes, ImageProgress& progress,
                          const std::function<Status(uint32_t, MutableByteView)>& visit) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
@@ -63,7 +64,8 @@ Result<ClusterImage> ClusterImage::open(const fs::path& data_dir) {
   return image;
 }
 
-// Page by page: the record may go on in the next segment.
+// Finds the end of the shutdown checkpoint record. Reads page by page, because the record may continue in the next
+// segment.
 Status ClusterImage::find_end() {
   pg::WalStreamDecoder decoder(control_.checkpoint_lsn(), pg_version_);
   while (!end_lsn_.is_valid()) {
@@ -88,7 +90,8 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
       return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has a wrong {}: repair the source, or import a backup",
                                                    blkno, rel, has_header ? "checksum" : "header"));
     }
-    pg::page_init(page, 0);  // as PostgreSQL does: pages of a visibility map may be torn, and an empty one is never wrong
+    // PostgreSQL does the same. A visibility map page may be torn, and an empty one is always valid.
+    pg::page_init(page, 0);
   }
   if (pg::page_lsn(page) <= end_lsn_) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} is of {}, later than the end of WAL, {}: WAL is missing, or was "
@@ -136,7 +139,7 @@ Status ClusterImage::import_folders(layer::ImageImport& import) const {
   return {};
 }
 
-// Prepared ones, and how far those of other servers were applied.
+// Imports prepared transactions and the progress of replication origins.
 Status ClusterImage::import_transactions(layer::ImageImport& import) const {
   for (const auto& [xid, path] : files_.twophase) {
     HELIUM_ASSIGN(const Bytes state, read_file(path));

@@ -1,11 +1,14 @@
-// ClusterImage: a cleanly stopped stock cluster, fresh from initdb or imported, as the beginning of a timeline. Its blocks and
-// small files become images at the end of its shutdown checkpoint, on PostgreSQL's timeline 1, with a system identifier and an
-// authentication nonce of their own (rule 23).
+// ClusterImage turns a cleanly stopped stock cluster, fresh from initdb or imported, into the initial state of a
+// timeline. The cluster's blocks and small files become images at the end of its shutdown checkpoint record. The result
+// uses PostgreSQL timeline 1 and gets a new system identifier and authentication nonce (rule 23).
 //
-// Pages get new checksums when they leave storage, so this is the last moment at which damage shows: each is checked.
-// The location of a tablespace is the text of the file pg_tblspc/OID.location; without one it is in place.
-// Memory: that of layer::ImageImport. Errors: kInvalid: no cleanly stopped cluster that we can run; kCorrupt: a page is damaged,
-// or newer than the checkpoint; kCanceled; kIo. Not thread safe per store.
+// Every page is checked. Pages get new checksums when they leave storage, so damage could not be detected later.
+// The file pg_tblspc/OID.location contains the location of a tablespace. Without that file, the tablespace is in place.
+//
+// Memory use is that of layer::ImageImport. Calls for the same store must not run concurrently. Errors:
+// - kInvalid: the directory is not a cleanly stopped cluster that Helium can run.
+// - kCorrupt: a page is damaged, or newer than the checkpoint.
+// - kCanceled, kIo.
 
 #pragma once
 
@@ -18,7 +21,7 @@
 
 namespace helium::pageserver {
 
-// Other threads may look, and cancel.
+// The progress of an import. Other threads may read the counters and set `canceled`.
 struct ImageProgress {
   std::atomic<uint64_t> done_bytes{0}, all_bytes{0};
   std::atomic<bool> canceled{false};
@@ -28,11 +31,11 @@ class ClusterImage {
  public:
   static Result<ClusterImage> open(const std::filesystem::path& data_dir);
 
-  Lsn end_lsn() const { return end_lsn_; }  // where the timeline starts
+  Lsn end_lsn() const { return end_lsn_; }  // Returns the LSN at which the timeline starts.
   int pg_version() const { return pg_version_; }
   bool data_checksums() const { return control_.data_checksums(); }
 
-  // Into a store that was created with start_lsn == end_lsn(). Durable when it returns.
+  // Imports the cluster into a store that was created with start_lsn == end_lsn(). The data is durable on return.
   Status import_into(layer::TimelineStore& store, ImageProgress& progress) const;
 
  private:

@@ -11,7 +11,8 @@ bool is_confirmed(const TimedCommit& commit) {
   return commit.time < commit.arrival && commit.arrival - commit.time <= kCommitReorderMax;
 }
 
-// Returns true if the next two commits go on from the previous one, and this one stands out above both.
+// Returns true if the next two commits continue from the previous commit's time, and this one is clearly later than
+// both.
 bool is_ahead_of_successors(std::span<const TimedCommit> commits, size_t i) {
   if (i + 2 >= commits.size() || is_confirmed(commits[i])) return false;
   const Timestamp next = commits[i + 1].time;
@@ -63,9 +64,11 @@ size_t count_later_commits(std::span<const TimedCommit> commits, Timestamp time)
 size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time) {
   const std::vector<Timestamp> times = corrected_times(commits);
   size_t count = 0;
-  int balance = 0;  // of the commits after the first `count`: those in time minus those that are too late
+  // Among the commits after the first `count`, the number at or before `time` minus the number after it.
+  int balance = 0;
   for (size_t i = 0; i < commits.size(); ++i) {
-    // A commit that read the clock in time may write its record after one that began later. Nobody saw it in time.
+    // A commit that read the clock before `time` may write its record after a commit that began later. It was then not
+    // yet visible at `time`.
     for (size_t j = count; j < i && times[i] <= time; ++j) {
       const bool is_later = times[j] > time && times[j] == commits[j].time;
       if (is_later && (is_confirmed(commits[j]) || times[j] - times[i] <= kCommitReorderMax)) return count;

@@ -21,8 +21,8 @@ inline constexpr std::chrono::seconds kCommitReorderMax{1};
 
 struct TimedCommit {
   Lsn end_lsn;
-  Timestamp time;     // by the compute's clock
-  Timestamp arrival;  // by the pageserver's clock; long after the commit if the WAL was ingested late or again
+  Timestamp time;     // From the compute's clock.
+  Timestamp arrival;  // From the pageserver's clock. It is long after the commit if the WAL was ingested late or again.
 };
 
 // Returns the time that counts for each commit. An upper bound, usually the arrival, replaces a time that is clearly

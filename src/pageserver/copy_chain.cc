@@ -25,7 +25,8 @@ RelSizeValue ForkCopier::copy(const PageReader::RelFork& source, const pg::RelTa
   if (!is_due || is_store_away_) return size;
   const Result<CopiedFrom> shortened = shorten(source, target, *size.copied_from);
   if (shortened) size.copied_from = *shortened;
-  else is_store_away_ = may_pass(shortened.error());  // each further fork would wait for the object store, too
+  // Otherwise every further fork would also wait for the object store.
+  else is_store_away_ = may_pass(shortened.error());
   return size;
 }
 

@@ -44,7 +44,7 @@ class ForkCopier {
   const PageReader& reader_;
   const Lsn source_lsn_;
   RecordWriter& out_;
-  uint32_t copies_ = 1;  // in a row, including this one
+  uint32_t copies_ = 1;  // The number of consecutive copies, including this one.
   size_t images_left_ = kImagesMax;
   bool is_store_away_ = false;
 };

@@ -44,7 +44,7 @@ class CopyChain : public TestTimeline {
 
 TEST_F(CopyChain, StaysShortAndRightThroughChangesBranchesAndGarbageCollection) {
   std::mt19937 random(23);
-  std::vector<int> model[3];  // the fill of each block of each relation
+  std::vector<int> model[3];  // The fill byte of each block of each relation.
   for (uint32_t number = 0; number < 3; ++number) {
     for (uint32_t blkno = 0; blkno < 30; ++blkno) ingest(full_page(rel(number), blkno, 1));
     model[number].assign(30, 1);
@@ -52,7 +52,7 @@ TEST_F(CopyChain, StaysShortAndRightThroughChangesBranchesAndGarbageCollection) 
   for (uint32_t copy = 1; copy <= 300; ++copy) {
     // Two databases in two tablespaces take turns, so each copy meets old blocks under its own keys.
     move_to(random() % 2 ? Place{place_.spcnode ^ 64, place_.dbnode} : Place{place_.spcnode, place_.dbnode ^ 64});
-    const uint32_t number = 1 + random() % 2;  // the first relation never changes
+    const uint32_t number = 1 + random() % 2;  // The first relation never changes.
     std::vector<int>& blocks = model[number];
     if (random() % 20 == 0) {
       blocks.resize(blocks.size() - blocks.size() / 4);
@@ -82,7 +82,7 @@ TEST_F(CopyChain, StaysShortAndRightThroughChangesBranchesAndGarbageCollection) 
 
 TEST_F(CopyChain, RelationsThatAreDroppedEmptiedOrSparseSurviveRestartsAndGarbageCollection) {
   std::mt19937 random(5);
-  std::map<uint32_t, int> model[4];  // the fill of the blocks that are not zero
+  std::map<uint32_t, int> model[4];  // The fill byte of each nonzero block.
   for (uint32_t copy = 1; copy <= 100; ++copy) {
     for (uint32_t number = 0; number < 4; ++number) {
       std::map<uint32_t, int>& blocks = model[number];

@@ -59,7 +59,8 @@ Status Counters::apply_xlog(const pg::DecodedRecord& record) {
     case redo::kXlogCheckpointOnline: {
       HELIUM_ASSIGN(pg::Checkpoint online, pg::decode_checkpoint(record.main_data, pg_version_));
       const pg::Checkpoint before = checkpoint_;
-      // Its own redo pointer, time and modes; counters only rise, and nextOid is NEXTOID's alone.
+      // Take the redo pointer, time and modes from the record. Counters only advance, and nextOid is left to NEXTOID
+      // records.
       checkpoint_ = online;
       checkpoint_.next_oid = before.next_oid;
       checkpoint_.next_full_xid = std::max(before.next_full_xid, online.next_full_xid);

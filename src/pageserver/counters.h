@@ -1,8 +1,10 @@
-// Counters: the checkpoint's fields as a compute would find them if it started behind the last record (rule 12).
+// Counters tracks the checkpoint fields that a compute would need to start after the last ingested record (rule 12).
 //
-// nextXid moves past every xid that any record names, of any resource manager; online checkpoints raise, shutdown
-// checkpoints set. Transaction ids, multixact ids and offsets compare in wrap-around order.
-// Errors: kRedo: a malformed record. Pure; not thread safe.
+// nextXid advances past every xid that appears in a record of any resource manager. An online checkpoint only raises
+// counters, and a shutdown checkpoint overwrites them. Transaction ids, multixact ids and offsets are compared in
+// wraparound order.
+//
+// A malformed record causes kRedo. The class does no I/O and is not thread safe.
 // Source: PostgreSQL 15 xlog.c xlog_redo, multixact.c, commit_ts.c, standby.c.
 
 #pragma once
@@ -17,12 +19,12 @@ class Counters {
  public:
   Counters(pg::Checkpoint at_start, int pg_version) : checkpoint_(at_start), pg_version_(pg_version) {}
 
-  // track_commit_timestamp as it is in force at this record.
+  // Updates the counters from a record. `track_commit_timestamp` is the setting in effect at this record.
   Status apply(const pg::DecodedRecord& record, bool track_commit_timestamp);
-  // The same for one that redo::changes_only_blocks().
+  // Updates the counters from a record for which redo::changes_only_blocks() is true.
   void apply_header(const pg::DecodedRecord& record);
 
-  // The switch of track_commit_timestamp by a PARAMETER_CHANGE.
+  // Call these when a PARAMETER_CHANGE record turns track_commit_timestamp on or off.
   void start_commit_ts();
   void stop_commit_ts();
 
@@ -38,7 +40,7 @@ class Counters {
   int pg_version_;
 };
 
-// a is before b, in wrap-around order.
+// Returns true if `a` precedes `b` in wraparound order.
 constexpr bool wraps_before(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
 
 }  // namespace helium::pageserver

@@ -37,14 +37,15 @@ void FairLane::run() {
     queue->second.is_in_line = false;
     ++queue->second.running;
     line_up_locked(queue);
-    // Here, not in submit(): a thread inherits its starter's priority, and ingest submits what has waited for WAL.
+    // Start threads here and not in submit(). A thread inherits its creator's priority, and the low-priority ingest
+    // thread submits the requests that waited for WAL.
     if (++running_ == threads_.size() && threads_.size() < threads_max_) {
       if (auto thread = start_thread([this] { run(); })) threads_.push_back(std::move(*thread));
     }
     if (!line_.empty()) ready_.notify_one();
     lock.unlock();
     work();
-    work = nullptr;  // what it holds goes without the lock
+    work = nullptr;  // Destroy the captured state without holding the lock.
     lock.lock();
     --running_;
     --queue->second.running;

@@ -1,8 +1,9 @@
-// FairLane: threads that take work of the tenants in turn, and of which no tenant gets more than a part.
+// FairLane is a thread pool that serves tenants round-robin and limits the number of threads per tenant.
 //
-// So a tenant with a long queue delays another by one piece of work at most, and one whose work hangs leaves threads to the
-// others. A thread is started when the last idle one takes work, and stays. The queues are bounded by who submits.
-// Work that was not begun when stop() is called is dropped. Threads: submit() is safe from any and waits for no work.
+// A tenant with a long queue therefore delays another tenant by at most one task, and a tenant whose tasks hang leaves
+// threads for the others. A new thread starts when the last idle thread takes a task, and runs until stop(). Callers
+// must bound the queues themselves. stop() drops tasks that have not started. submit() is thread safe and does not wait
+// for any task.
 
 #pragma once
 
@@ -42,8 +43,8 @@ class FairLane {
   const size_t threads_max_, threads_per_tenant_;
   std::mutex mutex_;
   std::condition_variable ready_;
-  Queues queues_;                      // of tenants that have work
-  std::deque<Queues::iterator> line_;  // of these, those that may begin some
+  Queues queues_;                      // One queue for each tenant with waiting or running tasks.
+  std::deque<Queues::iterator> line_;  // The queues that may start a task now, in serving order.
   size_t running_ = 0;
   bool stopping_ = false;
   std::vector<std::thread> threads_;

@@ -1,4 +1,4 @@
-// For tests: a safekeeper of the simplest kind, in this process.
+// A minimal in-process safekeeper for tests.
 
 #pragma once
 
@@ -23,7 +23,8 @@ bool comes_true(Condition condition) {
   return false;
 }
 
-// Feeds the WAL that it was given, whoever asks, and says that it is committed; or is silent.
+// Streams the WAL that has() gave it to any client, and reports all of it as committed. After be_silent(true), it sends
+// neither WAL nor keepalives.
 class FeedingSafekeeper {
  public:
   FeedingSafekeeper() : listener_(*tcp_listen({"127.0.0.1", 0})), port_(local_port(listener_)) {
@@ -41,7 +42,7 @@ class FeedingSafekeeper {
   HostPort address() const { return {"127.0.0.1", port_}; }
 
   void be_silent(bool silent) { silent_ = silent; }
-  // How often somebody has asked for WAL.
+  // Returns the number of WAL stream requests received.
   int asked() const { return asked_; }
 
   void has(Lsn start, ByteView wal) {

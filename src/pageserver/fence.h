@@ -1,6 +1,6 @@
-// Fence: the latest term of a timeline. A compute of a lower one is superseded, and is told nothing any more.
+// Fence tracks the latest term of a timeline. A compute with a lower term is superseded, and its requests are refused.
 //
-// It is the highest that was seen in a term history, or that a connected primary claims. Safe from any thread.
+// The latest term is the highest one that appeared in a term history or that a connected primary claims. Thread safe.
 
 #pragma once
 
@@ -18,7 +18,7 @@ class Fence {
   void saw_in_history(uint64_t term) {
     change([&] { history_term_ = std::max(history_term_, term); });
   }
-  // A compute that writes, for as long as it is connected; once for each connection.
+  // Registers a primary's term until remove_primary() is called. Call it once per connection.
   void add_primary(uint64_t term) {
     change([&] { primaries_.insert(term); });
   }

@@ -1,5 +1,5 @@
-// fmt::format for Helium's own names: "{}" of an LSN, an id, a relation, a segment or a key is its to_string().
-// Include it in .cc files only: fmt is a heavy header.
+// fmt formatters for Helium's types. "{}" formats an LSN, id, relation, segment or key with its to_string().
+// Include this header only in .cc files, because fmt is slow to compile.
 
 #pragma once
 

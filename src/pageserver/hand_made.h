@@ -1,4 +1,4 @@
-// For tests and fuzzers: WAL records put together by hand, and the store of an empty cluster.
+// Helpers for tests and fuzzers that build WAL records and the layer store of an empty cluster.
 
 #pragma once
 
@@ -24,18 +24,18 @@ inline pg::ControlFile test_control_file() {
   return *pg::ControlFile::parse(as_bytes(text), 15);
 }
 
-// One record's bytes, as in WAL but without page headers.
+// Builds the bytes of one WAL record, without WAL page headers.
 class RecordBuilder {
  public:
   RecordBuilder(pg::Rmgr rmgr, uint8_t info, uint32_t xid = 0) : rmgr_(rmgr), info_(info), xid_(xid) {}
 
-  // A block with data and no image.
+  // Adds a block reference with data and no image.
   RecordBuilder& block(uint8_t id, const pg::RelTag& rel, uint32_t blkno, bool will_init, ByteView data = {}) {
     add_block(id, rel, blkno, (will_init ? 0x40 : 0) | (data.empty() ? 0 : 0x20), data);
     data_.raw(data);
     return *this;
   }
-  // A block that may have data, and an image for checking only, uncompressed and without a hole.
+  // Adds a block reference with optional data and a consistency-check image, uncompressed and without a hole.
   RecordBuilder& checked_block(uint8_t id, const pg::RelTag& rel, uint32_t blkno, bool will_init, ByteView data,
                                ByteView page) {
     headers_.u8(id);
@@ -49,7 +49,7 @@ class RecordBuilder {
     data_.raw(data);
     return *this;
   }
-  // A block with an uncompressed image without a hole, to be applied.
+  // Adds a block reference with a full-page image that redo applies, uncompressed and without a hole.
   RecordBuilder& image(uint8_t id, const pg::RelTag& rel, uint32_t blkno, ByteView page) {
     headers_.u8(id);
     headers_.u8(static_cast<uint8_t>(rel.forknum) | 0x10);
@@ -61,7 +61,7 @@ class RecordBuilder {
     data_.raw(page);
     return *this;
   }
-  // The same without what lies between pd_lower and pd_upper, as which CREATE DATABASE logs each page.
+  // Like image(), but omits the hole between pd_lower and pd_upper. CREATE DATABASE logs every page this way.
   RecordBuilder& standard_image(uint8_t id, const pg::RelTag& rel, uint32_t blkno, ByteView page) {
     const uint16_t lower = pg::page_lower(page), upper = pg::page_upper(page);
     headers_.u8(id);
@@ -75,7 +75,7 @@ class RecordBuilder {
     data_.raw(page.subspan(upper));
     return *this;
   }
-  // Replayed from a replication origin.
+  // Marks the record as replayed from a replication origin.
   RecordBuilder& origin(uint16_t id) {
     headers_.u8(253);
     headers_.u16(id);
@@ -130,7 +130,7 @@ class RecordBuilder {
   Bytes main_;
 };
 
-// Records one behind the other, as safekeepers have them; within one WAL page.
+// Consecutive WAL records, as a safekeeper stores them. They must fit within one WAL page.
 struct HandMadeWal {
   Lsn start;
   Lsn last_record_start;
@@ -141,7 +141,7 @@ struct HandMadeWal {
     const ByteView record = ByteView(bytes).subspan(last_record_start - start);
     return record.first(load<uint32_t>(record.data()));
   }
-  // Where it ends.
+  // Appends a record and returns its end LSN.
   Lsn add(const RecordBuilder& record) {
     Bytes next = record.build(last_record_start);
     next.resize((next.size() + 7) & ~size_t{7});
@@ -151,7 +151,7 @@ struct HandMadeWal {
   }
 };
 
-// Main data from numbers: u32 by u32.
+// Encodes 32-bit numbers as a record's main data.
 inline Bytes words(std::initializer_list<uint32_t> values) {
   ByteWriter out;
   for (const uint32_t value : values) out.u32(value);
@@ -160,7 +160,7 @@ inline Bytes words(std::initializer_list<uint32_t> values) {
 
 inline constexpr Lsn kTestStart{0x1000028};
 
-// The store of a cluster without relations.
+// Creates the layer store of a cluster without relations.
 inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesystem::path& dir, const TimelineId& id,
                                                               const layer::StoreOptions& options) {
   const pg::ControlFile control = test_control_file();

@@ -17,7 +17,7 @@ layer::UnixSeconds HistoryClock::read(layer::UnixSeconds system_time, TimeSource
     last_at_ = now;
     if (last_ < system_time) {
       log::info("the clock has jumped since the last run: history is given up slowly", {{"seconds", system_time - last_}});
-      saved_ = last_;  // not saved at once: starts in a row would add up
+      saved_ = last_;  // Do not save the jump immediately, or the jumps of repeated restarts would add up.
     }
   }
   const auto passed = std::chrono::floor<std::chrono::seconds>(now - last_at_);

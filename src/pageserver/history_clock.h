@@ -1,8 +1,10 @@
-// HistoryClock: the time by which history is given up. A wrong clock must not cost the window.
+// HistoryClock provides the time by which old history expires. It keeps a wrong system clock from expiring the whole
+// retention window.
 //
-// It follows the system's clock, but jumps by a day at most over a start, and never runs more than twice as fast as the
-// monotonic clock: after a long pause it catches up, and a clock that is years ahead leaves days to notice it.
-// <datadir>/clock has its last reading, in decimal. Not thread safe.
+// It follows the system clock, but advances by at most one day across a restart, and never runs more than twice as fast
+// as the monotonic clock. It therefore catches up after a long downtime, and an operator has days to notice a system
+// clock that is years ahead.
+// The last reading is saved in <datadir>/clock as a decimal number. Not thread safe.
 
 #pragma once
 
@@ -15,6 +17,7 @@ namespace helium::pageserver {
 class HistoryClock {
  public:
   HistoryClock(Disk& disk, std::filesystem::path file) : disk_(disk), file_(std::move(file)) {}
+  // Returns the time to use for expiry, given the system clock and the monotonic clock.
   layer::UnixSeconds read(layer::UnixSeconds system_time, TimeSource::TimePoint now);
 
  private:

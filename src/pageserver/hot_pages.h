@@ -1,11 +1,13 @@
-// HotPages: which pages have had many records since their last base, so that no reader needs more than a bounded number.
+// HotPages counts the records of each page since its last full version, to bound the number that a read must replay.
 //
-// The layer store makes images when it flushes; a busy page (a counter row, the newest clog page) can have a hundred
-// thousand records before that. Ingest then stores an image in place of every kChain-th record. A page that redo
-// refuses keeps its records (rule 20).
-// Pages are known by a tag, 24 bits of their hash, so that a count costs one line of the processor's cache; the rare two that share
-// them share a count, which moves an image and changes no page.
-// Memory: grows to 512 kB; then pages without a record for a long time are forgotten. Not thread safe: ingest's own.
+// The layer store creates images when it flushes, but a busy page (a counter row, the newest clog page) can get a
+// hundred thousand records before that. Ingest therefore stores an image in place of every kChain-th record. A page on
+// which redo fails keeps its records (rule 20).
+//
+// A page is identified by a tag, which is 24 bits of its key's hash, so that counting touches one CPU cache line. In
+// the rare case of a collision, two pages share a count. That changes when an image is stored, but no page content.
+//
+// The table grows to 512 kB and then evicts the least recently changed pages. Not thread safe. Only ingest uses it.
 
 #pragma once
 
@@ -23,12 +25,12 @@ class HotPages {
  public:
   static constexpr uint32_t kChain = 128;
 
-  // These keys will be counted soon: the waits for their memory pass side by side.
+  // Prefetches the entries of keys that will be counted soon, so that their cache misses overlap.
   void expect(std::span<const uint64_t> key_hashes) const {
     for (const uint64_t hash : key_hashes) layer::touch(&sets_[tag_of(hash) & (sets_.size() - 1)]);
   }
 
-  // The keys of these puts whose chain has reached kChain; their count starts anew.
+  // Counts the puts. Returns the keys whose record chain has reached kChain, and resets their counts.
   std::vector<layer::Key> count(std::span<const layer::Put> puts) {
     std::vector<layer::Key> due;
     for (const layer::Put& put : puts) {
@@ -42,16 +44,18 @@ class HotPages {
 
  private:
   static constexpr size_t kMaxSets = 16 * 1024;
-  using Page = uint32_t;                            // its tag, then 8 bits of chain; without a chain the place is free
-  struct alignas(32) Set : std::array<Page, 8> {};  // the most recently used first
+  // The tag in the high bits and the chain length in the low 8 bits. A chain length of 0 marks a free slot.
+  using Page = uint32_t;
+  struct alignas(32) Set : std::array<Page, 8> {};  // The most recently used page comes first.
 
   static uint32_t tag_of(uint64_t key_hash) { return std::max(static_cast<uint32_t>(key_hash >> 40), 1u); }
   static uint32_t chain_of(Page page) { return page & 0xFF; }
-  // Where a page lies in its set cannot be foreseen, so neither loop over it branches.
+  // Returns the entry for `tag`, moved to the front of its set. Its slot is unpredictable, so both loops are
+  // branchless.
   Page& find(uint32_t tag) {
     Set& set = sets_[tag & (sets_.size() - 1)];
     const Set before = set;
-    uint32_t place = 0;  // from 1
+    uint32_t place = 0;  // The slot number, starting at 1.
     for (uint32_t i = 0; i < set.size(); ++i) place |= before[i] >> 8 == tag ? i + 1 : 0;
     const Page found = place > 0 ? before[place - 1] : tag << 8;
     if (place == 0) place = static_cast<uint32_t>(std::ranges::find(before, 0u, chain_of) - before.begin()) + 1;

@@ -9,7 +9,7 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr int kImportsAtOnce = 4;  // each holds a column of pages in memory
+constexpr int kImportsAtOnce = 4;  // Each import holds the pages of one key partition in memory.
 
 Error unknown_import(const TenantTimelineId& id) {
   return {ErrorCode::kNotFound, fmt::format("no import of timeline {} was begun since the pageserver started", id.timeline)};
@@ -27,7 +27,7 @@ json describe_import(const Imports::State& state) {
 
 struct Imports::Import {
   ImageProgress progress;
-  Status outcome;  // the thread's, until it has ended
+  Status outcome;  // Only the import thread may access this until has_ended is set.
   std::atomic<bool> has_ended{false};
   std::thread thread;
 

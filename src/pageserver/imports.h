@@ -1,9 +1,12 @@
-// Imports: root timelines that are being made of stock clusters, each on a thread of its own, and their part of the API.
+// Imports creates root timelines from stock PostgreSQL clusters, each on its own thread, and provides the import API.
 //
-//   <datadir>/imports/<tenant>-<timeline>/pgdata    a cleanly stopped cluster (cluster_image.h); who put it there removes it
+// The source is a cleanly stopped cluster (cluster_image.h) in a fixed directory, which the client fills and removes:
 //
-// A request names no path: who reaches the API must not get at whatever the pageserver's user can read.
-// A timeline exists once it is whole and in the object store. Nothing here outlives the process. Threads: safe from any.
+//   <datadir>/imports/<tenant>-<timeline>/pgdata
+//
+// A request cannot name a path, because an API client must not gain access to every file that the pageserver can read.
+// The timeline exists only once it is complete and uploaded to the object store. The state of an import is lost when
+// the process exits. Thread safe.
 
 #pragma once
 
@@ -20,17 +23,19 @@ class Imports {
  public:
   struct State {
     uint64_t done_bytes = 0, all_bytes = 0;
-    std::optional<Status> outcome;  // none: at work
+    std::optional<Status> outcome;  // Empty while the import is running.
   };
 
   explicit Imports(Tenants& tenants) : tenants_(tenants) {}
 
-  // Errors: kNotFound: the tenant; kExists: one of that id is known; kUnavailable: too many are at work, or we are stopping.
+  // Starts an import. Returns kNotFound for an unknown tenant, kExists if an import with that id is known, and
+  // kUnavailable if too many imports are running or the pageserver is stopping.
   Status start(const TenantTimelineId& id);
-  Result<State> state(const TenantTimelineId& id) const;  // kNotFound
-  // One at work ends soon, unless it only has to upload; one that has ended is forgotten. kNotFound.
+  Result<State> state(const TenantTimelineId& id) const;  // Returns kNotFound for an unknown import.
+  // Cancels a running import, which stops soon unless only its upload remains. Removes the state of a finished import.
+  // Returns kNotFound for an unknown import.
   Status cancel(const TenantTimelineId& id);
-  void stop();  // cancels all, and waits
+  void stop();  // Cancels all imports and waits for their threads.
 
  private:
   struct Import;
@@ -41,7 +46,7 @@ class Imports {
   bool is_stopped_ = false;
 };
 
-// POST, GET and DELETE …/timeline/:timeline/import. `imports` outlives the server.
+// Registers POST, GET and DELETE …/timeline/:timeline/import. `imports` must outlive the server.
 void add_import_routes(http::Server& server, Imports& imports);
 
 }  // namespace helium::pageserver

@@ -6,8 +6,8 @@
 
 namespace helium::pageserver {
 
-// By resource manager. What is not here changes nothing but the blocks, SLRU pages and counters that every record is
-// asked about.
+// The handler of each resource manager. A record without a handler changes only blocks, SLRU pages and counters, which
+// apply() processes for all records.
 const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
     /* xlog */ {&Ingest::on_xlog},
     /* xact */ {&Ingest::on_xact},
@@ -57,7 +57,7 @@ Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& re
       rel_sizes_(reader),
       slru_sizes_(reader),
       stored_position_lsn_(state_.last_record_lsn) {
-  // stored_checkpoint_ is empty: the first record stores the checkpoint anew, which is harmless.
+  // stored_checkpoint_ stays empty, so the first record stores the checkpoint again. That is harmless.
 }
 
 WalPosition Ingest::position() const {
@@ -78,8 +78,8 @@ Status Ingest::store_position() {
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   HELIUM_TRY(pg::decode_record(view.bytes, pg_version_, decoded_));
   const pg::DecodedRecord& record = decoded_;
-  // A branch whose start is not known (see timeline.cc) takes it from its first record: a shutdown checkpoint, with all
-  // counters in it, as every compute begins.
+  // A branch whose initial state is unknown (see timeline.cc) takes it from its first record. Every compute first
+  // writes a shutdown checkpoint, which contains all counters.
   const bool is_start = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
                         record.op() == redo::kXlogCheckpointShutdown;
   if (record.prev_lsn != state_.last_record_start && !is_start)
@@ -98,19 +98,22 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   return {};
 }
 
-// An image at the same LSN replaces the record; readers may not look there yet.
+// Stores images of the pages whose record chains have become long. Each image replaces the record at the same LSN,
+// which is safe because readers cannot see that LSN yet.
 Status Ingest::put_hot_images(Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count(out_.puts())) {
-    const layer::ReachLimit limit(layer::Reach::kDisk);  // readers wait for this batch
+    // Readers wait for this batch, so do not access the object store.
+    const layer::ReachLimit limit(layer::Reach::kDisk);
     const auto page = reader_.page_of_key(key, lsn);
-    if (!page) continue;  // it stays refused, or is left to the flush
+    if (!page) continue;  // The page stays unreadable, or gets its image at the next flush.
     const layer::Put image{key, layer::ValueKind::kImage, true, *page};
     HELIUM_TRY(store_->write(lsn, {&image, 1}));
   }
   return {};
 }
 
-// Nothing was written: what is stored says how things were before the record.
+// Discards the in-memory changes of a failed record. The store still has the earlier state, because nothing was
+// written.
 void Ingest::roll_back() {
   counters_ = Counters(state_.checkpoint, pg_version_);
   stored_checkpoint_.reset();

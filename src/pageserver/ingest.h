@@ -1,23 +1,25 @@
-// Ingest: turns one timeline's WAL, record by record, into versions in its store.
+// Ingest decodes one timeline's WAL, record by record, and writes the resulting key versions to its layer store.
 //
-// What a record changes is found by a table with a row per resource manager (ingest.cc); each concern has a file:
-//   ingest_blocks.cc    blocks that the record names, and visibility map pages that it does not
-//   ingest_revmaps.cc   what a copied database's BRIN revmaps have, which WAL does not tell
-//   ingest_rels.cc      relations: creation, truncation, drop
+// A table in ingest.cc selects the handler for each resource manager. The work is split across these files:
+//   ingest_blocks.cc    blocks that the record references, and visibility map pages that it changes implicitly
+//   ingest_revmaps.cc   the content of a copied database's BRIN revmaps, which the WAL omits
+//   ingest_rels.cc      creation, truncation and drop of relations
 //   ingest_slru.cc      clog, multixact and commit timestamp pages and segments
 //   ingest_database.cc  databases, tablespaces, relation maps
 //   ingest_origins.cc   progress of replication origins
-//   ingest_auxiliary.cc files that logical messages of the compute's carry
-//   ingest_pages.cc     pages that they carry: free space maps, index builds
+//   ingest_auxiliary.cc files that the compute sends in logical messages
+//   ingest_pages.cc     pages that the compute sends in logical messages (free space maps, index builds)
 //   ingest_files.cc     two-phase files, the control file, WAL positions, the checkpoint
-//   counters.h          the checkpoint's counters; rel_sizes.h: sizes, extension, gaps
-// Which record does what: docs/ingest.md.
+//   counters.h          the checkpoint's counters
+//   rel_sizes.h         relation sizes, extension, gaps
+// docs/ingest.md lists the effect of each record type.
 //
-// A record is applied whole or not at all: when ingest() fails, nothing of it was written and the state is that of the
-// record before. A record that is well-formed but cannot be redone is not noticed here: its pages are refused when
-// they are read, the others are not concerned.
-// Errors: kCorrupt: the record cannot be decoded, or does not follow the one before; kRedo: its parts are malformed;
-// those of the store. Threads: one at a time.
+// A record is applied atomically. If ingest() fails, nothing of the record was written and the state is unchanged.
+// Ingest does not detect a well-formed record that cannot be replayed. Reads of that record's pages fail later, and
+// other pages are unaffected.
+//
+// ingest() returns kCorrupt if the record cannot be decoded or does not follow the previous one, kRedo if its contents
+// are malformed, or an error of the store. Not thread safe.
 
 #pragma once
 
@@ -43,39 +45,41 @@ namespace helium::pageserver {
 
 class Ingest {
  public:
-  // A WAL position is stored at least this often (rule 13).
+  // A WalPosition is stored at least once per this many bytes of WAL (rule 13).
   static constexpr uint64_t kPositionDistanceBytes = 64 * 1024;
 
-  // Behind `state`, which the store's content agrees with. `clock` gives the arrival times of WAL positions.
+  // Starts ingest after `state`, which must match the store's content. `clock` provides the arrival times that are
+  // stored in WAL positions.
   static Result<std::unique_ptr<Ingest>> start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
                                                IngestState state, std::function<Timestamp()> clock);
 
-  // `store_position`: somebody wants to branch or start exactly here.
+  // Applies one record. Set `store_position` if a branch or a compute must be able to start exactly at its end.
   Status ingest(const pg::WalRecordView& record, bool store_position);
 
-  // Speeds up the next `records` records, which lie in `wal` at `at`. Changes nothing.
+  // Prefetches the memory needed for the next `records` records in `wal`, which begins at LSN `at`. Changes no state.
   void expect(ByteView wal, Lsn at, size_t records);
 
-  // At the last record, if that has none: a cutoff may come to lie there.
+  // Stores a WalPosition at the last record if it has none, because the GC cutoff may later be placed there.
   Status store_position();
 
-  // As of the last record. `history` is the caller's to keep.
+  // Returns the state after the last record. The caller maintains the `history` field.
   const IngestState& state() const { return state_; }
   IngestState& mutable_state() { return state_; }
   WalPosition position() const;
 
-  // A logical message of the last record that claims to be the compute's and is not: why. Taken once.
+  // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
+  // rejected. The call clears the value.
   std::optional<pg::AuxiliaryVerdict> take_refused_message() { return std::exchange(refused_message_, std::nullopt); }
 
  private:
-  // A record on its way.
+  // The record that is being ingested.
   struct Context {
     const pg::DecodedRecord& record;
     const pg::WalRecordView& view;
   };
   using Handler = Status (Ingest::*)(const Context&);
   struct Row {
-    Handler effects;  // beyond blocks, SLRU pages and counters; may be null
+    Handler effects;  // Applies effects other than blocks, SLRU pages and counters. May be null.
   };
   static const Row kRows[pg::kLastBuiltinRmgr + 1];
 
@@ -91,7 +95,7 @@ class Ingest {
   Status put_block(const Context& context, const pg::BlockRef& ref);
   Status put_vm_effects(const Context& context);
   // ingest_revmaps.cc
-  // False: nobody can tell what the page has.
+  // Fills in the entries of a copied BRIN revmap page. Returns false if its source page cannot be read.
   Result<bool> fill_copied_revmap(const pg::BlockRef& ref, MutableByteView page);
   // ingest_rels.cc
   Status on_smgr(const Context& context);
@@ -133,7 +137,8 @@ class Ingest {
   // ingest_files.cc
   Status on_xlog(const Context& context);
   Status on_xact(const Context& context);
-  bool put_checkpoint(const Context& context);  // if it has changed. True: this record needs a position
+  // Stores the checkpoint if it changed. Returns true if this record needs a WalPosition.
+  bool put_checkpoint(const Context& context);
   void put_position(const Context& context);
 
   const std::shared_ptr<layer::TimelineStore> store_;
@@ -141,18 +146,20 @@ class Ingest {
   const int pg_version_;
   IngestState state_;
   pg::ControlFile control_;
-  std::optional<pg::ControlFile> control_before_;  // this record, if that changes it
+  // The control file before the current record, if that record changes it.
+  std::optional<pg::ControlFile> control_before_;
   const pg::AuxiliaryKey auxiliary_key_;
   Counters counters_;
   RelSizes rel_sizes_;
   SlruSizes slru_sizes_;
-  pg::DecodedRecord decoded_;  // its memory serves record after record
+  pg::DecodedRecord decoded_;  // Reused for every record, to avoid allocations.
   RecordWriter out_;
-  std::vector<uint64_t> expected_;  // hashes of keys
+  std::vector<uint64_t> expected_;  // The key hashes that expect() prefetches.
   HotPages hot_pages_;
-  std::map<uint16_t, std::optional<Lsn>> origins_;  // remote LSNs that were looked up; none: no such origin
+  // A cache of remote LSNs by origin id. An empty value means that the origin does not exist.
+  std::map<uint16_t, std::optional<Lsn>> origins_;
   std::optional<pg::AuxiliaryVerdict> refused_message_;
-  std::optional<pg::Checkpoint> stored_checkpoint_;  // the last one that went to the store
+  std::optional<pg::Checkpoint> stored_checkpoint_;  // The checkpoint that was last written to the store.
   Lsn stored_position_lsn_;
   std::function<Timestamp()> clock_;
   int64_t commit_time_ = 0;  // WalPosition::time

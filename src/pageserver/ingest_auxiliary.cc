@@ -1,7 +1,9 @@
-// Auxiliary files: what logical messages of the compute's carry (pg/auxiliary_file.h), a key for each file.
+// Ingests auxiliary files, which the compute sends in logical messages (pg/auxiliary_file.h). Each file has its own
+// key.
 //
-// Any SQL user can write a logical message: one that is not the compute's changes nothing and is counted. A branch starts
-// without its parent's slots and what belongs to them: what was noted up to the branch point does not count there.
+// Any SQL user can write a logical message. A message that does not come from the compute is ignored and counted. A
+// branch starts without its parent's replication slots and related files, so it ignores those stored up to the branch
+// point.
 
 #include "pageserver/ingest.h"
 #include "redo/side_effects.h"
@@ -11,13 +13,13 @@ namespace helium::pageserver {
 using layer::Key;
 
 namespace {
-constexpr uint8_t kKeySlots = 4;  // names whose hashes collide are told apart by the key's slot
+constexpr uint8_t kKeySlots = 4;  // The slot number in the key distinguishes names whose hashes collide.
 }  // namespace
 
 Status Ingest::on_logical_message(const Context& context) {
   HELIUM_ASSIGN(const redo::LogicalMessage record, redo::parse_logical_message(context.record));
   const auto is_good = [&](auto decode, auto& message) {
-    const bool by_sql = record.dbnode != 0 || record.transactional;  // whoever runs SQL is connected to a database
+    const bool by_sql = record.dbnode != 0 || record.transactional;  // A SQL session is always connected to a database.
     const auto verdict = by_sql ? pg::AuxiliaryVerdict::kForged : decode(record.payload, auxiliary_key_, message);
     if (verdict != pg::AuxiliaryVerdict::kGood) refused_message_ = verdict;
     return verdict == pg::AuxiliaryVerdict::kGood;
@@ -30,7 +32,7 @@ Status Ingest::on_logical_message(const Context& context) {
   return {};
 }
 
-// The key of a file's piece, and a free one for it.
+// Finds the key under which a piece of a file is stored, or else a free key for it.
 Result<Ingest::AuxiliaryPlace> Ingest::find_auxiliary(std::string_view path, uint64_t piece_index) const {
   Sha256 name;
   name.add(as_bytes(path));
@@ -52,7 +54,7 @@ Result<Ingest::AuxiliaryPlace> Ingest::find_auxiliary(std::string_view path, uin
   return place;
 }
 
-// Pieces of a file have no gap: what is behind the first absent one is absent.
+// Removes a file's pieces from `first_index` on. Pieces are contiguous, so the search stops at the first missing one.
 Status Ingest::drop_auxiliary_pieces(std::string_view path, uint64_t first_index) {
   for (uint64_t index = first_index;; ++index) {
     HELIUM_ASSIGN(const AuxiliaryPlace place, find_auxiliary(path, index));
@@ -65,13 +67,13 @@ Status Ingest::put_auxiliary(const Context& context, const pg::AuxiliaryMessage&
   if (message.removed) return drop_auxiliary_pieces(message.path, 0);
   HELIUM_ASSIGN(const AuxiliaryPlace place, find_auxiliary(message.path, message.piece_index()));
   if (!place.present && !place.unused) {
-    refused_message_ = pg::AuxiliaryVerdict::kUnknownName;  // somebody looks for names that collide
+    refused_message_ = pg::AuxiliaryVerdict::kUnknownName;  // This many hash collisions must be deliberate.
     return {};
   }
   out_.put_data(place.present ? *place.present : *place.unused,
                 encode(AuxFileValue{context.view.end_lsn, std::string(message.path),
                                     Bytes(message.content.begin(), message.content.end()), message.offset, message.file_size}));
-  // The file may have been longer.
+  // After the last piece, remove any pieces left from a longer version of the file.
   const bool last = message.offset + message.content.size() >= message.file_size;
   return last ? drop_auxiliary_pieces(message.path, message.piece_index() + 1) : Status{};
 }

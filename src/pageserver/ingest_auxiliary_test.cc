@@ -1,6 +1,6 @@
-// Goal: the bootstrap brings back exactly the files that the compute put into WAL, as of each LSN; what somebody else wrote
-// changes nothing and is told; a branch starts without its parent's.
-// Method: logical messages put together by hand; the bootstrap's files are looked at.
+// Goal: at each LSN, the bootstrap returns exactly the files that the compute wrote to WAL. Messages from other sources
+// are ignored and reported. A branch starts without its parent's files.
+// Method: ingest handmade logical messages and inspect the bootstrap's files.
 
 #include <map>
 
@@ -39,7 +39,8 @@ class IngestAuxiliary : public TestTimeline {
   RecordBuilder message(std::string_view path, std::string_view content) const {
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({path, false, as_bytes(content)}, key()));
   }
-  // What a compute of protocol version 2 gets, three bytes at a time: path → (bytes, size), of files with all their pieces.
+  // Fetches the files like a compute of protocol version 2, with a limit of three bytes per response. Returns the size
+  // of each file that has all its pieces.
   static std::map<std::string, uint64_t> complete_files(const Timeline& timeline, Lsn lsn) {
     std::map<std::string, uint64_t> bytes, sizes;
     Bytes cursor;
@@ -67,7 +68,7 @@ class IngestAuxiliary : public TestTimeline {
   RecordBuilder removal(std::string_view path) const {
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0).main(pg::encode_auxiliary_message({path, true, {}}, key()));
   }
-  // A checkpoint at the end of WAL.
+  // Builds a shutdown checkpoint at the end of WAL.
   RecordBuilder checkpoint() const {
     pg::Checkpoint now = test_control_file().checkpoint();
     now.redo = next_start_;
@@ -101,11 +102,11 @@ TEST_F(IngestAuxiliary, AFileInPiecesCountsWhenItIsComplete) {
   EXPECT_TRUE(build_bootstrap(*timeline_, whole, false).has_value());
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(18, std::byte{0xFF})).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(3)).error().code, ErrorCode::kCorrupt);
-  // Longer, in the middle of which the compute dies: neither is whole.
+  // While a longer version is only partly written, as after a compute crash, neither version is complete.
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 0, kThree))), (Sizes{{kSlot, 3}}));
   ingest(piece(kSnapshot, 1, kThree));
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 2, kThree))), (Sizes{{kSlot, 3}, {kSnapshot, kThree}}));
-  // Shorter, and then so short that it fits into one message.
+  // The file shrinks, and then shrinks to a single message.
   ingest(piece(kSnapshot, 0, kTwo));
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 1, kTwo))), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
   EXPECT_EQ(complete_files(*timeline_, ingest(message(kSnapshot, "short"))), (Sizes{{kSlot, 3}, {kSnapshot, 5}}));
@@ -130,7 +131,8 @@ TEST_F(IngestAuxiliary, WhatSomebodyElseWroteChangesNothing) {
   ingest(message(kSlot, "mine"));
   const Bytes good = pg::encode_auxiliary_message({kSlot, false, as_bytes("forged")}, key());
   std::vector<Bytes> forged;
-  // By a session of database 5; transactional; with another key; with another prefix; cut short.
+  // The forgeries are a message from a session in database 5, a transactional one, one signed with another key, a
+  // truncated one, one with a forbidden path, and one with another prefix.
   forged.push_back(good);
   store<uint32_t>(forged.back().data(), 5);
   forged.push_back(good);
@@ -153,7 +155,7 @@ TEST_F(IngestAuxiliary, TheLatestStatisticsCountAlsoOnABranch) {
   const Lsn stopped = ingest(message(kStatistics, "counted"));
   EXPECT_EQ(files(stopped), (Files{{kSlot, "one"}, {kStatistics, "counted"}}));
   const auto child = branch(timeline_, *timeline_->branch_point(stopped, Timeline::Rounding::kExact), "child");
-  // The next compute's first record.
+  // This is the first record of the next compute.
   const Lsn started = ingest(checkpoint());
   EXPECT_EQ(files(started), files(stopped));
   ASSERT_TRUE(child->start_ingest().has_value());

@@ -1,4 +1,4 @@
-// Blocks that a record names, and visibility map pages that it changes without naming them.
+// Ingests the blocks that a record references, and the visibility map pages that it changes without referencing them.
 
 #include "pageserver/ingest.h"
 #include "redo/redo.h"
@@ -10,7 +10,8 @@ using layer::Key;
 
 namespace {
 
-// Only XLOG's own full-page images are plain values (rule 19): nothing happens to the page after restoring.
+// Returns true if the image can be stored as a page. That holds only for the full-page image records of the XLOG
+// resource manager (rule 19), because their redo does not change the page after restoring it.
 bool is_plain_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
   return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && ref.image && ref.image->apply &&
          (record.op() == redo::kXlogFpi || record.op() == redo::kXlogFpiForHint);
@@ -30,7 +31,7 @@ void Ingest::expect(ByteView wal, Lsn at, size_t records) {
 
 Status Ingest::put_blocks(const Context& context) {
   for (const pg::BlockRef& ref : context.record.blocks) {
-    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // they come by page messages, clamped
+    if (ref.rel.forknum == pg::Fork::kFsm) continue;  // FSM pages arrive in page messages, and are clamped there.
     if (redo::redo_has_no_effect(context.record, ref)) continue;
     HELIUM_TRY(put_block(context, ref));
   }
@@ -38,11 +39,11 @@ Status Ingest::put_blocks(const Context& context) {
 }
 
 Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
-  // A block that was not there starts from zeros, whatever lies below from an earlier life (rule 17).
+  // A new block starts from zeros, even if the store has versions from an earlier incarnation of it (rule 17).
   HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_hold(ref.rel, ref.blkno, out_));
   const Key key = Key::rel_block(ref.rel, ref.blkno);
   if (is_plain_image(context.record, ref)) {
-    // One value per page: the record may hold 32 of them, and a reader wants one.
+    // Store each page separately, because the record may hold 32 pages and a reader needs only one.
     redo::RedoContext redo_context;
     redo_context.record_end_lsn = context.view.end_lsn;
     redo_context.pg_version = pg_version_;
@@ -56,7 +57,7 @@ Status Ingest::put_block(const Context& context, const pg::BlockRef& ref) {
         return {};
       }
     }
-    // An image that cannot be restored stays a record: the reader of that page, and only that one, is told.
+    // An image that cannot be restored is stored as a record, so that only reads of this page fail.
   }
   out_.put_record(key, is_new || redo::redo_starts_from_nothing(context.record, ref));
   return {};
@@ -71,7 +72,7 @@ Status Ingest::put_vm_effects(const Context& context) {
       status = fail(std::move(size).error());
       return;
     }
-    // No map page, no bits to clear.
+    // If the map page does not exist, there are no bits to clear.
     if (*size && page.blkno < (*size)->nblocks) out_.put_record(Key::rel_block(page.rel, page.blkno), false);
   });
   return status;

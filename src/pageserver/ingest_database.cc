@@ -1,4 +1,4 @@
-// Databases, tablespaces and relation maps.
+// Ingests the records for databases, tablespaces and relation maps.
 
 #include "pageserver/copy_chain.h"
 #include "pageserver/ingest.h"
@@ -15,7 +15,7 @@ Status Ingest::on_dbase(const Context& context) {
   switch (dbase.op) {
     case redo::DbaseOp::kCreateFileCopy:
       return copy_database(dbase.src_spcnode, dbase.src_dbnode, dbase.spcnode, dbase.dbnode);
-    case redo::DbaseOp::kCreateWalLog:  // pages, forks and the map follow in records of their own
+    case redo::DbaseOp::kCreateWalLog:  // The pages, forks and relation map follow in separate records.
       out_.put_data(Key::db_dir(dbase.spcnode, dbase.dbnode), encode(DbDirValue::kWholeDatabase));
       return {};
     case redo::DbaseOp::kDrop:
@@ -25,16 +25,17 @@ Status Ingest::on_dbase(const Context& context) {
   return {};
 }
 
-// Every relation of the target says where its blocks come from: work by relation, whatever their size.
+// Copies a database by linking each target fork to its source. The cost depends on the number of relations, not on
+// their size.
 Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32_t to_spcnode, uint32_t to_dbnode) {
-  // The source as it was before this record, so that even a copy onto itself would be well-defined.
+  // Read the source as of before this record, so that even a copy onto itself is well-defined.
   const Lsn source_lsn = state_.last_record_lsn;
   HELIUM_ASSIGN(const auto source, reader_.list_rels(from_spcnode, from_dbnode, source_lsn));
   HELIUM_ASSIGN(const auto map, store_->get_latest(Key::relmap(from_spcnode, from_dbnode), source_lsn));
 
   HELIUM_ASSIGN(const auto folder, store_->get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
-  HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // what an earlier life left there
-  // A folder of another tablespace has no PG_VERSION; neither has its copy.
+  HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // Remove what an earlier database with this OID left there.
+  // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
   const bool whole = !folder || folder->kind != layer::ValueKind::kData || is_whole_database(folder->bytes.view());
   out_.put_data(Key::db_dir(to_spcnode, to_dbnode),
                 encode(whole ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
@@ -58,7 +59,7 @@ Status Ingest::drop_database(uint32_t spcnode, uint32_t dbnode) {
   return {};
 }
 
-// A tablespace is a directory of no database: (spcnode, 0), and its path.
+// A tablespace is stored as the directory key (spcnode, 0), with its path as the value.
 Status Ingest::on_tblspc(const Context& context) {
   HELIUM_ASSIGN(const redo::TblspcRecord tablespace, redo::parse_tblspc(context.record));
   const Key key = Key::db_dir(tablespace.spcnode, 0);
@@ -78,8 +79,8 @@ Status Ingest::on_tblspc(const Context& context) {
   return {};
 }
 
-// PostgreSQL makes the folder of a database in a further tablespace when its first relation comes
-// (TablespaceCreateDbspace); no record of its own says so.
+// Creates a database's directory in an additional tablespace. PostgreSQL does that for the first relation there
+// (TablespaceCreateDbspace), without a separate WAL record.
 Status Ingest::make_database_folder(const pg::RelTag& rel) {
   if (rel.spcnode == pg::kDefaultTablespace || rel.spcnode == pg::kGlobalTablespace) return {};
   const Key key = Key::db_dir(rel.spcnode, rel.dbnode);

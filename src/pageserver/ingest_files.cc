@@ -1,4 +1,4 @@
-// Two-phase files, the control file, the checkpoint and WAL positions.
+// Ingests two-phase files, the control file, the checkpoint and WAL positions.
 
 #include "pageserver/ingest.h"
 #include "redo/side_effects.h"
@@ -52,7 +52,7 @@ bool is_commit(const pg::DecodedRecord& record) {
   return redo::is_xact_end(record) && (op == redo::kXactCommit || op == redo::kXactCommitPrepared);
 }
 
-// The checkpoint without what every WAL position says itself.
+// Returns the checkpoint without the fields that every WalPosition contains.
 pg::Checkpoint rest_of(pg::Checkpoint checkpoint) {
   checkpoint.next_full_xid = 0;
   checkpoint.next_multi = 0;

@@ -1,6 +1,6 @@
-// Goal: no WAL that a compute can write ends the pageserver or holds it up, and a record that is refused leaves no trace.
-// Method: a new timeline for each input takes recorded records with some bytes changed; then a compute starts from it.
-// A timeline costs as much as hundreds of records, so the input is only the seed from which they and their changes are drawn.
+// Goal: no WAL that a compute can write crashes or stalls the pageserver, and a rejected record has no effect.
+// Method: for each input, a new timeline ingests recorded records with some bytes changed, and then builds a bootstrap.
+// Creating a timeline costs as much as hundreds of records, so the input only seeds the choice of records and changes.
 
 #include <stdlib.h>
 
@@ -19,7 +19,7 @@ namespace {
 
 constexpr size_t kXidAt = 4, kPrevAt = 8;
 
-// A few of each type; and, by hand, what the workload does not do.
+// Returns a few recorded records of each type, plus handmade records of types that the workload does not produce.
 std::vector<Bytes> sample_records() {
   std::vector<Bytes> samples;
   std::map<std::string, int> seen;
@@ -43,7 +43,8 @@ std::vector<Bytes> sample_records() {
   return samples;
 }
 
-// Near either end: headers are at the front, main data is at the back, pages lie between.
+// Changes a byte near either end of the record. The headers are at the start, the main data at the end, and page images
+// in between.
 void change_a_byte(Bytes& record, std::mt19937& random) {
   constexpr uint8_t kEdges[] = {0, 1, 0x7F, 0x80, 0xFF};
   const size_t depth = random() % std::min<size_t>(record.size() - kXidAt, 96);

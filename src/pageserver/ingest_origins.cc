@@ -1,7 +1,7 @@
-// Replication origins: how far what other servers sent has been applied (rule 24).
+// Ingests the progress of replication origins, which records how far changes from other servers were applied (rule 24).
 //
-// A branch starts without the origins of its ancestor, as it starts without its slots: what was noted up to the branch
-// point does not count there.
+// A branch starts without its ancestor's origins, as it starts without the ancestor's slots. It ignores progress that
+// was stored up to the branch point.
 // Source: PostgreSQL 15 origin.c replorigin_advance, replorigin_redo; xact.c xact_redo_commit, xact_redo_abort;
 // twophase.c PrepareRedoAdd.
 
@@ -14,7 +14,8 @@ using layer::Key;
 
 namespace {
 constexpr uint16_t kNoOrigin = 0;
-constexpr uint16_t kDoNotReplicate = UINT16_MAX;  // changes that are not to be sent on; nobody's progress
+// Marks changes that must not be replicated further. It has no progress.
+constexpr uint16_t kDoNotReplicate = UINT16_MAX;
 }  // namespace
 
 Status Ingest::advance_origin(const Context& context, uint16_t origin_id, Lsn remote_lsn, bool backward) {

@@ -1,6 +1,6 @@
-// Goal: a subscriber that starts anew knows how far it has applied: the progress of each origin, from every record that
-// carries it, as of each LSN; and a branch starts without its parent's.
-// Method: records put together by hand; the file that the bootstrap gives is read back.
+// Goal: a restarted subscriber knows how far it has applied changes. Every record that carries an origin's progress
+// updates it, at each LSN. A branch starts without its parent's origins.
+// Method: ingest handmade records and decode the origin file in the bootstrap.
 
 #include <algorithm>
 
@@ -27,7 +27,8 @@ class IngestOrigins : public TestTimeline {
   }
   Origins origins(Lsn lsn) const { return origins(*timeline_, lsn); }
 
-  // xact_time, xinfo with HAS_ORIGIN (and HAS_TWOPHASE: the xid), origin_lsn, origin_timestamp.
+  // Builds a transaction end record with xact_time, xinfo (HAS_ORIGIN, plus HAS_TWOPHASE and the xid if prepared),
+  // origin_lsn and origin_timestamp.
   static RecordBuilder end(uint8_t op, uint32_t xid, uint16_t origin, uint64_t remote_lsn, bool prepared = false) {
     ByteWriter out;
     out.u64(1);
@@ -37,7 +38,7 @@ class IngestOrigins : public TestTimeline {
     out.u64(2);
     return RecordBuilder(pg::Rmgr::kXact, op | 0x80, prepared ? 0 : xid).origin(origin).main(out.view());
   }
-  // xl_xact_prepare of 15 without subtransactions.
+  // Builds PostgreSQL 15's xl_xact_prepare without subtransactions.
   static RecordBuilder prepare(uint32_t xid, uint16_t origin, uint64_t remote_lsn) {
     ByteWriter out;
     out.u32(0x57F94534);
@@ -76,11 +77,11 @@ TEST_F(IngestOrigins, EveryRecordThatCarriesProgressCounts) {
   EXPECT_EQ(origins(ingest(prepare(1005, 0, 0x900))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}})) << "from nowhere";
   EXPECT_EQ(origins(ingest(end(0x30, 1004, 2, 0x280, true))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x280)}}));
   EXPECT_EQ(origins(ingest(end(0x40, 1005, 2, 0x300, true))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
-  // Progress never goes back by itself, and changes that are not to be sent on are nobody's progress.
+  // A commit never moves progress backward, and the do-not-replicate origin has no progress.
   EXPECT_EQ(origins(ingest(end(0x00, 1006, 2, 0x200))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
   const Lsn before = ingest(end(0x00, 1007, 0xFFFF, 0x999));
   EXPECT_EQ(origins(before), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
-  // By pg_replication_origin_advance, also back.
+  // pg_replication_origin_advance can also move progress backward.
   EXPECT_EQ(origins(ingest(set(1, 0x80, false))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(set(1, 0x80, true))), (Origins{{1, Lsn(0x80)}, {2, Lsn(0x300)}}));
   EXPECT_EQ(origins(ingest(drop(1))), (Origins{{2, Lsn(0x300)}}));
@@ -108,7 +109,7 @@ TEST_F(IngestOrigins, ABranchStartsWithoutItsParents) {
   EXPECT_TRUE(build_bootstrap(*child, at)->is_branch);
   EXPECT_FALSE(build_bootstrap(*timeline_, at)->is_branch);
   timeline_ = child;
-  // What moves there counts from nothing.
+  // Progress on the branch does not start from the parent's value.
   EXPECT_EQ(origins(ingest(set(2, 0x90, false))), (Origins{{2, Lsn(0x90)}}));
 }
 

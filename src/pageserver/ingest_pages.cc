@@ -1,7 +1,8 @@
-// Pages that logical messages of the compute's carry (pg/page_message.h).
+// Ingests pages that the compute sends in logical messages (pg/page_message.h).
 //
-// A page is copied without any of PostgreSQL's locks, so its message may come too late. That is ordinary, and judged by what
-// is stored alone: each pageserver that ingests this WAL takes the same ones.
+// The compute copies a page without taking PostgreSQL's locks, so a message may be stale when it arrives. That is
+// normal. The decision to ignore it depends only on stored data, so every pageserver that ingests this WAL accepts the
+// same pages.
 
 #include "pageserver/ingest.h"
 #include "pg/free_space_map.h"
@@ -18,7 +19,8 @@ Status Ingest::put_carried_page(const pg::PageMessage& message) {
   Bytes page(message.page.begin(), message.page.end());
   if (rel.forknum == pg::Fork::kFsm) {
     if (message.blkno >= pg::fsm_nblocks_for(main->nblocks)) return {};
-    pg::clamp_fsm_page(page, message.blkno, main->nblocks);  // blocks that were added and never used are not logged
+    // Blocks that were added but never used are not in the WAL.
+    pg::clamp_fsm_page(page, message.blkno, main->nblocks);
   } else {
     HELIUM_ASSIGN(const bool is_free, awaits_first_record(rel, message.blkno));
     if (!is_free) return {};
@@ -28,9 +30,10 @@ Status Ingest::put_carried_page(const pg::PageMessage& message) {
   return {};
 }
 
-// A build logs its pages out of shared buffers. The file, which messages are copied from, stays older for long.
+// Returns true if no WAL record has written the block yet. An index build logs its pages from shared buffers, while
+// page messages are copied from the file, which can stay older for a long time.
 Result<bool> Ingest::awaits_first_record(const pg::RelTag& rel, uint32_t blkno) {
-  constexpr Lsn kBuildLsn{1};  // GistBuildLSN; other builds leave 0
+  constexpr Lsn kBuildLsn{1};  // GistBuildLSN. Other index builds leave the LSN at 0.
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(rel));
   if (!size || (size->copied_from && blkno < size->copied_from->nblocks)) return false;
   if (blkno >= size->nblocks) return true;
@@ -39,7 +42,8 @@ Result<bool> Ingest::awaits_first_record(const pg::RelTag& rel, uint32_t blkno) 
   return page && pg::page_lsn(*page) <= kBuildLsn;
 }
 
-// Upper pages may promise too much afterwards: PostgreSQL corrects them when it finds out.
+// Truncates a free space map. Its upper pages may then overstate the free space, which PostgreSQL corrects when it
+// notices.
 Status Ingest::truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblocks) {
   const uint32_t nblocks = pg::fsm_nblocks_for(main_nblocks);
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(map));

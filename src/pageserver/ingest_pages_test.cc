@@ -1,6 +1,6 @@
-// Goal: a page message counts only for the relation that it was copied from, never against PostgreSQL's own WAL; a stored
-// free space map names no block that storage lacks.
-// Method: messages put together by hand, between the records that they race with.
+// Goal: a page message applies only to the relation that it was copied from, and never overrides PostgreSQL's own WAL.
+// A stored free space map refers to no block that storage lacks.
+// Method: interleave handmade messages with the records that they race with.
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-// Relations come, shrink and go.
+// Ingests the creation, truncation and drop of relations.
 
 #include "pageserver/ingest.h"
 #include "redo/redo.h"
@@ -20,12 +20,12 @@ Status Ingest::on_smgr(const Context& context) {
   HELIUM_ASSIGN(const redo::SmgrTruncate truncate, redo::parse_smgr_truncate(context.record));
   if (truncate.main) {
     HELIUM_ASSIGN(const auto known, rel_sizes_.get(truncate.rel));
-    rel_sizes_.reshape(truncate.rel, known.value_or(RelSizeValue{}));  // PostgreSQL creates it first
+    rel_sizes_.reshape(truncate.rel, known.value_or(RelSizeValue{}));  // PostgreSQL's redo creates the fork first.
     HELIUM_TRY(rel_sizes_.truncate(truncate.rel, truncate.nblocks));
   }
   if (truncate.fsm) HELIUM_TRY(truncate_free_space_map(with_fork(truncate.rel, pg::Fork::kFsm), truncate.nblocks));
   if (truncate.vm) {
-    // The tail of the last map page that stays is put_vm_effects()' part.
+    // put_vm_effects() clears the tail of the last remaining map page.
     HELIUM_TRY(rel_sizes_.truncate(with_fork(truncate.rel, pg::Fork::kVm), redo::vm_truncation(truncate.nblocks).nblocks));
   }
   return {};

@@ -1,14 +1,15 @@
-// BRIN revmaps of a database made by CREATE DATABASE … STRATEGY wal_log.
+// Restores the BRIN revmaps of a database created by CREATE DATABASE … STRATEGY wal_log.
 //
-// Such a copy logs each page as a standard page, and all that a revmap page has lies where a standard page has its hole.
-// With an empty revmap over summaries that are still there, PostgreSQL goes wrong later: when the revmap grows over a page of
-// summaries, it moves them and makes each the valid one again, stale as it may be, and rows are not found any more. (So do
-// a stock standby, and a stock server after a crash.)
+// That strategy logs each page as a standard page. All entries of a revmap page lie in the hole of a standard page, so
+// the WAL omits them. An empty revmap with existing summaries causes wrong results later. When the revmap grows over a
+// page of summaries, PostgreSQL moves them and makes each one valid again, even if it is stale, and index scans then
+// miss rows. A stock standby, and a stock server after a crash, have the same problem.
 //
-// WAL does not say which database was copied. But the image still has the LSN of the source's page, which every change of a
-// revmap page raises: a page of the same number, of a relation of the same number, with the same LSN, is its source or a copy
-// of it that nobody has changed. Its content is what the new page has. Where there is none, the page stays empty. Where one
-// cannot be read, the new page cannot either (PageReader::redo_rel), until an image of all of it comes.
+// The WAL does not name the source database. However, the image keeps the LSN of the source page, and every change of a
+// revmap page raises that LSN. A page with the same block number, relation number and LSN is therefore the source or an
+// unchanged copy of it, and ingest takes the entries from there. If no such page exists, the new page stays empty. If a
+// candidate cannot be read, reads of the new page fail too (PageReader::redo_rel) until a complete image of it arrives.
+//
 // Source: PostgreSQL 15 bufmgr.c RelationCopyStorageUsingBuffer, brin_revmap.c, brin_pageops.c brin_evacuate_page.
 
 #include <algorithm>
@@ -49,7 +50,7 @@ Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView
     const auto source = reader_.get_rel_page(candidate, *size, ref.blkno, state_.last_record_lsn);
     if (!source) {
       if (source.error().code == ErrorCode::kIo || may_pass(source.error()))
-        return fail(Error(source.error()));  // it may pass: the record comes again
+        return fail(Error(source.error()));  // The error may be temporary, so the record is retried.
       is_whole = false;
       continue;
     }

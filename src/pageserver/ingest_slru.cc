@@ -1,4 +1,4 @@
-// Pages and segments of clog, multixact and commit timestamps.
+// Ingests the pages and segments of clog, multixact and commit timestamps.
 
 #include "pageserver/ingest.h"
 #include "redo/redo.h"
@@ -9,7 +9,8 @@ namespace helium::pageserver {
 using layer::Key;
 
 namespace {
-constexpr uint32_t kCommitTsPerPage = pg::kBlockSize / 10;  // COMMIT_TS_XACTS_PER_PAGE: a timestamp and an origin
+// COMMIT_TS_XACTS_PER_PAGE. An entry is a timestamp and an origin.
+constexpr uint32_t kCommitTsPerPage = pg::kBlockSize / 10;
 }
 
 Status Ingest::put_slru_effects(const Context& context) {
@@ -55,7 +56,7 @@ Status Ingest::on_multixact(const Context& context) {
   return {};
 }
 
-// Switching track_commit_timestamp on makes the page of the next xid; no other record does.
+// Turning track_commit_timestamp on creates the page of the next xid. No other record creates that page.
 Status Ingest::start_commit_ts() {
   counters_.start_commit_ts();
   const uint32_t page = static_cast<uint32_t>(counters_.checkpoint().next_full_xid) / kCommitTsPerPage;
@@ -65,7 +66,7 @@ Status Ingest::start_commit_ts() {
   return {};
 }
 
-// Switching it off deletes them all.
+// Turning track_commit_timestamp off deletes all commit timestamp segments.
 Status Ingest::stop_commit_ts() {
   counters_.stop_commit_ts();
   HELIUM_ASSIGN(const auto segments, reader_.list_slru(pg::SlruKind::kCommitTs, Lsn::max()));

@@ -1,6 +1,6 @@
-// Goal: what a record does beyond the blocks that it names: sizes, gaps, truncation, drops, databases, counters; and
-// earlier lives of a block never shine through (rule 17).
-// Method: records put together by hand, read back at each LSN.
+// Goal: check the effects of records beyond their referenced blocks: sizes, gaps, truncation, drops, databases and
+// counters. Data from an earlier incarnation of a block must never become visible again (rule 17).
+// Method: ingest handmade records and read the results at each LSN.
 
 #include <fmt/format.h>
 #include <sys/stat.h>
@@ -135,12 +135,12 @@ TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   // xl_dbase_create_file_copy_rec: db_id, tablespace_id, src_db_id, src_tablespace_id
   const Lsn copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({77, 1663, 5, 1663})));
   const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain};
-  ingest(full_page(kRel, 0, 8));  // the source goes on
+  ingest(full_page(kRel, 0, 8));  // The source changes after the copy.
   const Lsn later = ingest(smgr_truncate(kRel, 1));
   EXPECT_EQ(nblocks(copy, copied), 2u);
   EXPECT_EQ(fill_of(copy, 0, later), 1);
   EXPECT_EQ(fill_of(copy, 1, later), 2);
-  // The copy has a life of its own.
+  // The copy changes independently.
   const Lsn changed = ingest(full_page(copy, 1, 3));
   EXPECT_EQ(fill_of(copy, 1, changed), 3);
   EXPECT_EQ(fill_of(copy, 1, later), 2);
@@ -159,7 +159,7 @@ TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   EXPECT_TRUE(timeline_->reader().list_rels(1663, 77, dropped)->empty());
 }
 
-// A BRIN revmap page whose first entry is (block, 1).
+// Returns a BRIN revmap page whose first entry is (block, 1).
 Bytes revmap_page(uint16_t block, Lsn lsn) {
   Bytes page(pg::kBlockSize);
   redo::init_brin_page(page, redo::kBrinRevmapPage);
@@ -174,7 +174,7 @@ uint16_t revmap_entry(const Timeline& timeline, const pg::RelTag& rel, Lsn at) {
   return page ? load<uint16_t>(page->view().data() + pg::kPageHeaderSize + 2) : UINT16_MAX;
 }
 
-// CREATE DATABASE … STRATEGY wal_log leaves the entries of revmap pages out of its images.
+// CREATE DATABASE … STRATEGY wal_log omits the entries of revmap pages from its full-page images.
 TEST_F(IngestRecords, ACopiedRevmapHasTheEntriesOfThePageThatWasCopied) {
   const auto logged = [&](const pg::RelTag& rel, const Bytes& page) {
     return ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, rel, 1, page));
@@ -186,25 +186,25 @@ TEST_F(IngestRecords, ACopiedRevmapHasTheEntriesOfThePageThatWasCopied) {
   for (const uint32_t database : {77u, 78u})  // xl_dbase_create_wal_log_rec: db_id, tablespace_id
     ingest(RecordBuilder(pg::Rmgr::kDbase, 0x10).main(words({database, 1663})));
   logged(stranger, revmap_page(9, Lsn()));
-  const Lsn first = logged(kRel, revmap_page(5, Lsn()));  // the page gets this record's LSN
+  const Lsn first = logged(kRel, revmap_page(5, Lsn()));  // The page gets this record's LSN.
   const Lsn made = copied(copy, revmap_page(5, first));
   EXPECT_EQ(revmap_entry(*timeline_, copy, made), 5);
   EXPECT_EQ(pg::page_lsn(timeline_->reader().get_rel_page(copy, 1, made)->view()), made);
 
-  // The source goes on, the copy keeps what it got.
+  // A later change of the source does not affect the copy.
   const Lsn second = logged(kRel, revmap_page(6, Lsn()));
   EXPECT_EQ(revmap_entry(*timeline_, copy, second), 5);
-  // No page has the LSN that the copied one had: nothing is made up.
+  // If no page has the LSN of the copied page, the copy stays empty.
   EXPECT_EQ(revmap_entry(*timeline_, copy, copied(copy, revmap_page(5, first + 8))), 0);
   EXPECT_EQ(revmap_entry(*timeline_, copy, copied(copy, revmap_page(5, Lsn()))), 0);
-  // A copy that nobody has changed is as good as its source.
+  // An unchanged copy can stand in for its source.
   const Lsn file_copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({79, 1663, 5, 1663})));
   EXPECT_EQ(revmap_entry(*timeline_, {1663, 79, 16384, pg::Fork::kMain}, file_copied), 6);
   logged(kRel, revmap_page(7, Lsn()));
   EXPECT_EQ(revmap_entry(*timeline_, copy, copied(copy, revmap_page(6, second))), 6);
 }
 
-// Folders that a compute is given, and the files in them, as "path" or "path -> location".
+// Returns the bootstrap's tablespace directories and files, each as "path" or "path -> location".
 std::vector<std::string> tablespace_part(const Timeline& timeline, Lsn lsn) {
   std::vector<std::string> all;
   const auto reply = build_bootstrap(timeline, lsn);
@@ -234,7 +234,8 @@ TEST_F(IngestRecords, TablespacesAndTheFoldersInThemComeAndGo) {
   const std::string far = "pg_tblspc/16400/" + version, near = "pg_tblspc/16401/" + version;
   const Lsn created = create(16400, "/mnt/fast");
   create(16401, "");
-  // The folder of a database comes with its first relation there, without PG_VERSION; a second one changes nothing.
+  // A database's first relation in a tablespace creates its directory there, without PG_VERSION. A second relation
+  // changes nothing.
   const pg::RelTag far_rel{16400, 5, 700, pg::Fork::kMain};
   ingest(smgr_create(far_rel));
   ingest(smgr_create({16400, 5, 701, pg::Fork::kInit}));
@@ -242,18 +243,19 @@ TEST_F(IngestRecords, TablespacesAndTheFoldersInThemComeAndGo) {
   const Lsn used = timeline_->last_record_lsn();
   EXPECT_EQ(tablespace_part(*timeline_, created), (Lines{"pg_tblspc/16400 -> /mnt/fast", far}));
   EXPECT_EQ(tablespace_part(*timeline_, used), (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", near}));
-  // A database with files in two tablespaces is copied folder by folder; only its own one has PG_VERSION.
+  // A database with files in two tablespaces is copied one directory at a time. Only the directory in its default
+  // tablespace has PG_VERSION.
   ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 16401, 5, 1663})));
   const Lsn copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 16400, 5, 16400})));
   EXPECT_EQ(tablespace_part(*timeline_, copied),
             (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near, near + "/6", near + "/6/PG_VERSION",
                    near + "/6/pg_filenode.map"}));
   EXPECT_EQ(fill_of({16400, 6, 700, pg::Fork::kMain}, 0, copied), 4);
-  // ALTER DATABASE SET TABLESPACE: a copy under the same number, and the drop of the one folder that it leaves.
+  // ALTER DATABASE SET TABLESPACE logs a copy with the same database OID, and then a drop of the old directory.
   ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({6, 1663, 6, 16401})));
   const Lsn moved = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({6, 1, 16401})));
   EXPECT_EQ(tablespace_part(*timeline_, moved), (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", far + "/6", near}));
-  // DROP DATABASE in both, then the tablespaces.
+  // Drop the database in both tablespaces, then drop the tablespaces.
   const Lsn dropped = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({6, 2, 1663, 16400})));
   EXPECT_EQ(tablespace_part(*timeline_, dropped), (Lines{"pg_tblspc/16400 -> /mnt/fast", far, far + "/5", near}));
   EXPECT_EQ(nblocks({16400, 6, 700, pg::Fork::kMain}, dropped), std::nullopt);
@@ -265,7 +267,8 @@ TEST_F(IngestRecords, TablespacesAndTheFoldersInThemComeAndGo) {
 }
 
 TEST_F(IngestRecords, EveryRecordsXidIsPastForEver) {
-  // A record of any resource manager: here a logical message of a transaction that never ends (rule 12).
+  // A record of any resource manager advances nextXid (rule 12). This one is a logical message of a transaction that
+  // never ends.
   ByteWriter message;
   message.u32(5);
   message.u32(0);
@@ -339,7 +342,7 @@ TEST_F(IngestRecords, ACopyOfARevmapThatNobodyCanReadIsRefusedAsWell) {
   EXPECT_EQ(revmap_entry(*timeline_, copy, cured), 6);
 }
 
-// xl_parameter_change; the fixture's control file tracks commit timestamps.
+// Builds an xl_parameter_change record. The fixture's control file starts with commit timestamps on.
 RecordBuilder parameters(uint8_t track) {
   ByteWriter out;
   for (const uint32_t value : {100u, 8u, 10u, 5u, 64u, 1u}) out.u32(value);
@@ -349,7 +352,7 @@ RecordBuilder parameters(uint8_t track) {
   return RecordBuilder(pg::Rmgr::kXlog, 0x60).main(out.view());
 }
 
-// Reads fail for a moment, and the record is taken again.
+// A fixture in which disk reads fail temporarily and the failed record is retried.
 class FailingReads : public TestTimeline {
  protected:
   void SetUp() override {
@@ -358,7 +361,8 @@ class FailingReads : public TestTimeline {
     store_options_.versions = std::make_shared<layer::VersionCache>(0);
     TestTimeline::SetUp();
   }
-  // The record's reads from number `first` on fail; false if it has fewer. Afterwards it is ingested.
+  // Ingests the record while `count` disk reads, starting with number `first`, fail. Retries the record if that made it
+  // fail. Returns false if the record needed too few reads to hit a failure.
   bool ingest_with_failing_reads(const RecordBuilder& record, uint64_t first, uint64_t count) {
     const auto reads = std::make_shared<std::atomic<uint64_t>>(0);
     disk_->before_read([=]() -> Status {
@@ -431,7 +435,7 @@ TEST_F(IngestRecords, CommitTimestampsComeAndGoWithTheirSetting) {
 }
 
 TEST_F(IngestRecords, ARecordWithoutABaseIsAnErrorForItsPageAlone) {
-  // A heap insert into a page that nobody initialised: refused when read, with record and LSN in the message.
+  // A heap insert into an uninitialized page makes reads of that page fail. The error names the record and the LSN.
   const Lsn other = ingest(full_page(kRel, 0, 5));
   (void)other;
   const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 1001)
@@ -443,7 +447,7 @@ TEST_F(IngestRecords, ARecordWithoutABaseIsAnErrorForItsPageAlone) {
   EXPECT_NE(page.error().message.find("1663/5/16384"), std::string::npos);
   EXPECT_NE(page.error().message.find(to_string(lsn)), std::string::npos);
   EXPECT_EQ(fill_of(kRel, 0, lsn), 5);
-  // It stays refused until a record rebuilds the page.
+  // Reads keep failing until a record replaces the whole page.
   const Lsn rebuilt = ingest(full_page(kRel, 1, 6));
   EXPECT_EQ(fill_of(kRel, 1, rebuilt), 6);
 }
@@ -469,7 +473,7 @@ TEST_F(IngestRecords, AStreamThatDisagreesWithWhatWeHaveIsRefused) {
   EXPECT_EQ(timeline_->fence().latest_term(), 2u);
 }
 
-// Its commit_lsn is behind ours, and a term began between the two.
+// The safekeeper's commit_lsn lags behind the pageserver's WAL, and a new term began between the two positions.
 TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
@@ -489,20 +493,21 @@ TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   EXPECT_TRUE(*longer);
 }
 
-// Term 3 was won without the record of term 1, and died; term 4 committed that record.
+// Term 3 was elected without the record of term 1, and ended without a commit. Term 4 then committed that record.
 TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWaitedFor) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {4, first}}), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value()) << "term 3 has committed WAL";
-  // A safekeeper that has not heard of term 4 replaces our history with a shorter one. Term 3 still only lags.
+  // A safekeeper that does not know term 4 replaces the stored history with a shorter one. Term 3 still counts as
+  // lagging.
   EXPECT_EQ(timeline_->announce_history({{1, kStart}}, first), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value()) << "term 2 has committed WAL";
 }
 
-// Safekeepers forget the beginning of a history once the pageserver has WAL of the first term that is left.
+// Safekeepers trim the start of a term history once the pageserver has WAL of the first remaining term.
 TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
@@ -515,7 +520,8 @@ TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   EXPECT_TRUE(*timeline_->announce_history({{5, Lsn(second.bytes() + 8)}})) << "what it has forgotten is final, and we hold a part of it";
 }
 
-// Pages are made anew from the timeline's start, by a stream whose history begins later. Wherever that is interrupted, it goes on.
+// A rebuild ingests from the timeline's start, using a stream whose term history begins later. It must be able to
+// resume after an interruption at any point.
 TEST_F(IngestRecords, WhatIsIngestedBeforeAHistoryBeginsIsShared) {
   const Lsn ahead(kStart.bytes() + 100'000);
   ASSERT_TRUE(*timeline_->announce_history({{3, ahead}}));

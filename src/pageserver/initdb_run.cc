@@ -52,12 +52,12 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
   std::vector<char*> argv;
   for (const std::string& argument : arguments) argv.push_back(const_cast<char*>(argument.c_str()));
   argv.push_back(nullptr);
-  // Our own locale and PG* settings must not leak into the cluster.
+  // The pageserver's locale and PG* variables must not affect the cluster.
   const char* environment[] = {"PATH=/usr/bin:/bin", "LC_ALL=C", "TZ=UTC", nullptr};
 
   const pid_t child = fork();
   if (child < 0) return fail_errno("fork", errno);
-  if (child == 0) {  // only async-signal-safe calls from here on
+  if (child == 0) {  // The child may only make async-signal-safe calls.
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
@@ -91,7 +91,7 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
   return output;
 }
 
-// A folder that removes itself.
+// A temporary directory that the destructor removes.
 class TemporaryFolder {
  public:
   static Result<TemporaryFolder> create() {
@@ -146,7 +146,8 @@ Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin
     if (isalnum(static_cast<unsigned char>(c)) || c == '.') kind += c;
     else if (!kind.empty() && kind.back() != '_') kind += '_';
   kind += "-cloud_admin-UTF8-C.UTF-8";
-  const char* checksum_option = nullptr;  // only where the default is another one: older versions know no option for "off"
+  // Set only to override the default, because older versions have no option for "off".
+  const char* checksum_option = nullptr;
   if (data_checksums != has_checksums_by_default(pg_version))
     checksum_option = data_checksums ? "--data-checksums" : "--no-data-checksums";
   if (data_checksums) kind += "-checksums";
@@ -157,7 +158,7 @@ Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin
 
   HELIUM_TRY(make_folders(cache_folder));
   const fs::path partial = cache_folder / (kind + ".partial");
-  fs::remove_all(partial, error);  // an attempt that did not end
+  fs::remove_all(partial, error);  // Left over from an interrupted attempt.
   const auto started = std::chrono::steady_clock::now();
   HELIUM_TRY(run_initdb(bin_dir, checksum_option, partial));
   {

@@ -1,7 +1,7 @@
-// LruMap: a map that can be cut to its most recently used entries.
+// LruMap is a map that can be trimmed to its most recently used entries.
 //
-// find() and put() make an entry the most recent one; only trim() drops entries, so that who works with some of them
-// says when. Not thread safe.
+// find() and at() mark an entry as most recently used. Only trim() evicts entries, so the caller controls when
+// references become invalid. Not thread safe.
 
 #pragma once
 
@@ -16,7 +16,7 @@ namespace helium::pageserver {
 template <typename Key, typename Value, typename Hash = std::hash<Key>>
 class LruMap {
  public:
-  // Null: it is not here. The pointer is valid until the entry goes.
+  // Returns null if the key is absent. The pointer is valid until the entry is removed.
   Value* find(const Key& key) {
     if (!entries_.empty() && entries_.front().first == key) return &entries_.front().second;
     const auto found = index_.find(key);
@@ -24,7 +24,7 @@ class LruMap {
     entries_.splice(entries_.begin(), entries_, found->second);
     return &found->second->second;
   }
-  // The entry, made from nothing if it was not here.
+  // Returns the entry, and default-constructs it if the key is absent.
   Value& at(const Key& key) {
     if (Value* found = find(key)) return *found;
     entries_.emplace_front(key, Value());
@@ -37,7 +37,7 @@ class LruMap {
     entries_.erase(found->second);
     index_.erase(found);
   }
-  // Drops the least recently used beyond so many.
+  // Evicts the least recently used entries until at most `most` remain.
   void trim(size_t most) {
     while (entries_.size() > most) {
       index_.erase(entries_.back().first);
@@ -51,7 +51,7 @@ class LruMap {
   size_t size() const { return entries_.size(); }
 
  private:
-  std::list<std::pair<const Key, Value>> entries_;  // the most recently used first
+  std::list<std::pair<const Key, Value>> entries_;  // The most recently used entry comes first.
   std::unordered_map<Key, typename std::list<std::pair<const Key, Value>>::iterator, Hash> index_;
 };
 

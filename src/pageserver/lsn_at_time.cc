@@ -9,7 +9,7 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr size_t kCommitsPerStep = 7;  // a step of the binary search follows their majority
+constexpr size_t kCommitsPerStep = 7;  // Each step of the binary search follows the majority of these commits.
 constexpr size_t kCommitsAtBoundary = 2 * kCommitsPerStep;
 
 // Returns the first LSN in (low, high) for which `is_beyond` is true, or `high`. It is assumed to be false at `low`.
@@ -64,7 +64,7 @@ class TimeSearch {
     return StoredPosition{stored->lsn, value};
   }
 
-  // Returns the last `limit` commits up to `lsn` in WAL order, or as many as the retained history tells of.
+  // Returns the last `limit` commits up to `lsn` in WAL order, or fewer if the retained history has no more.
   Result<std::vector<TimedCommit>> commits_until(Lsn lsn, size_t limit) const {
     const auto is_gone = [](const auto& read) { return !read && read.error().code == ErrorCode::kLsnTooOld; };
     std::vector<TimedCommit> commits;
@@ -74,7 +74,7 @@ class TimeSearch {
       if (!found) return fail(found.error());
       const Lsn commit_lsn = found->value.commit_lsn;
       if (!commit_lsn.is_valid()) break;
-      // Only the commit's own position tells when it arrived. That of a later position is an upper bound.
+      // Only the commit's own position records its arrival time. The arrival of a later position is an upper bound.
       const Result<StoredPosition> own = commit_lsn == found->lsn ? found : position_at(commit_lsn);
       if (!own && !is_gone(own)) return fail(own.error());
       commits.push_back({commit_lsn, from_pg_time(found->value.time), from_pg_time((own ? own : found)->value.arrival)});
@@ -91,7 +91,7 @@ class TimeSearch {
     return Timestamp(std::chrono::seconds(checkpoint.time));
   }
 
-  // The oldest commit has no earlier one that could show that its clock was behind. The last checkpoint can.
+  // The oldest commit has no predecessor that could reveal a slow clock, so compare it with the last checkpoint.
   Status check_against_checkpoint(TimedCommit& commit) const {
     if (commit.end_lsn < first_) return {};
     HELIUM_ASSIGN(const Timestamp checkpoint, checkpoint_time_at(commit.end_lsn));
@@ -178,7 +178,7 @@ class TimeSearch {
   const Timeline& timeline_;
   const layer::TimelineStore& store_;
   const Timestamp time_, now_;
-  const Lsn first_;  // the start of the history window
+  const Lsn first_;  // The start of the history window.
 };
 
 }  // namespace

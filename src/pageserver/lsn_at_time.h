@@ -1,7 +1,7 @@
 // Translates a time into an LSN of a timeline: the end of the last commit at or before that time.
 //
-// The search is a binary search over WAL positions. Each step looks at several commits, so that a commit with a wrong
-// time does not mislead it (commit_times.h). Safe from any thread.
+// The search is a binary search over WAL positions. Each step examines several commits, so that a commit with a wrong
+// time does not mislead it (commit_times.h). Thread safe.
 
 #pragma once
 
@@ -13,7 +13,7 @@ namespace helium::pageserver {
 // Searches the WAL that is readable now. Before a branch's first commit the result is the last commit that the branch
 // inherited, which may lie before its start. If the commit has left the history window, the result is the start of the
 // window, which has the same commits.
-// Errors: kLsnTooOld, naming the window; kUnavailable: not inherits_all() yet.
+// Returns kLsnTooOld if the time precedes the window, and kUnavailable while Timeline::inherits_all() is false.
 Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time);
 
 }  // namespace helium::pageserver

@@ -29,12 +29,12 @@ class LsnAtTime : public TestTimeline {
     clock_ = std::max(clock_.load(), second);
     return end_transaction(0x00, second + error);
   }
-  // Adds WAL that is no commit, and that gets a position.
+  // Adds WAL that contains no commit and gets a WAL position.
   Lsn other_wal() {
     for (int i = 0; i < 9; ++i) ingest(full_page(kRel, 0, 1));
     return end_transaction(0x20, clock_);
   }
-  // Does the same as a position of an earlier version, which has the highest time so far.
+  // Adds a commit with a WAL position in the format of earlier versions, which holds the highest time so far.
   Lsn old_position(std::optional<int> highest_second) {
     const Lsn lsn = ingest(commit(1000));
     const int64_t time = highest_second ? to_pg_time(at(*highest_second)) : 0;
@@ -56,7 +56,7 @@ class LsnAtTime : public TestTimeline {
     return lsn.value_or(Lsn());
   }
 
-  std::atomic<int> clock_ = 0;  // the pageserver's, in the seconds of at()
+  std::atomic<int> clock_ = 0;  // The pageserver's clock, as an argument for at().
 };
 
 TEST_F(LsnAtTime, IsTheEndOfTheLastCommitAndNothingAfterIt) {
@@ -133,7 +133,8 @@ TEST_P(OneWrongClock, ChangesTheMeaningOfNoOtherCommitsTime) {
         const Lsn found = lsn_at(10 * (i + 1) + 5);
         // Of the last two commits, ingested late and with plausible times, either may be the wrong one.
         if (is_late && error == 35 && wrong == kCommits - 2 && i == kCommits - 1) continue;
-        // Where the wrong commit borders on the time, nothing may tell on which side it belongs.
+        // If the wrong commit is next to the requested time, it may be impossible to determine on which side it
+        // belongs.
         const bool is_known = !is_late && std::abs(error) > 60;
         if (i == wrong && !is_known) EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
         else if (i + 1 == wrong && !is_known) EXPECT_TRUE(found == ends[i] || found == ends[wrong]);
@@ -173,7 +174,7 @@ TEST_F(LsnAtTime, PositionsOfEarlierVersionsAreRoundedDownToATransactionEnd) {
 TEST_F(LsnAtTime, CommitsOfTheFirstReleaseAreFoundAfterNewPositionsWithoutATime) {
   clock_ = 30;
   const Lsn first = old_position(10), second = old_position(20);
-  old_position(std::nullopt);  // the checkpoint of the stop before the upgrade
+  old_position(std::nullopt);  // The shutdown checkpoint before the upgrade.
   restart();
   other_wal();
   EXPECT_EQ(lsn_at(15), first);

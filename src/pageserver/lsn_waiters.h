@@ -1,9 +1,8 @@
-// LsnWaiters: who waits until a timeline has WAL up to some LSN.
+// LsnWaiters holds callbacks that wait until a timeline has ingested WAL up to an LSN.
 //
-// A callback runs exactly once: at once when the LSN is there already, from advance() when it comes, from expire()
-// with kTimeout when its deadline passes, or from close() with kCanceled. It runs without a lock held and must be
-// quick: hand real work to somebody else.
-// Threads: safe from any.
+// Each callback runs exactly once. add() runs it if the LSN is already reached, and advance() runs it when the LSN is
+// reached. expire() passes it kTimeout after its deadline, and close() passes it kCanceled. Callbacks run without a
+// lock held. They must be quick, and hand any real work to another thread. Thread safe.
 
 #pragma once
 
@@ -29,14 +28,16 @@ class LsnWaiters {
 
   void add(Lsn lsn, Clock::time_point deadline, Callback callback);
   void advance(Lsn reached);
-  // `why` goes into the message of the timeout: what keeps the WAL from coming.
+  // Fails the waiters whose deadline has passed. `why` explains why no WAL arrives, and is added to the timeout
+  // message.
   void expire(Clock::time_point now, const std::string& why);
   void close();
-  // The highest LSN that somebody waits for; invalid when nobody does.
+  // Returns the highest awaited LSN, or an invalid LSN if there are no waiters.
   Lsn wanted() const;
-  // Somebody needs the newest WAL, and will ask again whether it is there.
+  // Signals demand for the newest WAL without adding a waiter. The caller polls for the WAL.
   void hurry();
-  // For who fetches WAL: true as soon as somebody waits or has hurried, false at the deadline and when closed.
+  // Blocks the WAL receiver until there is a waiter or hurry() was called, and then returns true. Returns false at the
+  // deadline or after close().
   bool wait_for_demand(Clock::time_point deadline);
 
  private:

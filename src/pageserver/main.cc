@@ -1,4 +1,4 @@
-// pageserver: keeps the versions of every page, and gives them to computes.
+// The pageserver daemon. It stores the versions of every page and serves them to computes.
 
 #include <sys/stat.h>
 
@@ -61,10 +61,11 @@ int complain(const Error& error) {
   return 1;
 }
 
-// Needs neither the data directory nor a pageserver that runs.
+// Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
-  std::shared_ptr<ObjectStore> store = DirectoryStore::absent(arguments.object_store.text);  // opening would make a folder
+  // open_store() would create the directory.
+  std::shared_ptr<ObjectStore> store = DirectoryStore::absent(arguments.object_store.text);
   if (!arguments.object_store.is_folder()) {
     HELIUM_ASSIGN(store, open_store(arguments.object_store));
   }
@@ -83,7 +84,7 @@ Result<int> run_fsck(const Arguments& arguments) {
   return report.problems.empty() ? 0 : 1;
 }
 
-// Only one pageserver may work on a data directory; the lock lives as long as the descriptor.
+// Locks the data directory against other pageservers. The lock is held until the descriptor is closed.
 Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   HELIUM_TRY(make_folders(data_dir));
   HELIUM_ASSIGN(Fd lock, open_file(data_dir / "lock", O_RDWR | O_CREAT | O_CLOEXEC));
@@ -92,8 +93,9 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   return lock;
 }
 
-// A store beside the data directory is this cluster's alone, and moves with it. Any other may be shared: with other clusters,
-// and with a copy of this one's folder, which has its id.
+// Returns the name under which this pageserver claims tenants. An object store next to the data directory belongs to
+// this cluster alone and moves with it, so the pageserver id is enough. Any other store may be shared with other
+// clusters, or with a copy of this cluster's directory that has the same cluster id.
 std::string owner_name(const Arguments& arguments) {
   using Path = std::filesystem::path;
   if (Path(arguments.object_store.text).parent_path() == Path(arguments.data_dir).parent_path())
@@ -114,7 +116,8 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   if (arguments.object_store.text.empty()) return {};
   options.owner = owner_name(arguments);
   HELIUM_ASSIGN(options.object_store,
-                open_store(arguments.object_store, [](const Error&) {}));  // the caretaker says that it is away
+                // The caretaker logs that the store is unreachable.
+                open_store(arguments.object_store, [](const Error&) {}));
   return {};
 }
 
@@ -161,7 +164,7 @@ Result<int> run(const Arguments& arguments) {
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();
   imports.stop();
-  tenants->cancel_rebuilds();  // or the next line waits for them
+  tenants->cancel_rebuilds();  // Otherwise http.stop() would wait for them.
   http.stop();
   verifications.stop();
   page_service.stop();
@@ -173,7 +176,7 @@ Result<int> run(const Arguments& arguments) {
 
 int main(int argc, char** argv) {
   raise_descriptor_limit();
-  ::umask(0077);  // what lies here is nobody else's to read
+  ::umask(0077);  // Other users must not read the pageserver's files.
   Arguments arguments;
   CLI::App app("Helium's pageserver: a versioned store of pages.");
   app.add_option("--id", arguments.id, "number of this pageserver")->capture_default_str();

@@ -48,7 +48,7 @@ struct Metrics::Impl {
                                                          .Name("pageserver_wal_ingest_records_total")
                                                          .Help("WAL records ingested, by type")
                                                          .Register(*registry);
-  // By resource manager (custom ones share the last row) and operation.
+  // Indexed by resource manager and operation. Custom resource managers share the last row.
   std::array<std::array<std::atomic<prometheus::Counter*>, 16>, pg::kLastBuiltinRmgr + 2> record_counters{};
 
   std::array<prometheus::Histogram*, kRequests> request_seconds{};
@@ -111,7 +111,7 @@ void Metrics::count_records(std::span<const RecordType> records, uint64_t bytes)
     if (count == 0) continue;
     std::atomic<prometheus::Counter*>& slot = impl_->record_counters[row_of(type)][type.info >> 4];
     prometheus::Counter* counter = slot.load(std::memory_order_acquire);
-    if (!counter) {  // the same labels give the same counter, so a race is harmless
+    if (!counter) {  // A race is harmless, because the same labels yield the same counter.
       counter = &impl_->records.Add({{"type", pg::record_type_name(type.rmgr, type.info, 15)}});
       slot.store(counter, std::memory_order_release);
     }

@@ -1,6 +1,6 @@
-// Metrics: what a pageserver counts. Names and meanings: docs/metrics.md.
+// The pageserver's Prometheus metrics. docs/metrics.md lists their names and meanings.
 //
-// prometheus-cpp stays out of this header. Threads: safe from any.
+// This header does not include prometheus-cpp. Thread safe.
 
 #pragma once
 
@@ -31,23 +31,24 @@ class Metrics {
   ~Metrics();
 
   struct RecordType {
-    uint8_t info, rmgr;  // as in a record's header
+    uint8_t info, rmgr;  // As in the WAL record header.
   };
   void count_records(std::span<const RecordType> records, uint64_t bytes);
-  // From arrival to the answer, and how long of that the asker waited for WAL.
+  // Counts a request. `total` is the time from arrival to response, and `waited` is the part spent waiting for WAL.
   void count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited);
-  // Pages that were asked for; of these, refused because a record does not fit its page; not given for other reasons.
+  // Counts requested pages. Of these, `redo_refused` failed in redo and `failed` failed for other reasons.
   void count_pages(uint64_t pages, uint64_t redo_refused, uint64_t failed);
-  // A page that was read, by the records that were replayed for it; the last count: or more.
+  // Counts a page read by the number of records replayed for it. The last bucket includes all higher numbers.
   void count_replayed(size_t records) { ++pages_by_records_[std::min(records, pages_by_records_.size() - 1)]; }
   std::span<const std::atomic<uint64_t>> pages_by_records() const { return pages_by_records_; }
-  // A page that was compared with the image in its record.
+  // Counts a page that was compared with the check image in its record.
   void count_redo_check(bool differs);
   void count_connection(int change);
-  // A logical message that claims to be a compute's and is not.
+  // Counts a logical message that falsely claims to come from a compute.
   void count_refused_message(std::string_view reason);
 
-  // Called at each scrape to append its own (scraped_metrics.h); not any more once another one is set.
+  // A callback that appends further metrics at each scrape (scraped_metrics.h). Once set_source() returns, the previous
+  // callback is no longer called.
   using Source = std::function<void(std::vector<prometheus::MetricFamily>&)>;
   void set_source(Source source);
 

@@ -1,7 +1,7 @@
-// Finds out how much committed WAL the safekeepers have put into the object store.
+// Finds out how much committed WAL the safekeepers have uploaded to the object store.
 //
-// The object store may be the only witness of that WAL after the safekeepers and the pageserver were put back in time
-// together (docs/restored_state.md). Object names: docs/formats/object_store.md.
+// The object store may be the only evidence of that WAL after the safekeepers and the pageserver were all restored to
+// an earlier state (docs/restored_state.md). docs/formats/object_store.md describes the object names.
 
 #pragma once
 
@@ -12,7 +12,7 @@
 namespace helium::pageserver {
 
 // Returns, for each timeline of the tenant that has WAL objects, a position up to which its WAL was committed. It lists
-// the store once and reads no object. Errors: those of the store. Blocking; safe from any thread.
+// the store once, reads no object, and returns the store's errors. It blocks and is thread safe.
 Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant);
 
 }  // namespace helium::pageserver

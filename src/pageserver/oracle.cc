@@ -12,7 +12,8 @@
 namespace helium::pageserver {
 namespace {
 
-// The image's bits that we do not have, behind the page header.
+// Describes the first byte after the page header in which the image has a bit that `ours` lacks. Returns an empty
+// string if there is none.
 std::string compare_vm(ByteView image, ByteView ours) {
   for (size_t at = pg::kPageHeaderSize; at < image.size(); ++at)
     if ((image[at] & ~ours[at]) != std::byte{0})
@@ -21,7 +22,8 @@ std::string compare_vm(ByteView image, ByteView ours) {
   return {};
 }
 
-// Was the map page there at `first`, or does it come from one that was, by a copy of the database's files up to `now`?
+// Returns true if the map page existed at `first`, or derives from such a page through database file copies up to
+// `now`.
 bool was_there(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now) {
   constexpr int kMaxCopiesOfCopies = 100;
   for (int depth = 0; depth < kMaxCopiesOfCopies; ++depth) {
@@ -29,7 +31,7 @@ bool was_there(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now)
     if (then && *then && page.blkno < (*then)->nblocks) return true;
     const auto size = reader.rel_size(page.rel, now);
     if (!size || !*size || !(*size)->copied_from) return false;
-    // A shortened chain no longer tells through which databases the page came.
+    // A shortened chain no longer records through which databases the page came.
     if ((*size)->copied_from->floor_lsn() != (*size)->copied_from->lsn) return true;
     if (page.blkno >= (*size)->copied_from->nblocks) return false;
     page.rel.spcnode = (*size)->copied_from->spcnode;

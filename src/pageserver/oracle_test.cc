@@ -1,6 +1,7 @@
-// Goal: a page that differs from its record's image is seen and named; what could not be compared is not counted as such.
-// Method: handmade inserts with an image that is right, wrong by a byte, missing, or of a page that redo refuses; maps
-// whose image has bits that our page lacks, in a database that CREATE DATABASE copied and in others.
+// Goal: the oracle detects and names a page that differs from its record's image, and does not count a page as compared
+// if it could not compare it.
+// Method: handmade inserts whose image is correct, wrong by one byte, missing, or of a page on which redo fails.
+// Visibility map images with extra bits, both in a database that CREATE DATABASE copied and in others.
 
 #include "pageserver/oracle.h"
 
@@ -15,7 +16,7 @@ namespace {
 
 constexpr uint8_t kInsertInit = 0x80;
 
-// xl_heap_header (t_infomask2, t_infomask, t_hoff), a padding byte, and the text "abcdefg".
+// Returns xl_heap_header (t_infomask2, t_infomask, t_hoff), a padding byte, and the text "abcdefg".
 Bytes tuple() {
   ByteWriter out;
   out.u16(1);
@@ -35,7 +36,7 @@ Bytes insert_at(uint16_t offset) {
 
 class PageserverOracle : public TestTimeline {
  protected:
-  // What our redo makes of an insert into an empty page.
+  // Returns the page that redo produces for an insert into an empty page.
   Bytes right_page() {
     const pg::RelTag scratch{1663, 5, 999, pg::Fork::kMain};
     const Lsn end = ingest(RecordBuilder(pg::Rmgr::kHeap, kInsertInit, 700).block(0, scratch, 0, true, tuple()).main(insert_at(1)));
@@ -49,12 +50,13 @@ class PageserverOracle : public TestTimeline {
     oracle_->check(timeline_->reader(), *pg::decode_record(bytes, 15), end);
   }
 
-  // An empty map page comes into being as CREATE DATABASE makes one, or with the bits of heap block 0.
+  // copy_map() creates an empty map page as CREATE DATABASE does. make_map() creates one with heap block 0 marked
+  // visible.
   void copy_map(const pg::RelTag& map) {
     check(RecordBuilder(pg::Rmgr::kXlog, 0xB0).standard_image(0, map, 0, map_page({})));
   }
   void make_map(const pg::RelTag& map) { set_visible(map, 0, {0}); }
-  // HEAP2/VISIBLE of a heap block; PostgreSQL's map has the bits of `image` then.
+  // Checks a HEAP2/VISIBLE record for a heap block. Its check image marks the blocks in `image` as visible.
   void set_visible(const pg::RelTag& map, uint32_t heap_blkno, std::initializer_list<uint32_t> image) {
     pg::RelTag heap = map;
     heap.forknum = pg::Fork::kMain;
@@ -65,7 +67,7 @@ class PageserverOracle : public TestTimeline {
     visible.checked_block(0, map, 0, false, {}, map_page(image)).block(1, heap, heap_blkno, false);
     check(visible.main(main.view()));
   }
-  // HEAP/DELETE that clears the heap block's bits.
+  // Checks a HEAP/DELETE record that clears the heap block's bits.
   void clear(const pg::RelTag& map, uint32_t heap_blkno) {
     pg::RelTag heap = map;
     heap.forknum = pg::Fork::kMain;
@@ -90,7 +92,7 @@ class PageserverOracle : public TestTimeline {
   }
 
   std::optional<Oracle> oracle_ = std::optional<Oracle>(std::in_place);
-  const pg::RelTag map_{1663, 16400, 1259, pg::Fork::kVm};  // of a catalog in a user's database
+  const pg::RelTag map_{1663, 16400, 1259, pg::Fork::kVm};  // The visibility map of a catalog in a user's database.
 };
 
 TEST_F(PageserverOracle, APageLikeItsImageIsNoDifference) {
@@ -168,8 +170,8 @@ TEST_F(PageserverOracle, AnOracleThatBeganLaterDoesNotKnowWhatWasCopiedBefore) {
   copy_map(map_);
   clear(map_, 3);
   oracle_.emplace();
-  set_visible(postgres_map, 1, {0, 1});  // the first record that this one sees
-  set_visible(map_, 4, {0, 3, 4, 9});    // the older page may have bit 3 from anywhere
+  set_visible(postgres_map, 1, {0, 1});  // This is the first record that the new oracle sees.
+  set_visible(map_, 4, {0, 3, 4, 9});    // The page predates the oracle, so bit 3 cannot be checked.
   EXPECT_EQ(map_differences(), 0u);
   clear(map_, 3);
   set_visible(map_, 5, {3, 4, 5});

@@ -48,7 +48,7 @@ bool OutputQueue::push_locked(Bytes frame) {
   if (frames_.empty()) last_taken_ = now;
   queued_ += frame.size();
   frames_.push_back(std::move(frame));
-  // Behind others it has to wait for its turn anyway.
+  // If earlier frames are still queued, this one has to wait anyway.
   if (frames_.size() == 1) send_locked(now);
   if (frames_.empty() || watched_) return false;
   return watched_ = true;
@@ -111,7 +111,7 @@ bool OutputQueue::closed() const {
   return closed_;
 }
 
-// --- the sender ---
+// --- OutputSender ---
 
 Status OutputSender::start() {
   wake_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
@@ -151,13 +151,13 @@ void OutputSender::run() {
     }
     polled.assign(1, pollfd{wake_.get(), POLLIN, 0});
     for (const auto& queue : queues) polled.push_back({queue->socket().get(), POLLOUT, 0});
-    // Now and then without news: for those who take nothing.
+    // The timeout is needed to detect peers that have stopped reading.
     ::poll(polled.data(), polled.size(), queues.empty() ? -1 : 1000);
     eventfd_t ignored;
     ::eventfd_read(wake_.get(), &ignored);
     const auto now = Clock::now();
     for (const auto& queue : queues) {
-      const std::lock_guard lock(mutex_);  // push() may hand it in again right behind
+      const std::lock_guard lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.
       if (!queue->send_more(now)) watched_.erase(queue);
     }
     queues.clear();

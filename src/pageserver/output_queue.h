@@ -1,9 +1,9 @@
-// OutputQueue: what one connection is still to be sent. Nobody waits for a socket but OutputSender, who waits for all.
+// OutputQueue buffers the outgoing data of one connection, so that only the OutputSender thread ever waits for sockets.
 //
-// push() sends what the socket takes at that moment and keeps the rest; the sender sends it when there is room. A peer that
-// takes nothing for kPatience is cut off. The queue is bounded by whoever takes requests: reserve() waits until the largest
-// answer fits, and is the only call that waits.
-// Threads: all functions are safe from any.
+// push() sends what the socket accepts immediately and queues the remainder, which the OutputSender sends when the
+// socket becomes writable. A peer that reads nothing for kPatience is disconnected. To bound the queue, the thread that
+// accepts a request first calls reserve(), which blocks until the largest possible response fits. Only reserve() and
+// drain() block. Thread safe.
 
 #pragma once
 
@@ -32,21 +32,24 @@ class OutputQueue {
 
   const Fd& socket() const { return socket_; }
 
-  // Waits until `bytes` fit beside what is queued and reserved, or nothing is. False: the connection has ended.
+  // Waits until `bytes` fit in addition to the queued and reserved bytes, or until both are zero. Returns false if the
+  // connection has ended.
   bool reserve(size_t bytes);
   void release(size_t bytes);
 
-  // True: something is left, and the sender does not know yet. Dropped when the connection has ended.
+  // Sends or queues a frame. Returns true if data remains queued and the caller must pass this queue to
+  // OutputSender::watch(). The frame is dropped if the connection has ended.
   bool push(Bytes frame);
-  bool push_copy(ByteView frames);  // copies only what the socket does not take
-  // True: something is left. Cuts the connection off if its peer has taken nothing for too long.
+  bool push_copy(ByteView frames);  // Like push(), but copies the bytes that the socket does not accept.
+  // Sends queued data, and returns true if some remains. Closes the connection if the peer has read nothing for too
+  // long.
   bool send_more(Clock::time_point now);
 
-  // Takes nothing more, in either direction; what is queued still goes.
+  // Stops receiving from the socket and stops accepting frames. Queued data is still sent.
   void finish();
-  // Waits for that, but not for ever, and ends the connection.
+  // Waits, with a timeout, until the queued data is sent, and then closes the connection.
   void drain();
-  // Ends it at once.
+  // Closes the connection immediately.
   void close();
   bool closed() const;
 
@@ -63,24 +66,24 @@ class OutputQueue {
   size_t sent_of_first_ = 0;
   size_t queued_ = 0, reserved_ = 0;
   Clock::time_point last_taken_{};
-  bool watched_ = false;  // the sender has it
+  bool watched_ = false;  // True while the OutputSender is responsible for this queue.
   bool finishing_ = false;
   bool closed_ = false;
 };
 
-// One thread that sends the rest of all queues.
+// A thread that sends the queued data of all connections.
 class OutputSender {
  public:
   ~OutputSender() { stop(); }
   Status start();
   void stop();
-  // Of a queue whose push() said so.
+  // Takes over a queue whose push() returned true.
   void watch(std::shared_ptr<OutputQueue> queue);
 
  private:
   void run();
 
-  Fd wake_;  // an eventfd
+  Fd wake_;  // An eventfd that wakes the thread.
   std::mutex mutex_;
   std::set<std::shared_ptr<OutputQueue>> watched_;
   bool stopping_ = false;

@@ -1,6 +1,6 @@
-// Goal: whoever sends never waits for a peer that does not read; nothing is lost or out of order; a peer that takes nothing
-// is cut off.
-// Method: a pair of sockets with small buffers, and a peer that reads late or never.
+// Goal: a sender never waits for a peer that does not read, no data is lost or reordered, and a peer that stops reading
+// is disconnected.
+// Method: a socket pair with small buffers, and a peer that reads late or never.
 
 #include "pageserver/output_queue.h"
 
@@ -32,7 +32,7 @@ class Output : public testing::Test {
   void push(size_t size, int fill) {
     if (queue_->push(Bytes(size, static_cast<std::byte>(fill)))) sender_.watch(queue_);
   }
-  // The next bytes, all of them `fill`.
+  // Returns true if the next `size` received bytes all equal `fill`.
   bool gets(size_t size, int fill) {
     Bytes bytes(size);
     if (!recv_exact(peer_, bytes)) return false;
@@ -46,7 +46,7 @@ class Output : public testing::Test {
 
 TEST_F(Output, APushNeverWaitsAndAllArrivesInOrder) {
   constexpr size_t kFrame = 300'000;
-  for (int i = 0; i < 50; ++i) push(kFrame, i);  // nobody reads yet
+  for (int i = 0; i < 50; ++i) push(kFrame, i);  // The peer is not reading yet.
   for (int i = 0; i < 50; ++i) ASSERT_TRUE(gets(kFrame, i)) << i;
   push(10, 77);
   EXPECT_TRUE(gets(10, 77));

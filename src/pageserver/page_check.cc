@@ -7,7 +7,8 @@ namespace helium::pageserver {
 namespace {
 
 constexpr uint64_t kProgressPages = 64;
-// Two bits per heap page, all-visible the lower one, behind the page header. Source: PostgreSQL 15 visibilitymap.c.
+// After the page header, each heap page has two bits. The lower one is all-visible. Source: PostgreSQL 15
+// visibilitymap.c.
 constexpr uint32_t kHeapPagesPerMapByte = 4;
 constexpr uint32_t kHeapPagesPerMapPage = (pg::kBlockSize - pg::kPageHeaderSize) * kHeapPagesPerMapByte;
 
@@ -73,7 +74,7 @@ bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
     map_rel_ = map;
     map_blkno_ = map_blkno;
     map_page_ = {};
-    // A map page that cannot be read is found when the map's turn comes.
+    // An unreadable map page is reported when the map fork itself is checked.
     if (const auto size = reader_.rel_size(map, at_); size && *size && map_blkno < (*size)->nblocks)
       if (auto page = reader_.get_rel_page(map, **size, map_blkno, at_)) map_page_ = std::move(*page);
   }

@@ -1,5 +1,5 @@
-// Goal: every page is looked at; one that cannot be rebuilt, or that cannot be PostgreSQL's, is named, the others not.
-// Method: full-page images by hand, good ones and one of each kind of bad.
+// Goal: every page is checked, and exactly those that cannot be reconstructed or are invalid are reported.
+// Method: handmade full-page images, both valid ones and one with each kind of defect.
 
 #include "pageserver/page_check.h"
 
@@ -33,9 +33,9 @@ class PageChecks : public TestTimeline {
 
 TEST_F(PageChecks, GoodPagesAreCountedByFork) {
   put(kRel, 0, empty_page(pg::kPdAllVisible));
-  put(kRel, 2, empty_page());  // the gap is zeros
+  put(kRel, 2, empty_page());  // The skipped block is all zeros.
   Bytes map = empty_page();
-  map[pg::kPageHeaderSize] = std::byte{0x01};  // block 0 is all-visible
+  map[pg::kPageHeaderSize] = std::byte{0x01};  // Block 0 is all-visible.
   put(kMap, 0, map);
   const PageFindings found = look();
   EXPECT_EQ(found.differences, 0u) << found.first_differences[0].what << ": " << found.first_differences[0].detail;
@@ -47,7 +47,7 @@ TEST_F(PageChecks, GoodPagesAreCountedByFork) {
 }
 
 TEST_F(PageChecks, WhatTheVersionCacheHasDoesNotVouchForTheLayers) {
-  put(kRel, 0, empty_page(0x4000));  // no flag of PostgreSQL's
+  put(kRel, 0, empty_page(0x4000));  // PostgreSQL has no such flag.
   const layer::BlockQuery block{layer::Key::rel_block(kRel, 0), Lsn()};
   const Lsn end = timeline_->last_record_lsn();
   timeline_->store()->remember(timeline_->store()->get_many({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
@@ -58,7 +58,7 @@ TEST_F(PageChecks, WhatTheVersionCacheHasDoesNotVouchForTheLayers) {
 TEST_F(PageChecks, AMapThatSaysMoreThanItsPageIsADifference) {
   for (uint32_t blkno = 0; blkno < 6; ++blkno) put(kRel, blkno, empty_page(blkno == 5 ? 0 : pg::kPdAllVisible));
   Bytes map = empty_page();
-  map[pg::kPageHeaderSize + 1] = std::byte{0x05};  // blocks 4 and 5
+  map[pg::kPageHeaderSize + 1] = std::byte{0x05};  // Blocks 4 and 5 are all-visible.
   put(kMap, 0, map);
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 1u);
@@ -69,7 +69,7 @@ TEST_F(PageChecks, AMapThatSaysMoreThanItsPageIsADifference) {
 TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
   put(kRel, 0, empty_page());
   put(kRel, 1, Bytes(pg::kBlockSize, std::byte{7}));
-  const Bytes insert = words({0x00010001});  // offset 1; a heap insert without a tuple
+  const Bytes insert = words({0x00010001});  // A heap insert at offset 1, without a tuple.
   ingest(RecordBuilder(pg::Rmgr::kHeap, 0x00, 700).block(0, kRel, 2, false).main(ByteView(insert).first(3)));
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 2u);

@@ -1,4 +1,5 @@
-// PageInterpreter: tells a timeline's store what its values mean to PostgreSQL (layer/interpreter.h). Safe from any thread.
+// PageInterpreter gives a timeline's layer store the PostgreSQL knowledge that compaction and garbage collection need
+// (layer/interpreter.h). Thread safe.
 
 #pragma once
 

@@ -18,7 +18,8 @@ using layer::ValueKind;
 using layer::Version;
 
 constexpr size_t kScanRequestBlocks = 32, kScanForkBlocks = 4096;
-constexpr uint8_t kHeap2Visible = 0x40;  // XLOG_HEAP2_VISIBLE, the one record whose redo depends on logged hints
+// XLOG_HEAP2_VISIBLE, the only record whose redo depends on whether hints are logged.
+constexpr uint8_t kHeap2Visible = 0x40;
 
 SharedBytes zero_page() {
   static const SharedBytes page = SharedBytes::copy_of(Bytes(pg::kBlockSize));
@@ -33,7 +34,7 @@ Result<SharedBytes> page_of(const Version& version) {
   return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", version.bytes.size(), version.lsn));
 }
 
-// What the oldest of these versions is, or is applied to.
+// Returns the base page, which is either the oldest version itself or the page to which that version applies.
 Result<SharedBytes> base_of(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& below) {
   if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_of(versions.back());
   if (!versions.empty() && versions.back().will_init) return zero_page();
@@ -146,7 +147,7 @@ PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSize
 
 Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
                                                  Reading reading) const {
-  std::vector<layer::BlockHistory> histories;  // of the copies that changed the block, newest first
+  std::vector<layer::BlockHistory> histories;  // The histories of the copies that changed the block, newest first.
   Floor floor;
   while (true) {
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
@@ -223,7 +224,7 @@ Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, cons
   return rebuilt;
 }
 
-// `records`: newest first.
+// Applies `records`, which are ordered newest first, to `page`.
 Status PageReader::replay(const Key& key, std::span<const Version> records, MutableByteView page) const {
   pg::DecodedRecord record;
   for (auto version = records.rbegin(); version != records.rend(); ++version) {
@@ -251,7 +252,7 @@ Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel != rel || ref.blkno != blkno) continue;
     HELIUM_TRY(redo::redo_block_in_place(record, ref, context, page));
-    // Ingest keeps images of XLOG's own as records only where something is missing (ingest_revmaps.cc).
+    // Ingest stores an XLOG full-page image as a record only if it could not complete the page (ingest_revmaps.cc).
     if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain && redo::is_brin_revmap_page(page) &&
         !redo::has_brin_revmap_entries(page))
       return fail(ErrorCode::kRedo, "a BRIN revmap was copied from a page that cannot be read: REINDEX makes it anew");
@@ -284,7 +285,8 @@ Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
   return logged;
 }
 
-// Past the version cache: it is read when a compute or ingest begins, and would cost each branch 8 kB there.
+// Bypasses the version cache. The file is read only when a compute or ingest starts, and would take 8 kB of cache per
+// branch.
 Result<pg::ControlFile> PageReader::control_file(Lsn at) const {
   HELIUM_ASSIGN(const auto versions, store_->get_versions(Key::control_file(), at));
   if (versions.empty()) return fail(ErrorCode::kCorrupt, "the timeline has no control file at " + to_string(at));

@@ -1,11 +1,17 @@
-// PageReader: pages, sizes and lists of one timeline as of an LSN, rebuilt from the versions in its store.
+// PageReader returns the pages, sizes and relation lists of one timeline at an LSN, reconstructed from the versions in
+// its layer store.
 //
-// Every `at` is inclusive and must not lie ahead of what was written (the caller has waited for that).
-// Rules: an absent block inside its fork is an error, never zeros; zeros come from explicit zero versions and ranges.
-// A page that redo refuses is an error (kRedo) that names record, page and LSN; it stays one, also for later records,
-// until a record rebuilds the page from nothing. Other pages are not concerned.
-// Errors: kNotFound: no such fork, segment or block; kRedo; kCorrupt: a damaged layer, or history without a base.
-// Threads: safe from any. Memory: the histories of a call's pages; rebuilt pages go to the store's version cache.
+// Every `at` is inclusive. The caller must wait until ingest has reached it.
+//
+// A block that is missing inside its fork is an error, never a page of zeros. Zeros come only from explicit zero
+// versions and zero ranges. If redo fails on a page, reads of that page return kRedo, naming the record, page and LSN,
+// until a later record reinitializes the page. Other pages are unaffected.
+//
+// kNotFound means that the fork, segment or block does not exist. kCorrupt means a damaged layer, or a history without
+// a base version.
+//
+// Thread safe. A call holds the histories of its pages in memory. Reconstructed pages go into the store's version
+// cache.
 
 #pragma once
 
@@ -32,35 +38,36 @@ class PageReader {
  public:
   PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics = nullptr);
 
-  // Nothing if the fork does not exist.
+  // Returns the size of the fork, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> rel_size(const pg::RelTag& rel, Lsn at) const;
-  // Pages of the segment, nothing if it does not exist.
+  // Returns the number of pages in the segment, or nothing if the segment does not exist.
   Result<std::optional<uint32_t>> slru_size(const pg::SlruSegment& segment, Lsn at) const;
 
   Result<layer::SharedBytes> get_rel_page(const pg::RelTag& rel, uint32_t blkno, Lsn at) const;
-  // The same with the size that rel_size() gave at this LSN: for many pages of one fork.
+  // This overload takes the size that rel_size() returned at this LSN, which saves a lookup for each page of a fork.
   Result<layer::SharedBytes> get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
                                           Lsn at) const;
   Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
 
-  // Many by one vectored read; `take` gets each as soon as it is rebuilt, in the order of `blknos`. An error that may_pass() or concerns
-  // the whole fork is the call's, any other its page's.
+  // get_rel_pages() reads several pages with one vectored read. It passes each page to `take` as soon as it is
+  // reconstructed, in the order of `blknos`. A retryable error (may_pass()), or an error that concerns the whole fork,
+  // fails the call. Any other error is passed to `take` for its page.
   using TakePage = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
   Status get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
                        const TakePage& take) const;
 
-  // What rel_block and slru_block keys look like as of `at`; for images. It pushes no page out of the cache.
+  // Returns the page of a rel_block or slru_block key, for creating images. It adds nothing to the version cache.
   Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
-  // From the layers, whatever the version cache knows; for who verifies them.
+  // Reads a page from the layers and bypasses the version cache. Verification uses it.
   Result<layer::SharedBytes> stored_page(const layer::Key& key, Lsn at) const;
 
   struct RelFork {
     pg::RelTag rel;
     RelSizeValue size;
   };
-  // Every fork of every relation of a database, ascending.
+  // Lists every fork of every relation of a database, in ascending order.
   Result<std::vector<RelFork>> list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const;
-  // Of all databases and tablespaces.
+  // Lists the forks of all databases and tablespaces.
   Result<std::vector<RelFork>> list_all_rels(Lsn at) const;
   struct SlruFork {
     pg::SlruSegment segment;
@@ -79,13 +86,13 @@ class PageReader {
     Lsn at;
     bool asks_cache = true;
     bool remembers = true;
-    bool is_scan = false;  // its pages would push out of the cache what is asked for again
+    bool is_scan = false;  // A scan's pages are not cached, because they would evict pages that are read repeatedly.
   };
-  // The page below all versions that count: what to do when they run out.
+  // The lower bound of a page's history, and the page to start from if no version above it is a base.
   struct Floor {
-    Lsn after_lsn;                                     // versions up to it do not count
-    std::function<Result<layer::SharedBytes>()> base;  // empty: there is none
-    bool is_copy = false;                              // `base` reads the source of a copied fork
+    Lsn after_lsn;                                     // Versions up to this LSN are ignored.
+    std::function<Result<layer::SharedBytes>()> base;  // Returns the base page. Empty if there is none.
+    bool is_copy = false;                              // True if `base` reads the source of a copied fork.
   };
 
   Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
@@ -110,10 +117,10 @@ class PageReader {
 
   const std::shared_ptr<layer::TimelineStore> store_;
   const int pg_version_;
-  const std::shared_ptr<Metrics> metrics_;  // may be empty
+  const std::shared_ptr<Metrics> metrics_;  // May be null.
 
   mutable std::mutex hints_mutex_;
-  mutable Lsn hints_version_;     // of the control file that hints_value_ comes from
+  mutable Lsn hints_version_;     // The LSN of the control file version from which hints_value_ was read.
   mutable bool hints_value_ = false;
 };
 

@@ -46,7 +46,8 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
   } else {
     for (const uint32_t blkno : request.blknos) {
       Result<layer::SharedBytes> page = reader.get_slru_page(std::get<pg::SlruSegment>(request.owner), blkno, lsn);
-      if (!page && may_pass(page.error())) return fail(std::move(page).error());  // the client asks again, for all
+      // The client retries the whole request.
+      if (!page && may_pass(page.error())) return fail(std::move(page).error());
       add(blkno, std::move(page));
     }
   }

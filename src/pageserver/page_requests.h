@@ -1,7 +1,7 @@
-// The answers to page service requests, as values: no sockets, no waiting.
+// Builds the encoded responses to page service requests. These functions neither use sockets nor wait for WAL.
 //
-// `lsn` is where to read: the caller has waited and taken min(read_lsn, readable_lsn). Errors become the ErrorReply.
-// Threads: safe from any.
+// `lsn` is the LSN to read at. The caller has waited for WAL and passes min(read_lsn, readable_lsn). The caller turns a
+// returned error into an ErrorReply. Thread safe.
 
 #pragma once
 
@@ -14,12 +14,12 @@ Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoReque
 Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn);
 struct PagesAnswer {
   Bytes frame;
-  uint32_t redo_refused = 0;  // a record does not fit the page
-  uint32_t failed = 0;        // other reasons
+  uint32_t redo_refused = 0;  // The number of pages on which redo failed.
+  uint32_t failed = 0;        // The number of pages that failed for other reasons.
 };
 Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
 Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
-// all_files: for clients of protocol version 1, which do not ask for them apart.
+// Set `all_files` for clients of protocol version 1, which do not request two-phase and auxiliary files separately.
 Result<Bytes> answer_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files);
 Result<Bytes> answer_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request);
 

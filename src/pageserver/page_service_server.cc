@@ -21,21 +21,22 @@ struct PageServiceServer::Connection {
   Connection(Fd socket, Clock::duration patience) : output(std::move(socket), patience) {}
   OutputQueue output;
   RequestReader input{output.socket()};
-  Bytes gathered;  // answers of its own thread, which sends them before it waits for anything
+  Bytes gathered;  // Responses that the connection's own thread produced. It sends them before it blocks.
   wire::Hello hello;
   std::optional<auth::TokenWatch> watch;
-  std::shared_ptr<Timeline> timeline;  // set by greet()
+  std::shared_ptr<Timeline> timeline;  // Set by greet().
   std::thread thread;
   std::atomic<bool> greeted{false};
   std::atomic<bool> ended{false};
-  mutable std::atomic<bool> has_same_history{false};  // for good, so that reads need not compare again
-  bool is_counted = false;  // among its timeline's primaries
+  mutable std::atomic<bool> has_same_history{false};  // Set once the history check is final, so that reads can skip it.
+  bool is_counted = false;  // True if the connection is registered as a primary in its timeline's Fence.
 
   std::mutex flight_mutex;
   std::condition_variable landed;
   int in_flight = 0;
   bool closing = false;
-  // False: it has ended.
+  // Waits until another request may be in flight, and reserves queue space for its response. Returns false if the
+  // connection has ended.
   bool take_off(size_t answer_bytes) {
     {
       std::unique_lock lock(flight_mutex);
@@ -65,7 +66,7 @@ struct PageServiceServer::Connection {
   bool is_superseded() const {
     return hello.primary && hello.term > 0 && timeline->fence().latest_term() > hello.term;
   }
-  // Its timeline was closed under it, to be rebuilt: the client comes back, to the new one.
+  // Returns true if the timeline was closed, for example for a rebuild. The client then reconnects to the new timeline.
   bool is_stale() const { return timeline->is_closed(); }
   Status check_history() const {
     if (hello.history.empty() || has_same_history.load(std::memory_order_relaxed)) return {};
@@ -90,15 +91,15 @@ struct PageServiceServer::Connection {
 struct PageServiceServer::Request {
   ClientMessage message;
   Clock::time_point arrived = Clock::now();
-  Clock::duration waited{};  // for WAL …
-  Status wait{};             // … and how that ended
+  Clock::duration waited{};  // The time spent waiting for WAL.
+  Status wait{};             // The result of waiting for WAL.
 };
 
-// A request that was handed over; the last reference to it lets the connection's reader take another one.
+// A request that was handed to a thread pool. Destroying the job lets the connection's thread accept another request.
 struct PageServiceServer::Job {
   std::shared_ptr<Connection> connection;
   Request request;
-  size_t answer_bytes = 0;  // reserved
+  size_t answer_bytes = 0;  // The space reserved in the output queue.
 
   ~Job() { connection->land(answer_bytes); }
 };
@@ -148,8 +149,8 @@ void PageServiceServer::accept_loop() {
       continue;
     }
     backoff.succeeded("page service");
-    if (connections_.size() >= kMaxConnections) continue;  // closes it
-    notice_dead_peers(*socket);  // a compute that is gone must not count as one for ever
+    if (connections_.size() >= kMaxConnections) continue;  // This closes the socket.
+    notice_dead_peers(*socket);  // A vanished compute must not count as a primary forever.
     auto connection = std::make_shared<Connection>(std::move(*socket), patience_);
     auto thread = start_thread([this, connection] {
       metrics_->count_connection(1);
@@ -175,7 +176,7 @@ void PageServiceServer::send(const std::shared_ptr<Connection>& connection, Byte
 
 namespace {
 
-constexpr size_t kQuickPages = 16;  // a larger request would hold up those behind it
+constexpr size_t kQuickPages = 16;  // A larger request would delay the ones after it.
 constexpr size_t kGatheredBytes = 192 << 10;
 
 Metrics::Request kind_of(const ClientMessage& message) {
@@ -203,7 +204,7 @@ uint64_t id_of(const ClientMessage& message) {
       message);
 }
 
-// No answer is larger, but those of which nobody knows how long they will be: they get half of the queue.
+// Returns an upper bound for the size of the response. A response of unknown size is assigned half of the queue.
 size_t largest_answer(const ClientMessage& message) {
   constexpr size_t kSmall = 1024, kPerPage = pg::kBlockSize + kSmall;
   if (const auto* pages = std::get_if<wire::GetPagesRequest>(&message))
@@ -211,7 +212,7 @@ size_t largest_answer(const ClientMessage& message) {
   return std::holds_alternative<wire::RelInfoRequest>(message) ? kSmall : OutputQueue::kMaxBytes / 2;
 }
 
-// What must be readable before the request can be answered.
+// Returns the LSN that must be readable before the request can be served.
 Lsn needed_lsn(const ClientMessage& message) {
   return std::visit(
       [](const auto& m) -> Lsn {
@@ -222,7 +223,8 @@ Lsn needed_lsn(const ClientMessage& message) {
       message);
 }
 
-// A primary's token is for a term of its start, by which it is fenced; with any other, nobody is fenced.
+// Checks that the token permits this Hello. A primary's token allows only the terms of its own start, so that it can be
+// fenced. Any other token must not allow a client to fence primaries.
 Status check_hello(const auth::Caller& caller, const wire::Hello& hello) {
   HELIUM_TRY(caller.may(hello.primary ? auth::Action::kWriteWal : auth::Action::kReadPages, hello.timeline));
   if (!caller.claims || caller.claims->role != auth::Role::kCompute) return {};
@@ -258,7 +260,8 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   if (const auto* name = std::get_if<wire::ClusterName>(&message)) {
     token = name->token;
     const Status same = check_same_cluster(own_cluster(), name->cluster, "this pageserver");
-    HELIUM_ASSIGN(message, connection->input.next());  // what is unread at the end would reset the connection
+    // Closing the socket with unread data would reset the connection.
+    HELIUM_ASSIGN(message, connection->input.next());
     HELIUM_TRY(same);
   }
   const auto* hello = std::get_if<wire::Hello>(&message);
@@ -268,7 +271,8 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   connection->watch.emplace(caller, [&socket = connection->output.socket()] { shutdown_socket(socket); });
   HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));
   connection->hello = *hello;
-  // Without a token it is taken at its word: but nobody who claims an absurd term may end the others.
+  // Without a token, the claimed term is trusted. An implausibly high term is rejected, because it would fence all
+  // other computes.
   if (const uint64_t known = connection->timeline->fence().latest_term();
       !caller.claims && hello->term > known && hello->term - known > wire::kGreetedTermStep) {
     return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: the latest one of timeline {} is {}", hello->term,
@@ -349,7 +353,8 @@ void PageServiceServer::submit(FairLane& lane, const std::shared_ptr<Job>& job, 
 Result<Bytes> PageServiceServer::read(const Connection& connection, const ClientMessage& message, Lsn oldest_lsn,
                                       const layer::ReachLimit& limit, bool& lacks_pages) {
   const Timeline& timeline = *connection.timeline;
-  // The cutoff may overtake a primary's request. It might have asked a moment later, at a later position of its own.
+  // The GC cutoff may overtake a primary's request. Reading at the cutoff is then correct, because the primary could
+  // have sent the request a moment later with a later LSN.
   const auto lsn_of = [&](const auto& request) {
     return std::min(std::max(request.at.read_lsn, connection.hello.primary ? oldest_lsn : Lsn()), timeline.readable_lsn());
   };
@@ -390,10 +395,12 @@ std::optional<Bytes> PageServiceServer::answer(const Connection& connection, con
   };
   Result<Bytes> frame = reply();
   if (limit.was_exceeded()) return std::nullopt;
-  // A new owner may have removed the layer. Then that is no damage: the client goes there once we have closed.
+  // The tenant's new owner may have removed the layer, which is not corruption. In that case stop the tenant, so that
+  // the client moves to the new owner.
   if (reach == layer::Reach::kObjectStore && (frame ? lacks_pages : !may_pass(frame.error())))
     if (const auto tenant = tenants_.tenant(connection.hello.timeline.tenant)) (*tenant)->stop_if_lost();
-  // Whatever was found: it may be of the successor's, and layers may have gone meanwhile.
+  // Check again after the read. The result may contain a successor's changes, or layers may have been removed
+  // meanwhile.
   if (Status wanted = connection.check_wanted(); !wanted) frame = fail(std::move(wanted).error());
   const uint64_t id = id_of(request.message);
   if (frame) frame = wire::frames_of_reply(std::move(*frame), id, connection.hello.version);
@@ -428,7 +435,7 @@ void PageServiceServer::end_unwanted() {
         unwanted.push_back(connection);
   }
   for (const auto& connection : unwanted) {
-    if (!connection->greeted.exchange(false)) continue;  // somebody else tells it
+    if (!connection->greeted.exchange(false)) continue;  // Another thread is already notifying this client.
     if (!connection->is_superseded()) {
       send(connection, encode(wire::ErrorReply{0, connection->stale()}));
       connection->output.finish();

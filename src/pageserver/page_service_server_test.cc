@@ -1,6 +1,7 @@
-// Goal: the page service answers over real sockets, waits for WAL without holding threads up, fences superseded
-// computes, and shrugs off what is not its protocol. Tenants come back after a crash; damage concerns one timeline.
-// Method: a server on a free port over hand-made timelines in a temporary folder.
+// Goal: the page service responds over real sockets, waits for WAL without blocking threads, fences superseded
+// computes, and rejects other protocols. Tenants load again after a crash, and damage is confined to one timeline and
+// its branches.
+// Method: a server on a free port, with handmade timelines in a temporary directory.
 
 #include <gtest/gtest.h>
 #include <netinet/in.h>
@@ -40,7 +41,7 @@ class Client {
     send(wire::encode(hello));
   }
   void send(const Bytes& frame) { EXPECT_TRUE(send_all(socket_, frame).has_value()); }
-  bool gets_an_answer() {  // which stays unread
+  bool gets_an_answer() {  // Waits for a response without consuming it.
     char first;
     return ::recv(socket_.get(), &first, 1, MSG_PEEK) == 1;
   }
@@ -73,7 +74,7 @@ class Client {
 
 class PageService : public TestTimeline {
  protected:
-  // The hand-made timeline, moved to where Tenants finds it.
+  // Moves the handmade timeline to the directory from which Tenants loads it.
   void SetUp() override {
     TestTimeline::SetUp();
     ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
@@ -86,7 +87,8 @@ class PageService : public TestTimeline {
     fs::create_directories(tenant / "timelines");
     std::ofstream(tenant / "tenant") << "helium tenant 1\n";
     fs::rename(folder_ / "root", tenant / "timelines" / to_string(id_.timeline));
-    fs::create_directories(tenant / "timelines" / (to_string(random_id<TimelineId>()) + ".partial"));  // a crash left it
+    // Left by a simulated crash.
+    fs::create_directories(tenant / "timelines" / (to_string(random_id<TimelineId>()) + ".partial"));
     open();
   }
   void open() {
@@ -127,8 +129,8 @@ class PageService : public TestTimeline {
 };
 
 TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
-  Bytes state(wire::kMaxFrameLength + 8);  // as of 17 million subtransactions
-  store<uint32_t>(state.data() + 8, 1002);  // its xid
+  Bytes state(wire::kMaxFrameLength + 8);  // The size for about 17 million subtransactions.
+  store<uint32_t>(state.data() + 8, 1002);  // The transaction's xid.
   const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kXact, 0x10, 1002).main(state));
   Client client(server_->port(), id_, 0);
   client.expect<wire::HelloAck>();
@@ -138,7 +140,7 @@ TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
   while (!whole) whole = assembler.add(client.receive().value()).value();
   const wire::BootstrapPiece& file = std::get<wire::BootstrapFilesReply>(*whole).pieces.at(0);
   EXPECT_EQ(file.path, "pg_twophase/000003EA");
-  EXPECT_EQ(file.content.size(), state.size() + 4);  // and its CRC
+  EXPECT_EQ(file.content.size(), state.size() + 4);  // The file adds a CRC.
 }
 
 TEST_F(PageService, GivesSizesPagesAndABootstrap) {
@@ -188,7 +190,7 @@ TEST_F(PageService, RequestsThatWaitDoNotHoldOthersUp) {
 TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
   Client deaf(server_->port(), id_, 3);
   deaf.expect<wire::HelloAck>();
-  const std::vector<uint32_t> blocks(32, 0);  // 64 MB of answers, more than the sockets take
+  const std::vector<uint32_t> blocks(32, 0);  // The responses total 64 MB, more than the socket buffers hold.
   for (uint64_t request = 1; request <= 256; ++request) deaf.send(encode(pages(request, Lsn::max(), Lsn(), blocks)));
   ASSERT_TRUE(deaf.gets_an_answer());
   Client other(server_->port(), id_, 0);
@@ -197,12 +199,12 @@ TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
     other.send(encode(pages(request, Lsn::max(), Lsn(), {0})));
     EXPECT_EQ(other.expect<wire::GetPagesReply>().request_id, request);
   }
-  // Nor does it hold up who takes over from it.
+  // The stalled client does not block its successor either.
   Client next(server_->port(), id_, 4);
   next.expect<wire::HelloAck>();
   next.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(next.expect<wire::GetPagesReply>().request_id, 1u);
-  // What was taken for it is answered when it reads; then it hears why it is out.
+  // When the client finally reads, it gets the responses to the accepted requests and then the fencing error.
   size_t answers = 0;
   std::optional<ErrorCode> last;
   while (auto message = deaf.receive()) {
@@ -229,13 +231,14 @@ TEST_F(PageService, WithoutAThreadAConnectionIsRefusedAndOthersGoOn) {
 TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   Client client(server_->port(), id_, 0);
   client.expect<wire::HelloAck>();
-  client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));  // then no file has to be opened for it
+  // After this, a repeated request needs no new file descriptor.
+  client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   ASSERT_EQ(client.expect<wire::GetPagesReply>().request_id, 1u);
   const Fd waiting(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
   rlimit none = before;
-  none.rlim_cur = 3;  // what is open stays open
+  none.rlim_cur = 3;  // Open descriptors stay open.
   ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &none), 0);
   sockaddr_in where{};
   where.sin_family = AF_INET;
@@ -263,12 +266,12 @@ TEST_F(PageService, AnIdleTimelineHasNoThreadsAndGetsThemBack) {
     for (int i = 0; i < 600 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(100));
     return condition();
   };
-  std::this_thread::sleep_for(std::chrono::seconds(3));  // what SetUp has flushed
+  std::this_thread::sleep_for(std::chrono::seconds(3));  // Let the threads of SetUp's flush exit.
   const size_t idle = threads_of_this_process();
   for (int round = 0; round < 2; ++round) {
     ingest(full_page(kRel, 0, static_cast<uint8_t>(round)));
     ASSERT_TRUE(timeline_->checkpoint().has_value()) << "a thread writes it out";
-    tenants_->hint_source(id_, {"127.0.0.1", 1}, Lsn::max());  // nobody listens there
+    tenants_->hint_source(id_, {"127.0.0.1", 1}, Lsn::max());  // Nothing listens on that port.
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() > idle; }));
     EXPECT_TRUE(becomes([&] { return threads_of_this_process() == idle; }));
   }
@@ -310,14 +313,15 @@ TEST_F(PageService, ASupersededComputeIsToldAtOnceAndGetsNothingMore) {
   EXPECT_EQ(again.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
   tool.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   EXPECT_EQ(tool.expect<wire::GetPagesReply>().pages.size(), 1u);
-  // A later term in the WAL stream fences as well.
+  // A later term in the WAL stream also fences the compute.
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}, {5, at_}}).has_value());
   EXPECT_EQ(new_compute.expect<wire::ErrorReply>().error.code, ErrorCode::kFenced);
 }
 
 TEST_F(PageService, APrimaryGetsNoBootstrapBeforeTheEndOfCommittedWal) {
   const Lsn end = ingest(commit(1002));
-  Client primary(server_->port(), id_, 1), tool(server_->port(), id_, 0);  // the same term as the WAL after `at_`
+  // The primary has the same term as the WAL after `at_`.
+  Client primary(server_->port(), id_, 1), tool(server_->port(), id_, 0);
   for (Client* each : {&primary, &tool}) {
     each->expect<wire::HelloAck>();
     each->send(encode(wire::BootstrapRequest{1, at_, ""}));
@@ -341,7 +345,7 @@ TEST_F(PageService, APrimaryGetsNoPagesOnceWalOfAnotherHistoryIsIngested) {
   primary.send(encode(pages(1, Lsn::max(), at_, {0})));
   EXPECT_EQ(primary.expect<wire::GetPagesReply>().pages.size(), 1u);
 
-  ingest(full_page(kRel, 0, 9));  // of term 1
+  ingest(full_page(kRel, 0, 9));  // This record belongs to term 1.
   primary.send(encode(pages(2, Lsn::max(), at_, {0})));
   EXPECT_EQ(primary.expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
   EXPECT_EQ(Client(server_->port(), hello).expect<wire::ErrorReply>().error.code, ErrorCode::kExists);
@@ -365,7 +369,7 @@ TEST_F(PageService, AClaimedTermEndsWithItsConnection) {
     Client claims(server_->port(), id_, uint64_t{1} << 39);
     claims.expect<wire::HelloAck>();
   }
-  for (int i = 0;; ++i) {  // until the server has noticed
+  for (int i = 0;; ++i) {  // Retry until the server notices the closed connection.
     Client next(server_->port(), id_, 2);
     const auto answer = next.receive();
     ASSERT_TRUE(answer.has_value()) << answer.error().message;
@@ -420,7 +424,7 @@ TEST_F(PageService, RequestsMayComeTogetherAndInPieces) {
   }
 }
 
-// Reads of the disk or the object store hang, as long as a test says so. A second tenant stands beside.
+// A fixture in which reads from the disk or the object store hang until the test releases them. It has a second tenant.
 class SlowPageService : public ColdPageService {
  protected:
   void SetUp() override {
@@ -480,7 +484,7 @@ TEST_F(SlowPageService, ListsHoldUpNeitherPagesNorTheListsOfOthers) {
     listers.emplace_back(connect(id_)).send(encode(wire::ListRelsRequest{1, 1663, 5, {Lsn::max(), Lsn()}}));
   ASSERT_TRUE(comes_true([&] { return hanging_ >= 2; }));
   Client client = connect(id_);
-  disk_hangs_ = false;  // for those that come now
+  disk_hangs_ = false;  // This affects only new reads.
   client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   client.expect<wire::GetPagesReply>();
   expect_the_other_is_served();
@@ -497,7 +501,7 @@ TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
   ingest(full_page(kRel, 2, 3));
   evict(id_);
   evict(other_);
-  ASSERT_TRUE(timeline_->checkpoint().has_value());  // that page is on the local disk
+  ASSERT_TRUE(timeline_->checkpoint().has_value());  // The new page is now on the local disk.
   store_hangs_ = true;
   Client client = connect(id_);
   for (uint64_t id = 1; id <= 200; ++id) client.send(encode(pages(id, Lsn::max(), Lsn(), {1})));
@@ -512,7 +516,7 @@ TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
 TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   Client client(server_->port(), id_, 1);
   client.expect<wire::HelloAck>();
-  timeline_->close();  // as a rebuild does
+  timeline_->close();  // A rebuild does this.
   const auto told = client.expect<wire::ErrorReply>();
   EXPECT_EQ(told.request_id, 0u);
   EXPECT_EQ(told.error.code, ErrorCode::kUnavailable) << "the client tries again, on a new connection";

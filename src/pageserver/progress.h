@@ -1,5 +1,6 @@
-// What a compute's backpressure is told of a timeline, and what is done so that it need not wait (docs/backpressure.md).
-// Waits for no disk and no WAL. Safe from any thread.
+// Serves a compute's progress request. It reports the timeline's positions for backpressure, and triggers the flushes
+// and ingest that keep the compute from waiting (docs/backpressure.md).
+// It waits for neither the disk nor WAL. Thread safe.
 
 #pragma once
 
@@ -18,7 +19,8 @@ inline wire::ProgressReply answer_progress(const Tenants& tenants, Timeline& tim
   if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.give_memory_back();
   if (const auto source = parse_host_port(request.safekeeper); source && auth::is_safekeeper_address(request.safekeeper))
     tenants.hint_source(timeline.id(), *source, request.commit_lsn);
-  if (!request.commit_lsn.is_valid()) timeline.hurry();  // not the throttle asks, but the cache, whose blocks wait to leave
+  // The request comes from the compute's cache, whose evictions wait for ingest, and not from its throttle.
+  if (!request.commit_lsn.is_valid()) timeline.hurry();
   return reply;
 }
 

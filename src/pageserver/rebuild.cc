@@ -1,4 +1,4 @@
-// Tenant::rebuild: a branch's own layers made anew from its WAL.
+// Implements Tenant::rebuild(), which recreates a branch's own layers from its WAL.
 
 #include <algorithm>
 
@@ -12,13 +12,15 @@ namespace {
 
 bool has_own_wal(const Timeline& timeline) { return timeline.last_record_lsn() > timeline.start_lsn(); }
 
-// Without a state it begins as a branch does that was made ahead of its ancestor.
+// Returns the metadata with which the branch restarts. Without an ingest state, it starts like a branch that was
+// created ahead of its ancestor.
 Bytes metadata_at_start(const Timeline& timeline) {
   if (timeline.disk_consistent_lsn() == timeline.start_lsn()) return timeline.store()->metadata();
   return encode(TimelineMetadata{timeline.pg_version(), timeline.system_identifier(), std::nullopt});
 }
 
-// A safekeeper may have such WAL on its disk, but not for long.
+// Fails if WAL of these timelines has expired from the object store. A safekeeper may still have such WAL on its disk,
+// but not for long.
 Status check_wal_stays(ObjectStore* store, const std::vector<TimelineEntry>& entries) {
   for (const TimelineEntry& entry : entries)
     if (store != nullptr && has_own_wal(*entry.timeline)) HELIUM_TRY(check_nothing_expired(*store, *entry.timeline));
@@ -27,7 +29,7 @@ Status check_wal_stays(ObjectStore* store, const std::vector<TimelineEntry>& ent
 
 }  // namespace
 
-// It and all branches that hang on it, ancestors first.
+// Returns the timeline and all its descendants, ancestors first.
 Result<std::vector<TimelineEntry>> Tenant::subtree(const TimelineId& root) const {
   HELIUM_TRY(check_active());
   const std::vector<TimelineEntry> all = timelines();
@@ -56,13 +58,13 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
   HELIUM_TRY(check_wal_stays(options_.object_store.get(), entries));
-  // WAL that came meanwhile came from a safekeeper, which has it still.
+  // WAL that was ingested after the check came from a safekeeper, which still has it.
   for (const TimelineEntry& entry : entries)
     if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())
       return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is new, or a compute uses it: nothing was changed; stop its "
                                                        "endpoints and try again", entry.id.timeline));
   for (const TimelineEntry& entry : entries) entry.timeline->close();
-  // When the disk fails, what was not made empty yet comes back as it is.
+  // After a disk error, the remaining timelines are reopened unchanged.
   Status done;
   std::vector<TimelineId> ids;
   for (const TimelineEntry& entry : entries) {
@@ -73,9 +75,9 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
     ids.push_back(entry.id.timeline);
   }
-  (void)stores_.attach(Take::kIfOurs);  // else by the next catch_up()
+  (void)stores_.attach(Take::kIfOurs);  // If this fails, the next catch_up() attaches them.
   follow_stores();
-  for (const TimelineEntry& entry : entries)  // the WAL is wanted, also if the broker is silent
+  for (const TimelineEntry& entry : entries)  // Fetch the WAL even if the broker sends no updates.
     if (has_own_wal(*entry.timeline))
       for (const HostPort& source : entry.wal_sources(safekeepers))
         hint_source(entry.id.timeline, source, entry.timeline->last_record_lsn());

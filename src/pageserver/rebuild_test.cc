@@ -1,6 +1,6 @@
-// Goal: a branch made anew from its WAL loses nothing: not when safekeepers lack WAL, not when the disk is full, and not
-// what a branch on it needs.
-// Method: tenants over hand-made timelines, a safekeeper of the simplest kind in this process, a disk that can be full.
+// Goal: rebuilding a branch from its WAL loses nothing, even if safekeepers lack WAL or the disk is full, and keeps
+// what its child branches need.
+// Method: Tenants with handmade timelines, a minimal in-process safekeeper, and a disk that can be made full.
 
 #include <gtest/gtest.h>
 
@@ -25,7 +25,7 @@ using namespace std::chrono_literals;
 
 class Rebuild : public TestTimeline {
  protected:
-  // A root where Tenants finds it, and a branch 'kid' at its end that has taken WAL of its own.
+  // Creates a root where Tenants loads it, and a branch 'kid' at its end. The safekeeper has WAL for that branch.
   void SetUp() override {
     TestTimeline::SetUp();
     ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
@@ -46,7 +46,7 @@ class Rebuild : public TestTimeline {
 
     wal_ = {branch_lsn_, last_start_};
     wal_.add(commit(1002));
-    middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));  // no position is kept there by itself
+    middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));  // No WAL position is stored here by default.
     end_ = wal_.add(commit(1003));
     safekeeper_.has(branch_lsn_, wal_.bytes);
     const auto made = tenants_->create_timeline(root_id_.tenant, {.id = kid_.timeline, .ancestor_id = root_id_.timeline});
@@ -57,7 +57,7 @@ class Rebuild : public TestTimeline {
     tenants_.reset();
     TestTimeline::TearDown();
   }
-  // Made before the kid has come there.
+  // Creates a branch of 'kid' at an LSN that 'kid' has not ingested yet.
   void make_leaf() {
     const auto leaf = tenants_->create_timeline(root_id_.tenant, {.id = leaf_.timeline,
                                                                   .ancestor_id = kid_.timeline,
@@ -80,7 +80,7 @@ class Rebuild : public TestTimeline {
   const TenantTimelineId leaf_{root_id_.tenant, random_id<TimelineId>()};
   const std::shared_ptr<layer::FaultDisk> disk_ = std::make_shared<layer::FaultDisk>(0);
   FeedingSafekeeper safekeeper_;
-  HandMadeWal wal_;  // the kid's
+  HandMadeWal wal_;  // The WAL of 'kid'.
   Lsn branch_lsn_, middle_, end_;
   std::unique_ptr<Tenants> tenants_;
 };
@@ -96,7 +96,7 @@ TEST_F(Rebuild, AllTheWalIsReadBeforeAnythingIsDropped) {
     EXPECT_NE(rebuilt.error().message.find(why), std::string::npos) << rebuilt.error().message;
     EXPECT_EQ(*tenants_->find(kid_), before);
   };
-  safekeeper_.has(branch_lsn_, {});  // it was told that the branch exists, and no more
+  safekeeper_.has(branch_lsn_, {});  // The safekeeper knows the branch but has none of its WAL.
   refused(fmt::format("its committed WAL ends at {}", to_string(branch_lsn_)));
   safekeeper_.has(branch_lsn_, ByteView(wal_.bytes).first(middle_ - branch_lsn_));
   refused(fmt::format("its committed WAL ends at {}", to_string(middle_)));
@@ -132,7 +132,7 @@ TEST_F(Rebuild, ABranchAtAPositionThatIsNotKeptByItselfStartsAgain) {
   }
 }
 
-// Somebody starts an endpoint while the WAL is read, which may take hours.
+// An endpoint starts while the rebuild is reading the WAL, which may take hours.
 TEST_F(Rebuild, ABranchThatAComputeWritesToMeanwhileStays) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());
@@ -183,7 +183,7 @@ TEST_F(Rebuild, AFullDiskLeavesWhatIsThere) {
   EXPECT_TRUE(kid_is_whole());
 }
 
-// Whoever gave the order has gone away: it must not hold up the management API.
+// Rebuild requests whose clients have disconnected must not block the management API.
 TEST_F(Rebuild, OrdersThatNobodyWaitsForLeaveTheApiOpen) {
   feed_kid();
   ASSERT_TRUE(kid_is_whole());

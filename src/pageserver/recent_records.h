@@ -1,7 +1,7 @@
-// RecentRecords: where the last records of a timeline ended, so that a branch at exactly "now" finds its position even
-// when ingest has just run past it.
+// RecentRecords remembers the end positions of a timeline's latest records. A branch at exactly "now" can thus find its
+// position even if ingest has just passed it.
 //
-// Memory: bounded, 40 bytes for each of kCapacity records. Not thread safe.
+// It uses 40 bytes for each of up to kCapacity records. Not thread safe.
 
 #pragma once
 
@@ -17,13 +17,13 @@ class RecentRecords {
  public:
   static constexpr size_t kCapacity = 16 * 1024;
 
-  // Record ends come in ascending order.
+  // Adds a record. End LSNs must be added in ascending order.
   void add(Lsn end_lsn, const WalPosition& position) {
     if (ring_.size() < kCapacity) ring_.push_back({end_lsn, position});
     else ring_[oldest_++ % kCapacity] = {end_lsn, position};
   }
 
-  // The position at exactly this record end.
+  // Returns the position of the record that ends exactly at `end_lsn`, if it is remembered.
   std::optional<WalPosition> find(Lsn end_lsn) const {
     const auto record = [this](size_t i) -> const Record& { return ring_[(oldest_ + i) % kCapacity]; };
     const size_t before = count_while(ring_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });

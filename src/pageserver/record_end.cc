@@ -19,7 +19,8 @@ Error no_record_ends_at(Lsn lsn) {
                                            "rounded down", lsn)};
 }
 
-// True: a record ends there. False: this safekeeper's committed WAL ends before, at `committed`.
+// Returns true if a record ends at `lsn`. Returns false if this safekeeper's committed WAL ends earlier, and raises
+// `committed` to that end.
 Result<bool> ask_for_record_end(const HostPort& safekeeper, const TenantTimelineId& timeline, int pg_version, Lsn lsn,
                                 RecordEndClock::time_point deadline, Lsn& committed) {
   const auto left = [&] {
@@ -59,7 +60,7 @@ Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTi
       if (ends.error().code == ErrorCode::kInvalid) return fail(Error(ends.error()));
       trouble = ends.error().message;
     }
-    // One that lags a little hears soon from its peers.
+    // A slightly lagging safekeeper soon learns the commit position from its peers.
     if (!safekeepers.empty()) std::this_thread::sleep_for(std::chrono::milliseconds(100));
   } while (!safekeepers.empty() && RecordEndClock::now() < deadline);
   if (committed.is_valid())

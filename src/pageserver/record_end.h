@@ -1,9 +1,11 @@
-// Does a record of a timeline's WAL end exactly at a position that ingest has not reached? Safekeepers know: either it is
-// where their committed WAL ends, or a record with a right CRC begins there.
+// Checks with the safekeepers that a WAL record ends exactly at an LSN that ingest has not reached. That is the case if
+// their committed WAL ends there, or if a record with a valid CRC begins there.
 //
-// For a branch that is asked for ahead of what the pageserver has: one that begins inside a record could never start.
-// Blocks for kRecordEndPatience at most. Errors: kInvalid: no record ends there; kLsnInFuture: it lies ahead of all
-// committed WAL; kUnavailable: no safekeeper could say.
+// The check is needed for a branch point ahead of the pageserver's WAL, because a branch that begins inside a record
+// could never start. It blocks for at most kRecordEndPatience. Errors:
+// - kInvalid: no record ends at the LSN.
+// - kLsnInFuture: the LSN is beyond all committed WAL.
+// - kUnavailable: no safekeeper gave a usable response.
 
 #pragma once
 

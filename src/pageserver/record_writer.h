@@ -1,7 +1,7 @@
-// RecordWriter: the puts that one WAL record leads to, collected and then written at the record's end LSN.
+// RecordWriter collects the puts that one WAL record causes, and then writes them at the record's end LSN.
 //
-// Ownership: views given to put_record and put_shared must live until write(); data and images are moved in.
-// Not thread safe.
+// The record view passed to start() must stay valid until write(). Data and images are moved into the writer. Not
+// thread safe.
 
 #pragma once
 
@@ -14,16 +14,17 @@ namespace helium::pageserver {
 
 class RecordWriter {
  public:
-  // A new record: forgets what was collected.
+  // Starts a new record and discards the collected puts.
   void start(ByteView record) {
     record_ = record;
     puts_.clear();
     owned_.clear();
   }
 
-  // The whole record as a version of `key`. will_init: readers start from zeros and apply it.
+  // Stores the whole record as a version of `key`. With `will_init`, readers apply it to a page of zeros.
   void put_record(const layer::Key& key, bool will_init) {
-    puts_.emplace_back() = {key, layer::ValueKind::kRecord, will_init, record_};  // in place: a copy would wait for fresh stores
+    // Assign in place, because copying a temporary would stall on the CPU's pending stores.
+    puts_.emplace_back() = {key, layer::ValueKind::kRecord, will_init, record_};
   }
   void put_zero_page(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kZeroPage, true, {}}); }
   void put_tombstone(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kTombstone, true, {}}); }
@@ -44,7 +45,7 @@ class RecordWriter {
 
   ByteView record_;
   std::vector<layer::Put> puts_;
-  std::vector<Bytes> owned_;  // their bytes stay in place when it grows
+  std::vector<Bytes> owned_;  // The buffers keep their addresses when this vector grows.
 };
 
 }  // namespace helium::pageserver

@@ -35,7 +35,8 @@ void RelSizes::change(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
 }
 
 Result<bool> RelSizes::extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out) {
-  if (const Fork* fork = forks_.find(rel); fork && fork->size && blkno < fork->size->nblocks) return false;  // without get()'s copies
+  // This fast path avoids the copies that get() makes.
+  if (const Fork* fork = forks_.find(rel); fork && fork->size && blkno < fork->size->nblocks) return false;
   if (blkno == UINT32_MAX) return fail(ErrorCode::kCorrupt, "block number 4294967295 of " + to_string(rel));
   HELIUM_ASSIGN(const auto known, get(rel));
   RelSizeValue size = known.value_or(RelSizeValue{});

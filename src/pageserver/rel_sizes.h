@@ -1,7 +1,8 @@
-// RelSizes and SlruSizes: how long each fork and segment is at the point that ingest has reached.
+// RelSizes and SlruSizes track the size of each relation fork and SLRU segment at the current ingest position.
 //
-// A cache in front of the store. Changes go to the record's writer at flush(), once per fork whatever happened to it.
-// Memory: bounded, before each record the least recently used beyond kMaxEntries go. Not thread safe: ingest's own.
+// They are caches over the layer store. RelSizes::flush() writes each changed fork once per record, however often it
+// changed. Before each record, the least recently used entries beyond kMaxEntries are evicted. Not thread safe. Only
+// ingest uses them.
 
 #pragma once
 
@@ -21,30 +22,31 @@ inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) { return {rel.
 class RelSizes {
  public:
   static constexpr size_t kMaxEntries = 64 * 1024;
-  // Longer gaps become a range marker (rule 17): a malformed block number must not write four billion zero pages.
+  // A longer gap is stored as a zero range (rule 17), so that a bad block number cannot write four billion zero pages.
   static constexpr uint32_t kMaxExplicitZeros = 1024;
 
   explicit RelSizes(const PageReader& reader) : reader_(reader) {}
 
-  // Before a record: `at` is its end LSN.
+  // Starts a record whose end LSN is `at`.
   void start(Lsn at);
-  // Forgets everything that did not reach the store.
+  // Clears the cache, including changes that were not written to the store.
   void reset();
 
-  // Nothing if the fork does not exist.
+  // Returns the fork's size, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
   void set(const pg::RelTag& rel, const RelSizeValue& value) { change(rel, value); }
-  // The same, by a record that creates or truncates the fork: pages that were copied before it are void.
+  // Like set(), for a record that creates or truncates the fork. Page messages copied before this record become
+  // invalid.
   void reshape(const pg::RelTag& rel, RelSizeValue value) {
     value.reshaped_lsn = at_;
     set(rel, value);
   }
-  void drop(const pg::RelTag& rel) { change(rel, std::nullopt); }  // it does not exist any more
+  void drop(const pg::RelTag& rel) { change(rel, std::nullopt); }  // Marks the fork as deleted.
 
-  // True if the block lies behind the end: then the fork is made that long, and the gap before the block zero.
-  // Errors: kCorrupt: no fork can have that block number.
+  // Extends the fork to include `blkno`, and fills any gap before the block with zeros. Returns true if the block was
+  // beyond the end. Returns kCorrupt for an impossible block number.
   Result<bool> extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out);
-  // Cuts the fork; nothing if it is shorter or does not exist.
+  // Truncates the fork. Does nothing if the fork is already shorter or does not exist.
   Status truncate(const pg::RelTag& rel, uint32_t nblocks);
 
   void flush(RecordWriter& out);
@@ -60,7 +62,7 @@ class RelSizes {
   Lsn at_;
   struct Fork {
     std::optional<RelSizeValue> size;
-    bool changed = false;  // by this record: stands in changed_
+    bool changed = false;  // True if the current record changed the fork, which is then listed in changed_.
   };
   void change(const pg::RelTag& rel, std::optional<RelSizeValue> size);
 
@@ -76,14 +78,15 @@ class SlruSizes {
 
   void start(Lsn at);
   void reset() { npages_.clear(); }
-  // True if the page lies behind the segment's end: then the segment is made that long, and pages between are zero.
+  // Extends the segment to include `page`, and fills any gap with zero pages. Returns true if the page was beyond the
+  // end.
   Result<bool> extend_to_hold(const pg::SlruSegment& segment, uint32_t page, RecordWriter& out);
   void drop(const pg::SlruSegment& segment, RecordWriter& out);
 
  private:
   const PageReader& reader_;
   Lsn at_;
-  LruMap<uint64_t, uint32_t> npages_;  // 0: does not exist
+  LruMap<uint64_t, uint32_t> npages_;  // 0 means that the segment does not exist.
 };
 
 }  // namespace helium::pageserver

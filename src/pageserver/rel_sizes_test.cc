@@ -1,5 +1,6 @@
-// Goal: the sizes that ingest keeps cost no more for each fork when there are very many, and those in use stay.
-// Method: nothing of it is written to the store, so a fork that was forgotten does not exist.
+// Goal: the cost per fork of ingest's size cache does not grow with the number of forks, and recently used entries
+// stay.
+// Method: nothing is written to the store, so an evicted fork appears not to exist.
 
 #include "pageserver/rel_sizes.h"
 

@@ -1,6 +1,6 @@
-// RequestReader: the messages of one client of the page service, with one system call for all that have arrived.
+// RequestReader reads the messages of one page service client. One system call receives all messages that have arrived.
 //
-// Errors: the socket's; kCorrupt: not the protocol. Not thread safe.
+// next() returns the socket's errors, or kCorrupt for a protocol violation. Not thread safe.
 
 #pragma once
 
@@ -13,7 +13,7 @@ class RequestReader {
  public:
   explicit RequestReader(const Fd& socket) : socket_(socket) {}
 
-  // next() would not wait.
+  // Returns true if next() would not block.
   bool has_next() const {
     if (unread_.size() < wire::kFrameHeaderSize) return false;
     const auto header = next_header();
@@ -29,7 +29,7 @@ class RequestReader {
   }
 
  private:
-  static constexpr size_t kMaxPayloadBytes = 64 * 1024;  // requests are small
+  static constexpr size_t kMaxPayloadBytes = 64 * 1024;  // Requests are small.
 
   Result<wire::FrameHeader> next_header() const {
     HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(unread_.first<wire::kFrameHeaderSize>()));

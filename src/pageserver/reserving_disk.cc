@@ -5,7 +5,7 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr uint64_t kUncheckedBytes = 256 << 10;  // a file grows by this much between two checks
+constexpr uint64_t kUncheckedBytes = 256 << 10;  // A file grows by this much between two checks.
 
 class ReservingFile : public WritableFile {
  public:

@@ -1,7 +1,8 @@
 // A Disk that leaves free space for the safekeepers and the control plane (cluster/disk_reserve.h).
 //
 // A file stops growing with kNoSpace, as on a full disk, when it would use that space. The first 256 kB of each file
-// are exempt, so that indexes can still be written, and with them branches be created and deleted. Threads: as Disk.
+// are exempt, so that indexes can still be written and branches can still be created and deleted. Thread safety is that
+// of Disk.
 
 #pragma once
 

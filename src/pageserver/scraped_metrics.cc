@@ -28,7 +28,8 @@ struct Scrape {
     metric.counter.value = metric.gauge.value = static_cast<double>(value);
     metric.label = std::move(labels);
   }
-  // counts[n]: how often it was n; the last: or more.
+  // Adds a histogram. counts[n] is the number of observations of the value n, and the last element includes all higher
+  // values.
   void histogram(std::string_view name, const char* help, std::span<const std::atomic<uint64_t>> counts) {
     ClientMetric::Histogram& histogram = add(name, help, MetricType::Histogram).histogram;
     for (size_t n = 0; n < counts.size(); ++n) {

@@ -1,4 +1,5 @@
-// The metrics that are read off tenants, stores and caches when somebody scrapes. Names and meanings: docs/metrics.md.
+// Metrics that are collected from tenants, stores and caches at each scrape. docs/metrics.md lists their names and
+// meanings.
 
 #pragma once
 

@@ -19,7 +19,8 @@ Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn
   return version && version->lsn == lsn && version->kind == ValueKind::kZeroPage;
 }
 
-// What is wrong with a fork that had `had` blocks, of which the record touches some up to `last`. Empty: nothing.
+// Describes what is wrong with a size that went from `had` to `has` in a record that touches blocks up to `last`.
+// Returns an empty string if the size is valid.
 std::string judge_size(uint32_t had, uint32_t has, uint32_t last, const char* unit) {
   if (has < std::max(had, last + 1))
     return fmt::format("{} {} before the record, which touches number {}, and {} after it", had, unit, last, has);
@@ -58,7 +59,7 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
   HELIUM_ASSIGN(const auto earlier, reader.slru_size(segment, before));
   const uint32_t had = earlier.value_or(0);
   std::string wrong = judge_size(had, now.value_or(0), last, "pages");
-  if (wrong.empty() && had > 0 && had - 1 != last) {  // a record may zero the page that it names
+  if (wrong.empty() && had > 0 && had - 1 != last) {  // A record may zero the page that it references.
     HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, had - 1), end));
     if (zeroed) wrong = fmt::format("page {} was there before the record, and is zero after it", had - 1);
   }
@@ -70,7 +71,7 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
 
 Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end) {
   std::vector<SizeFinding> findings;
-  // These may make things shorter, and extend nothing.
+  // These records may shrink forks and never extend them.
   for (const pg::Rmgr shortens : {pg::Rmgr::kSmgr, pg::Rmgr::kDbase, pg::Rmgr::kTblspc})
     if (record.rmgr == static_cast<uint8_t>(shortens)) return findings;
 
@@ -84,7 +85,7 @@ Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg:
 
   std::map<pg::SlruSegment, uint32_t> segments;
   HELIUM_TRY(redo::for_each_slru_effect(record, reader.pg_version(), [&](const redo::SlruEffect& effect) {
-    if (effect.segment.kind == pg::SlruKind::kCommitTs) return;  // come and go with their setting
+    if (effect.segment.kind == pg::SlruKind::kCommitTs) return;  // These segments depend on track_commit_timestamp.
     uint32_t& last = segments[effect.segment];
     last = std::max(last, effect.page_in_segment);
   }));

@@ -1,10 +1,11 @@
-// SizeCheck: did a record that was ingested leave forks and SLRU segments as long as they must be?
+// Checks that an ingested record left its relation forks and SLRU segments with the correct sizes.
 //
-// Check images compare pages, and say nothing of sizes. Ingest that once started from a size which was too small has made
-// the fork shorter, or has put zeros over blocks that were there: of each fork and segment that the record extends, what it
-// has after the record is compared with what it had before. A branch that took WAL while its ancestor stood before the
-// branch point (release 0.1 after a crash of the pageserver) is found by this.
-// Reads history as it is stored; pure otherwise. Threads: safe from any. Errors: those of the store.
+// Check images verify pages but not sizes. If ingest ever started from a size that was too small, it shortened the fork
+// or overwrote existing blocks with zeros. The check therefore compares each fork and segment that the record touches
+// before and after the record. This finds a branch that ingested WAL while its ancestor had not reached the branch
+// point, as release 0.1 did after a pageserver crash.
+//
+// The check only reads stored history, and returns the store's errors. Thread safe.
 
 #pragma once
 
@@ -17,11 +18,11 @@
 namespace helium::pageserver {
 
 struct SizeFinding {
-  std::string what;    // "1663/5/16384", "pg_xact/0000"
-  std::string detail;  // "had 812 blocks before the record, 101 after it"
+  std::string what;    // For example "1663/5/16384" or "pg_xact/0000".
+  std::string detail;  // For example "block 811 was there before the record, and is zero after it".
 };
 
-// `before`: the end of the record before this one.
+// Checks the record that ends at `end`. `before` is the end of the previous record.
 Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end);
 
 }  // namespace helium::pageserver

@@ -1,5 +1,5 @@
-// For tests: a stock PostgreSQL cluster that starts from a given data directory, as an ordinary user, on a free port.
-// Everything it prints goes to its log; a failed command fails the test with the log's end.
+// A stock PostgreSQL cluster for tests. It runs from a given data directory, as an unprivileged user, on a free port.
+// The server's output goes to its log. A failed command fails the test and prints the end of that log.
 
 #pragma once
 
@@ -23,7 +23,7 @@ class StockCluster {
   static constexpr const char* kBinDir = "/usr/lib/postgresql/15/bin";
   static bool is_available() { return access((std::string(kBinDir) + "/initdb").c_str(), X_OK) == 0; }
 
-  // Copies `data_dir`; `settings` are lines of postgresql.conf.
+  // Copies `data_dir`. `settings` contains postgresql.conf lines.
   StockCluster(const std::filesystem::path& data_dir, const std::string& settings) {
     char folder[] = "/tmp/helium-stock-XXXXXX";
     if (!mkdtemp(folder)) ADD_FAILURE() << "mkdtemp";
@@ -54,7 +54,7 @@ class StockCluster {
     pg_shell(std::string(kBinDir) + "/pg_ctl -w -t 60 -m " + mode + " -D " + data_dir().string() + " stop");
   }
 
-  // Rows as lines, columns separated by '|'.
+  // Runs SQL and returns one line per row, with columns separated by '|'.
   std::string sql(const std::string& text, const std::string& database = "postgres") {
     const std::filesystem::path file = folder_ / "sql";
     write(file, text);
@@ -79,7 +79,7 @@ class StockCluster {
 
  private:
   void pg_shell(const std::string& command) {
-    // The server inherits its output: not our pipe, or we would wait for its end.
+    // The server must not inherit the output pipe, or shell() would wait until the server exits.
     const std::string quiet = " </dev/null >/dev/null 2>&1";
     shell((geteuid() == 0 ? "runuser -u postgres -- " + command : command) + quiet);
   }

@@ -1,9 +1,9 @@
-// Goal: what the pageserver makes of a cluster's WAL is what PostgreSQL has on its own disk.
-// Method: a stock cluster starts from the very initdb image that a timeline was imported from, works, and stops. Its
-// pg_wal goes through ingest, in the middle of which the pageserver's folder is copied as a kill -9 would leave it and
-// opened again. Then every block of every fork, sizes and SLRU pages are compared with the cluster's files: hint bits
-// and what PostgreSQL masks aside, but visibility maps and PD_ALL_VISIBLE in full. Every check image in the WAL is
-// compared with our redo, too.
+// Goal: the data that the pageserver derives from a cluster's WAL equals PostgreSQL's own files.
+// Method: a stock cluster starts from the same initdb image as a timeline, runs a workload, and stops. The timeline
+// ingests its pg_wal. Halfway through, the pageserver's directory is copied as kill -9 would leave it, and reopened.
+// Then all blocks, sizes and SLRU pages are compared with the cluster's files. Hint bits and the fields that PostgreSQL
+// masks are ignored, but visibility maps and PD_ALL_VISIBLE are compared in full. Every check image in the WAL is also
+// compared with Helium's redo.
 
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -98,10 +98,11 @@ class Imported {
     ASSERT_TRUE(opened.has_value()) << opened.error().message;
     tenants_ = std::move(*opened);
   }
-  // As if the process had been killed: what is on disk now is all that is left.
+  // Simulates a killed process. Only what is on disk now survives.
   void reopen_a_copy_of_the_disk() {
     const fs::path copy = data_dir_.string() + ".copy";
-    for (const TimelineEntry& entry : tenants_->all_timelines()) entry.timeline->store()->stop();  // else jobs change it meanwhile
+    // Otherwise jobs would change files during the copy.
+    for (const TimelineEntry& entry : tenants_->all_timelines()) entry.timeline->store()->stop();
     fs::remove_all(copy);
     fs::copy(data_dir_, copy, fs::copy_options::recursive);
     tenants_.reset();
@@ -179,7 +180,7 @@ class StockClusterTest : public testing::Test {
     }
     EXPECT_TRUE(timeline->checkpoint().has_value());
     EXPECT_EQ(timeline->disk_consistent_lsn(), timeline->last_record_lsn());
-    // The same from layer files alone.
+    // Repeat the comparison using only the layer files.
     timeline.reset();
     imported.reopen();
     timeline = *imported.tenants().find(id);
@@ -210,7 +211,7 @@ class StockClusterTest : public testing::Test {
     }
   }
 
-  // WAL from where the timeline ends, up to a part of all.
+  // Ingests WAL from the timeline's current end, up to the fraction `part` of the cluster's WAL.
   void feed(const std::shared_ptr<Timeline>& timeline, const fs::path& data_dir, double part) {
     const pg::ControlFile control = *pg::ControlFile::parse(*read_file(data_dir / "global" / "pg_control"), 15);
     const Lsn last_record = control.checkpoint_lsn();
@@ -274,7 +275,7 @@ class StockClusterTest : public testing::Test {
       pg::RelTag init = file->rel;
       init.forknum = pg::Fork::kInit;
       if (!size) {
-        // Unlogged main forks, and maps in which nothing was ever set, are not in the WAL.
+        // The WAL contains neither unlogged main forks nor visibility maps in which no bit was ever set.
         EXPECT_TRUE(content.empty() || *timeline.reader().rel_size(init, lsn) || is_unlogged_page(file->rel, content))
             << name << " is missing";
         continue;
@@ -283,7 +284,7 @@ class StockClusterTest : public testing::Test {
       EXPECT_LE(size->nblocks, stock_blocks) << name;
       for (uint32_t blkno = 0; blkno < stock_blocks; ++blkno) {
         const ByteView theirs = ByteView(content).subspan(blkno * pg::kBlockSize, pg::kBlockSize);
-        if (blkno >= size->nblocks) {  // extended, never logged
+        if (blkno >= size->nblocks) {  // The block was added by extension and never logged.
           EXPECT_TRUE(is_unlogged_page(file->rel, theirs)) << name << " blk " << blkno << " is behind our end";
           continue;
         }
@@ -306,7 +307,7 @@ class StockClusterTest : public testing::Test {
       if (isdigit(entry.path().filename().string()[0])) names.push_back(entry.path().filename().string());
     return names;
   }
-  // Made by extension alone: zeros, or a map page of which only the header was made.
+  // Returns true for a page that extension alone creates, which is all zeros or a map page with only a header.
   static bool is_unlogged_page(const pg::RelTag& rel, ByteView page) {
     page = page.first(pg::kBlockSize);
     if (rel.forknum != pg::Fork::kVm) return pg::page_all_zero(page);
@@ -320,14 +321,15 @@ class StockClusterTest : public testing::Test {
     Bytes stock(theirs.begin(), theirs.end());
     if (rel.forknum == pg::Fork::kVm) {
       const auto at = redo::compare_pages(ByteView(ours).subspan(24), ByteView(stock).subspan(24));
-      // CREATE DATABASE with strategy WAL_LOG logs map pages as standard pages: their content is the "hole", and not in
-      // the WAL. PostgreSQL itself loses those bits in a crash; they come back with the next VACUUM.
+      // CREATE DATABASE with strategy WAL_LOG logs map pages as standard pages, so their content is in the hole and not
+      // in the WAL. PostgreSQL itself loses those bits in a crash. The next VACUUM restores them.
       if (!at || (is_unlogged_page(rel, ours) && rel.dbnode == by_wal_)) return {};
       return fmt::format("map byte {}: ours {:02x} stock {:02x}", *at + 24, (unsigned)ours[*at + 24], (unsigned)stock[*at + 24]);
     }
     const auto kind = kinds_.find({rel.dbnode, rel.relnode});
     const uint8_t rmgr = kind == kinds_.end() ? static_cast<uint8_t>(pg::Rmgr::kHeap) : kind->second.rmgr;
-    // Not in the WAL: how far a sequence is inside its 32 pre-logged values, and SP-GiST's list of pages with room.
+    // The WAL contains neither a sequence's position within its 32 pre-logged values nor SP-GiST's list of pages with
+    // free space.
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kSeq)) return {};
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kSpgist) && blkno == 0) return {};
     if (rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap) &&
@@ -361,7 +363,7 @@ class StockClusterTest : public testing::Test {
     EXPECT_GE(pages, 3u);
   }
 
-  // What a compute would start from is what pg_control says after the shutdown.
+  // Checks that the bootstrap matches the cluster's pg_control and small files after the shutdown.
   void compare_bootstrap(const Timeline& timeline, const fs::path& data_dir, uint64_t next_xid) {
     const pg::ControlFile control = *pg::ControlFile::parse(*read_file(data_dir / "global" / "pg_control"), 15);
     auto reply = build_bootstrap(timeline, timeline.last_record_lsn());

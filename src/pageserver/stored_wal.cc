@@ -12,7 +12,7 @@ namespace {
 using walclient::WalFeed;
 
 constexpr std::chrono::seconds kStoredWalConnect{3};
-constexpr std::chrono::seconds kStoredWalSilence{30};  // it may have to come back from the object store
+constexpr std::chrono::seconds kStoredWalSilence{30};  // The WAL may have to be downloaded from the object store.
 constexpr std::chrono::milliseconds kStoredWalLook{500};
 
 Status read_through(const HostPort& safekeeper, const Timeline& timeline, Lsn end, const std::atomic<bool>& canceled) {

@@ -1,10 +1,12 @@
-// Is the WAL still there that a timeline's pages were made of, whole? Asked before the pages are dropped: they may be the last
-// copy of what a safekeeper lost, and a safekeeper that has nothing says so in the same words as one that needs nothing.
+// Checks that a safekeeper still has all WAL from which a timeline's pages were built. A rebuild calls this before it
+// drops the pages. They may be the last copy of data that the safekeepers lost, and a safekeeper that lost its WAL
+// responds like one that simply has no new WAL.
 //
-// Reads one safekeeper's committed WAL through, record by record, from the timeline's start to its last_record_lsn, so it
-// blocks for as long as that takes. The term history must agree with the timeline's (rule 6).
-// Errors: kLsnTooOld: none of the safekeepers has all of it, the message says what each lacks; kUnavailable: none could be
-// asked; kCanceled: `canceled` became true, or the timeline was closed.
+// The check reads one safekeeper's committed WAL record by record, from the timeline's start to its last_record_lsn,
+// and blocks until it is done. The term history must agree with the timeline's (rule 6). Errors:
+// - kLsnTooOld: no safekeeper has all of the WAL. The message lists what each one lacks.
+// - kUnavailable: no safekeeper responded.
+// - kCanceled: `canceled` became true, or the timeline was closed.
 
 #pragma once
 

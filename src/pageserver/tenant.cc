@@ -50,7 +50,7 @@ Status Tenant::make_folder(const TenantsOptions& options, const TenantId& id) {
   return {};
 }
 
-// --- a life ---
+// --- Lifecycle ---
 
 Tenant::Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added)
     : id_(id),
@@ -97,7 +97,8 @@ TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::
   return entry;
 }
 
-// All are made before any takes WAL: each tells its ancestor which position to keep for it, and that comes by only once.
+// All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WAL position at the
+// branch point, and ingest passes that point only once.
 void Tenant::follow_stores() {
   std::map<TimelineId, TimelineEntry> gone = timelines_, now;
   std::vector<TimelineEntry> added;
@@ -196,7 +197,8 @@ Status Tenant::load_config() {
   return config_ ? Status() : fail(config_.error());
 }
 
-// A timeline of the first release may have been on this disk only. A life uploads what the store lacks when it attaches.
+// Checks that the object store has a timeline and its local layers. A timeline from the first release may exist only on
+// this disk. A pageserver uploads what the store lacks when it attaches the tenant.
 Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const {
   const auto only_here = [&](std::string_view what) {
     return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk: attach the tenant here and let it upload "
@@ -209,7 +211,8 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
   if (!index) {
     const ErrorCode code = index.error().code;
     const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
-    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message);  // who attaches it sees what is broken
+    // The next owner will report a broken index.
+    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message);
   }
   for (const layer::LayerDesc& desc : index->layout.layers()) {
     const std::string name = layer_name(desc);
@@ -262,9 +265,9 @@ void Tenant::stop() {
   const auto alone = cancel_imports_and_lock_tree();
   for (const TimelineEntry& entry : timelines()) {
     if (!entry.timeline || entry.timeline->is_closed()) continue;
-    entry.timeline->stop_waiting();  // ingest may be waiting for room on a full disk
+    entry.timeline->stop_waiting();  // Ingest may be waiting for free space on a full disk.
     entry.receiver->stop();
-    // What is lost is in the WAL.
+    // Data that is not flushed can be ingested again from the WAL.
     if (auto done = entry.timeline->checkpoint(); !done)
       log::info("not flushed at the end", {{"timeline", to_string(entry.id)}, {"error", done.error()}});
   }
@@ -287,13 +290,13 @@ void Tenant::close() {
   stores_.stop();
 }
 
-// --- finding ---
+// --- Lookup ---
 
 Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
   const std::lock_guard lock(mutex_);
   if (const auto found = timelines_.find(id); found != timelines_.end()) return found->second;
   if (!broken_.empty()) HELIUM_TRY(check_active());
-  // The settings are read last.
+  // The settings are read last, so without them the attach is not finished.
   if (!config_ && config_.error().code == ErrorCode::kUnavailable)
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id_));
   return fail(ErrorCode::kNotFound, fmt::format("tenant {} has no timeline {}", id_, id));
@@ -315,7 +318,8 @@ std::vector<TimelineEntry> Tenant::timelines() const {
   return entries;
 }
 
-// Its ancestors come first, and the broker may be silent: the same safekeeper may have their WAL.
+// Also passes the hint to lagging ancestors. They must catch up first, the broker may send no updates, and the same
+// safekeeper may have their WAL.
 void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const {
   for (auto entry = find_entry(id); entry && entry->timeline; entry = find_entry(*entry->ancestor_id)) {
     entry->receiver->on_hint(safekeeper, upto);
@@ -324,7 +328,7 @@ void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn u
   }
 }
 
-// --- promoting and deleting ---
+// --- Promotion and deletion ---
 
 Status Tenant::promote(const TimelineId& id) {
   HELIUM_TRY(check_active());
@@ -358,7 +362,7 @@ Status Tenant::finish_deletions() {
   });
 }
 
-// --- history ---
+// --- History retention ---
 
 Result<TenantConfig> Tenant::config() const {
   const std::lock_guard lock(mutex_);
@@ -388,7 +392,7 @@ Status Tenant::forget_history(layer::UnixSeconds now, std::optional<TimelineId> 
       HELIUM_ASSIGN(entries.emplace_back(), find_entry(*only));
     }
   }
-  // Nobody could renew a lease while we were away.
+  // No lease expires shortly after loading, because holders could not renew it while the tenant was unavailable.
   const layer::UnixSeconds leases_now = options_.store.clock() - loaded_at_ < layer::kLeasePeriod ? 0 : now;
   Status first;
   for (const TimelineEntry& entry : entries) {
@@ -404,7 +408,8 @@ Status Tenant::forget_history(layer::UnixSeconds now, std::optional<TimelineId> 
 }
 
 Status Tenant::expire_wal(const Timeline& timeline) {
-  const std::shared_lock lock(tree_mutex_);  // a rebuild sees the horizon, or has closed this timeline
+  // A rebuild either sees the new WAL horizon or has already closed this timeline.
+  const std::shared_lock lock(tree_mutex_);
   return stores_.remote() ? wal_expiry_.expire(timeline, *stores_.remote()) : Status();
 }
 

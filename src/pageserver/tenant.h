@@ -1,11 +1,14 @@
-// Tenant: the timelines of one tenant at work: one Timeline and one WalReceiver over each store of its layer::TenantStore.
+// Tenant runs the timelines of one tenant. It has one Timeline and one WalReceiver for each store in its
+// layer::TenantStore.
 //
-//   tenant.cc  loading, attaching, deleting, history     timeline_creation.cc  roots and branches     rebuild.cc
+// tenant.cc implements loading, attaching, deletion and history retention. timeline_creation.cc creates roots and
+// branches, and rebuild.cc rebuilds branches.
 //
-//   <datadir>/tenants/<tenant>/tenant     it exists; beside it what layer/tenant_store.h describes
+// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. layer/tenant_store.h describes the other
+// files in that directory.
 //
-// When stores are replaced (the object store had later indexes, a rebuild) so are their timelines: connections to the old
-// ones are closed, and come back. Errors: those of TenantStore. Threads: safe from any.
+// When a store is replaced, because the object store had a later index or by a rebuild, its Timeline is replaced too.
+// Connections to the old Timeline are closed, and the clients reconnect. Errors are those of TenantStore. Thread safe.
 
 #pragma once
 
@@ -25,25 +28,25 @@ namespace helium::pageserver {
 
 struct TenantsOptions {
   std::filesystem::path data_dir;
-  std::filesystem::path pg_distrib_dir;  // empty: Debian's places
+  std::filesystem::path pg_distrib_dir;  // If empty, Debian's directories are used.
   std::optional<HostPort> broker;
-  std::shared_ptr<ObjectStore> object_store;  // empty: the local disk is the truth
-  std::string owner = "1";                    // this pageserver, in claims
-  uint64_t memory_bytes = 1 << 30;            // for the open and frozen layers of all timelines
+  std::shared_ptr<ObjectStore> object_store;  // If null, the local disk has the only copy.
+  std::string owner = "1";                    // This pageserver's name in tenant claims.
+  uint64_t memory_bytes = 1 << 30;            // The budget for the open and frozen layers of all timelines.
   std::chrono::seconds gc_period{60};
   TimelineOptions timeline;
   layer::StoreOptions store = layer::StoreOptions::defaults();
 };
 
-// A timeline, or why it could not be loaded.
+// A timeline, or the reason why it could not be loaded.
 struct TimelineEntry {
   TenantTimelineId id;
-  std::shared_ptr<Timeline> timeline;  // empty when broken
+  std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken.
   std::shared_ptr<WalReceiver> receiver;
   std::optional<TimelineId> ancestor_id;
   std::string broken;
 
-  // Where its WAL may be: at those that the broker told of, and at these.
+  // Returns the safekeepers that may have the timeline's WAL: those known from the broker, plus `named`.
   std::vector<HostPort> wal_sources(const std::vector<HostPort>& named) const;
 };
 
@@ -51,14 +54,17 @@ struct ImageProgress;
 
 struct NewTimeline {
   TimelineId id;
-  std::optional<int> pg_version;          // of a root, 15 if not given; a branch has its ancestor's
-  std::optional<bool> data_checksums;     // of a root; else as the version's initdb does
-  std::optional<TimelineId> ancestor_id;  // makes it a branch
-  std::optional<Lsn> ancestor_start_lsn;  // none: the ancestor's end, as far as we have it
-  bool exact = false;                     // not rounded down; may lie ahead, where a record ends (record_end.h)
-  std::vector<HostPort> safekeepers;      // that have the ancestor's WAL, besides those that the broker told of
-  std::filesystem::path import_from = {};  // a root is made of this cleanly stopped cluster, not by initdb
-  ImageProgress* progress = nullptr;       // of a root, if somebody watches
+  std::optional<int> pg_version;          // For a root, and 15 by default. A branch has its ancestor's version.
+  std::optional<bool> data_checksums;     // For a root. The default is that of the version's initdb.
+  std::optional<TimelineId> ancestor_id;  // If set, the timeline is a branch.
+  std::optional<Lsn> ancestor_start_lsn;  // The default is the end of the ancestor's ingested WAL.
+  // If true, the LSN is not rounded down, and may be a record end that is not ingested yet (record_end.h).
+  bool exact = false;
+  // Safekeepers with the ancestor's WAL, in addition to those known from the broker.
+  std::vector<HostPort> safekeepers;
+  // If set, a root is created from this cleanly stopped cluster instead of by initdb.
+  std::filesystem::path import_from = {};
+  ImageProgress* progress = nullptr;       // Optional. Receives the progress of creating a root.
 };
 
 class Tenant {
@@ -67,7 +73,8 @@ class Tenant {
   static std::filesystem::path folder(const TenantsOptions& options, const TenantId& id);
   static Status make_folder(const TenantsOptions& options, const TenantId& id);
 
-  // Loads it from the local disk. `on_added` is told of each timeline once it can be found. `options` outlive it.
+  // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
+  // outlive the tenant.
   Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added);
   ~Tenant() { close(); }
 
@@ -77,9 +84,10 @@ class Tenant {
   const std::string& why_broken() const { return broken_; }
   bool is_closed() const { return is_closed_; }
   bool was_deleted() const { return stores_.was_deleted(); }
-  // Why it cannot do all: kCorrupt: it is broken; kUnavailable: not attached yet; kFenced: somebody else has it.
+  // Checks that the tenant is fully operational. Returns kCorrupt if it is broken, kUnavailable if it is not attached
+  // yet, and kFenced if another pageserver owns it.
   Status check_active() const;
-  // Attaches it, reads its settings, ends deletions and promotions: as far as these are still to do.
+  // Does any pending work: attaches the tenant, reads its settings, and completes deletions and promotions.
   Status catch_up();
   // Returns kUnavailable while the first attach is still running, because the object store may be newer than the local
   // disk. A primary does not start before then. An object store that fails or hangs delays it by a few seconds at most.
@@ -89,49 +97,64 @@ class Tenant {
   // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
   // else has is only closed.
   Status give_up(std::string_view successor);
-  // Flushes all timelines, and uploads them: who attaches it next has little WAL to read.
+  // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
   Status upload();
-  Status check_all_in_store() const;  // kExists: the object store lacks a timeline, or has lost a layer that is here
-  void stop();  // flushes what the disk takes, and closes
-  // For one that somebody else has: so long after the first call. Until then its computes can change over.
+  // Returns kExists if the object store lacks a timeline, or has lost a layer that is on the local disk.
+  Status check_all_in_store() const;
+  void stop();  // Flushes as much as the disk allows, and closes the tenant.
+  // Stops a tenant that another pageserver owns, once `seconds` have passed since the first call. The delay lets its
+  // computes switch over.
   void stop_if_lost_for(layer::UnixSeconds seconds);
-  void stop_if_lost();  // asks the object store, and grants no time
+  // Checks the claim in the object store, and stops at once if another pageserver owns the tenant.
+  void stop_if_lost();
 
-  // kNotFound; kUnavailable where the object store may still bring it.
+  // Returns kNotFound for an unknown timeline, or kUnavailable if it may still be loaded from the object store.
   Result<TimelineEntry> find_entry(const TimelineId& id) const;
-  Result<std::shared_ptr<Timeline>> find(const TimelineId& id) const;  // also kCorrupt: it is broken
+  // Like find_entry(), but returns kCorrupt for a broken timeline.
+  Result<std::shared_ptr<Timeline>> find(const TimelineId& id) const;
   std::vector<TimelineEntry> timelines() const;
-  // A safekeeper that has the timeline's WAL up to `upto`.
+  // Reports that `safekeeper` has the timeline's WAL up to `upto`.
   void hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const;
 
-  // A branch takes a few milliseconds whatever its size.
+  // Creates a root or a branch. Creating a branch takes a few milliseconds regardless of its size.
   Result<std::shared_ptr<Timeline>> create_timeline(const NewTimeline& request);
-  // The same with `import_from` and `progress`. It may take hours: what needs the tree alone is kUnavailable meanwhile, and stop()
-  // cancels it.
+  // Creates a root from `request.import_from` and updates `request.progress`. This may take hours. Meanwhile,
+  // operations that need the exclusive tree lock return kUnavailable. stop() cancels the import.
   Status import_timeline(const NewTimeline& request);
-  // With its layers and its WAL in the object store. May be repeated. Errors: kExists: it has branches, or a compute.
+  // Deletes a timeline, including its layers and WAL in the object store. The call may be repeated. Returns kExists if
+  // the timeline has branches or a connected primary.
   Status delete_timeline(const TimelineId& id);
-  // As TenantStore has it; computes go on meanwhile. Errors: kUnavailable: an ancestor has not come to the branch point.
+  // Promotes a branch to a root (see TenantStore::promote()) while its computes keep running. Returns kUnavailable if
+  // an ancestor has not reached the branch point.
   Status promote(const TimelineId& id);
-  bool is_promoting() const { return is_promoting_; }  // all that changes the tenant would wait for that, on S3 perhaps for long
+  // A promotion blocks all changes to the tenant, and can take long on S3.
+  bool is_promoting() const { return is_promoting_; }
 
-  // Forgets what a branch, and all branches that hang on it, have of their own, and takes it again from WAL,
-  // each from its branch point on. All the WAL that it was made of is read through first, so it takes as long as that;
-  // ingest follows. The ids, ancestors first.
-  // Errors: kNotFound; kInvalid: a root; kUnavailable: a branch came meanwhile, a compute uses one of them, or no safekeeper
-  // answers; kLsnTooOld: none has all of one's WAL; kCanceled. Then nothing was changed.
-  // Those of the disk: those that were not made empty before are there as they were, and it can be asked for again.
+  // Discards the data of a branch and all its descendants, so that each ingests its WAL again from its branch point.
+  // The call first reads all of that WAL to check that it exists, and blocks for that time. Ingest then runs in the
+  // background. Returns the timeline ids, ancestors first.
+  //
+  // Nothing is changed after these errors:
+  // - kNotFound, kCanceled.
+  // - kInvalid: the timeline is a root.
+  // - kUnavailable: a branch was created meanwhile, a compute uses one of the timelines, or no safekeeper responds.
+  // - kLsnTooOld: no safekeeper has all WAL of one of the timelines.
+  //
+  // After a disk error, the timelines that were not reset yet are unchanged, and the call can be repeated.
   Result<std::vector<TimelineId>> rebuild(const TimelineId& id, const std::vector<HostPort>& safekeepers,
                                           const std::atomic<bool>& canceled);
 
   Result<TenantConfig> config() const;
   Result<TenantConfig> change_config(std::string_view json_text);
-  // Raises the cutoffs of its timelines, or of one, to the window as of `now`, and lets WAL expire. The first error, when all were tried.
+  // Advances the GC cutoffs to the start of the history window at `now`, and expires old WAL. Processes all timelines,
+  // or just `only`. Continues after an error and returns the first one.
   Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
 
  private:
   using TreeLock = std::unique_lock<std::shared_mutex>;
-  Result<TreeLock> lock_tree();  // never waits for an import: the caller's thread and locks serve other tenants too
+  // Locks tree_mutex_ exclusively. It never waits for an import, because the caller's thread and locks also serve other
+  // tenants.
+  Result<TreeLock> lock_tree();
   TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
@@ -139,7 +162,7 @@ class Tenant {
   void note_offloaded_wal();  // with tree_mutex_ for itself
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
-  void follow_stores();  // with tree_mutex_ for itself
+  void follow_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
   Status finish_deletions();
   Status expire_wal(const Timeline& timeline);
   Status check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const;
@@ -151,21 +174,25 @@ class Tenant {
   const TenantsOptions& options_;
   const std::function<void(const TimelineEntry&)> on_added_;
   const Take take_;
-  std::atomic<layer::UnixSeconds> loaded_at_;  // when it was last loaded or attached, or timelines were reopened
+  // When the tenant was last loaded or attached, or its timelines were reopened.
+  std::atomic<layer::UnixSeconds> loaded_at_;
   std::atomic<layer::UnixSeconds> lost_at_{0};
-  std::string broken_;  // constant after construction
+  std::string broken_;  // Constant after construction.
   std::atomic<bool> is_closed_{false}, is_promoting_{false};
   std::atomic<bool> first_attach_ended_{false}, has_listed_wal_{false};
   const Clock::time_point constructed_at_ = Clock::now();
 
-  std::mutex imports_mutex_;  // before tree_mutex_, and held while waiting to have that alone: no import slips in
+  // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
+  std::mutex imports_mutex_;
   std::set<ImageProgress*> imports_;
-  std::shared_mutex tree_mutex_;  // shared by creations; who changes stores_ otherwise has it alone. Reads never need it
+  // Timeline creation takes this lock shared, and all other changes of stores_ take it exclusively. Reads do not take
+  // it.
+  std::shared_mutex tree_mutex_;
   layer::TenantStore stores_;
   WalExpiry wal_expiry_;
-  std::map<TimelineId, Lsn> offloaded_wal_ends_;  // as of the attach; guarded like stores_
+  std::map<TimelineId, Lsn> offloaded_wal_ends_;  // Read at attach time. Guarded by tree_mutex_.
 
-  mutable std::mutex mutex_;  // guards what follows; never held for long
+  mutable std::mutex mutex_;  // Guards the fields below, and is only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_;
   std::string attach_error_;
   Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");

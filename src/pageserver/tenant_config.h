@@ -1,5 +1,5 @@
-// TenantConfig: how much history a tenant keeps, and the cutoff that follows. Stored as the JSON object that the API takes.
-// Plain values and pure functions.
+// TenantConfig defines how much history a tenant keeps, which determines the GC cutoff. It is stored as the same JSON
+// object that the API accepts. The functions are pure.
 
 #pragma once
 
@@ -13,15 +13,17 @@ namespace helium::pageserver {
 
 struct TenantConfig {
   uint64_t pitr_interval_seconds = 7 * 86'400;
-  uint64_t pitr_max_bytes = 0;  // of WAL, for each timeline; shortens the window, but not below an hour. 0: no limit
+  // A limit on the WAL in each timeline's window. It shortens the window, but not below an hour. 0 means no limit.
+  uint64_t pitr_max_bytes = 0;
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 };
 
 std::string encode(const TenantConfig& config);
-// What `json_text` names is changed; nothing if it is empty. Errors: kInvalid.
+// Returns `config` with the fields in `json_text` changed. An empty text changes nothing. Returns kInvalid for bad
+// input.
 Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text);
 
-// Where the window begins: at one of the samples, or 0.
+// Returns the LSN at which the history window starts, which is one of the samples or 0.
 Lsn window_start(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now);
 
 }  // namespace helium::pageserver

@@ -1,5 +1,7 @@
-// Goal: what the engine needs of the pageserver: windows, copied databases, and tenants that live in an object store.
-// Method: hand-made WAL; several pageservers in this process over one store in memory. The layers' own model: layer/model.
+// Goal: test the pageserver's part of the storage engine: history windows, copied databases, and tenants in an object
+// store.
+// Method: handmade WAL, and several pageservers in this process that share one in-memory object store. The layer store
+// has its own model test in layer/model.
 
 #include <gtest/gtest.h>
 
@@ -30,7 +32,7 @@ TEST_F(Window, ACopyOfACopyOutlivesItsSourcesAndTheirHistory) {
     ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({to, 1663, from, 1663})));
   };
   ingest(full_page(in(5), 0, 1));
-  ingest(full_page(in(5), 500, 2));  // zeros between
+  ingest(full_page(in(5), 500, 2));  // The blocks in between are zeros.
   copy(5, 6);
   ingest(full_page(in(6), 0, 3));
   copy(6, 7);
@@ -104,7 +106,7 @@ TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
   EXPECT_EQ(HistoryClock(*real_disk(), folder_ / "clock").read(kNow + 500, start), kNow + 500);
 }
 
-// Pageserver "a" begins with a timeline that was made without an object store, as the first release made them.
+// Pageserver "a" starts with a timeline that was created without an object store, as in the first release.
 class Owners : public TestTimeline {
  protected:
   void SetUp() override {
@@ -167,7 +169,7 @@ TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
   EXPECT_TRUE(publish().has_value());
 }
 
-// Segments 1 to 3 are in the store, the timeline stands in segment 4, and the window is 0.
+// WAL segments 1 to 3 are in the object store, the timeline's WAL ends in segment 4, and the history window is 0.
 class ExpiringWal : public Owners {
  protected:
   using Segments = std::set<uint64_t>;

@@ -29,7 +29,7 @@ Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
 Tenants::~Tenants() { stop(); }
 
 void Tenants::stop() {
-  broker_.reset();  // no progress arrives any more
+  broker_.reset();  // No broker updates arrive after this.
   caretaker_.reset();
   for (const auto& tenant : tenants()) tenant->stop();
 }
@@ -50,9 +50,9 @@ Status Tenants::load() {
   return {};
 }
 
-// --- coming and going ---
+// --- Adding and removing tenants ---
 
-// A new life of it, from its folder, which is made if there is none.
+// Loads a new instance of the tenant from its directory, which is created if it is missing.
 Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::Take take) {
   const auto before = tenant(id);
   if (before) (*before)->stop();
@@ -106,7 +106,7 @@ Status Tenants::attach_tenant(const TenantId& id) {
   return added->catch_up();
 }
 
-// After a claim that may or may not have arrived, a new life finds out.
+// After a failure, the claim may or may not have been written. Loading the tenant again finds out.
 Status Tenants::give_up(Tenant& tenant, std::string_view successor) {
   Status done = tenant.give_up(successor);
   if (!done && tenant.is_closed()) (void)add(tenant.id());
@@ -145,7 +145,7 @@ Status Tenants::delete_tenant(const TenantId& id) {
     HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
     HELIUM_TRY(layer::remove_objects(*options_.object_store, wal_prefix(id)));
   }
-  return remove(id);  // last: by its folder the next start knows what is left to do
+  return remove(id);  // This comes last, because the directory shows the next startup that the deletion is unfinished.
 }
 
 Status Tenants::discover() {
@@ -165,7 +165,7 @@ Status Tenants::discover() {
   return first;
 }
 
-// --- finding ---
+// --- Lookup ---
 
 Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
   const std::lock_guard lock(mutex_);
@@ -219,7 +219,7 @@ Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, con
   return found->rebuild(id.timeline, safekeepers, rebuilds_canceled_);
 }
 
-// --- where WAL is ---
+// --- WAL sources ---
 
 void Tenants::hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const {
   if (const auto found = tenant(id.tenant)) (*found)->hint_source(id.timeline, safekeeper, upto);

@@ -1,9 +1,11 @@
-// Tenants: which tenants a pageserver has: those under <datadir>/tenants, and those whose newest claim in the object store
-// names it. They come and go here, and get the broker's news; what is done for them now and then is caretaker.h's.
+// Tenants is the set of tenants on a pageserver. It contains those under <datadir>/tenants, and those whose newest
+// claim in the object store names this pageserver. It adds and removes tenants and forwards broker updates to them.
+// caretaker.h does their periodic maintenance.
 //
-// A tenant that is broken concerns no other, and nothing of it is removed: a start removes only what a creation or a
-// removal did not finish, which has another name (layer/unfinished_folder.h).
-// Errors: kExists, kNotFound, kInvalid, those of Tenant. Threads: safe from any.
+// A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
+// an unfinished creation or removal, which have a special name (layer/unfinished_folder.h).
+//
+// Errors are kExists, kNotFound, kInvalid and those of Tenant. Thread safe.
 
 #pragma once
 
@@ -16,45 +18,50 @@ class Caretaker;
 
 class Tenants {
  public:
-  // Loads from the local disk, and waits a moment for the object store; what takes longer goes on behind.
+  // Loads the tenants from the local disk and waits briefly for the object store. Slower work continues in the
+  // background.
   static Result<std::unique_ptr<Tenants>> open(TenantsOptions options);
-  ~Tenants();  // stops
+  ~Tenants();  // Calls stop().
   const TenantsOptions& options() const { return options_; }
 
   Status create_tenant(const TenantId& id);
-  // From the object store, whoever has it: that one publishes and deletes nothing any more.
+  // Takes over a tenant from the object store. Its previous owner can then no longer publish or delete anything.
   Status attach_tenant(const TenantId& id);
-  // It stays in the object store, and leaves this disk.
+  // Removes the tenant from this pageserver's disk. Its data stays in the object store.
   Status detach_tenant(const TenantId& id);
-  // One that somebody else has now leaves this disk; the object store is only read. May be repeated. Errors: kExists: it is ours.
+  // Removes the local files of a tenant that another pageserver now owns, and only reads the object store. The call may
+  // be repeated. Returns kExists if this pageserver still owns the tenant.
   Status forget_tenant(const TenantId& id);
-  // Everything of it, its WAL in the object store too. May be repeated.
+  // Deletes all data of the tenant, including its WAL in the object store. The call may be repeated.
   Status delete_tenant(const TenantId& id);
-  // Adds those that the object store says are ours. Until it has succeeded, a tenant that is not known is kUnavailable.
+  // Adds the tenants that this pageserver owns according to the object store. Until this has succeeded, looking up an
+  // unknown tenant returns kUnavailable.
   Status discover();
 
   Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
   std::vector<std::shared_ptr<Tenant>> tenants() const;
   std::vector<TimelineEntry> all_timelines() const;
 
-  // As Tenant has them.
+  // These functions forward to the Tenant.
   Result<std::shared_ptr<Timeline>> create_timeline(const TenantId& id, const NewTimeline& request);
   Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const;
   Result<TimelineEntry> find_entry(const TenantTimelineId& id) const;
   Result<std::vector<TimelineEntry>> list_timelines(const TenantId& id) const;
   void hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const;
-  // One at a time (kExists): it may take hours, and who asked holds one of the API's few threads, also when he has gone.
+  // Calls Tenant::rebuild(). Returns kExists if another rebuild is running, because a rebuild may take hours and
+  // occupies one of the API's few threads even after its client disconnects.
   Result<std::vector<TimelineId>> rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers);
-  // Those that still read WAL end with kCanceled, and so do later ones: the pageserver is about to stop.
+  // Makes rebuilds that are still reading WAL, and all later ones, fail with kCanceled. Call it before the pageserver
+  // stops.
   void cancel_rebuilds() { rebuilds_canceled_ = true; }
 
-  // Freezes and flushes everything (bounded by what the disk allows), then ends all threads.
+  // Freezes and flushes as much as the disk allows, then stops all threads.
   void stop();
 
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
-  // These with lifecycle_mutex_.
+  // These functions require lifecycle_mutex_.
   Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs);
   Status give_up(Tenant& tenant, std::string_view successor);
   Status remove(const TenantId& id);
@@ -64,7 +71,7 @@ class Tenants {
   void tell_news(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
-  std::mutex lifecycle_mutex_;  // one tenant comes or goes at a time; before mutex_
+  std::mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
   std::atomic<bool> has_discovered_;
 
   mutable std::mutex mutex_;
@@ -73,13 +80,13 @@ class Tenants {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;
   };
-  // What the broker said last, for timelines that come later.
+  // The latest broker update by timeline and safekeeper id, saved for timelines that are added later.
   std::map<std::pair<TenantTimelineId, uint64_t>, News> news_;
 
   std::unique_ptr<broker::BrokerClient> broker_;
   std::unique_ptr<Caretaker> caretaker_;
   std::atomic<bool> rebuilds_canceled_{false};
-  std::mutex rebuild_mutex_;  // held by the rebuild that is at work
+  std::mutex rebuild_mutex_;  // Held by the running rebuild.
 };
 
 }  // namespace helium::pageserver

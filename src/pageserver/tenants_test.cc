@@ -1,6 +1,6 @@
-// Goal: a start of the pageserver removes nothing but what a creation did not finish. A file that is missing is named, and
-// concerns only what it belongs to.
-// Method: files are moved away between two lives, and back.
+// Goal: pageserver startup removes only the leftovers of unfinished creations. A missing file is named in the error,
+// and affects only the timeline or tenant that it belongs to.
+// Method: move files away between two runs, and then move them back.
 
 #include <gtest/gtest.h>
 
@@ -15,7 +15,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The hand-made timeline where Tenants finds it, with a page in a layer file.
+// Places the handmade timeline, with one page in a layer file, where Tenants loads it.
 class Loading : public TestTimeline {
  protected:
   void SetUp() override {
@@ -56,7 +56,8 @@ class Loading : public TestTimeline {
     const auto tenant = tenants_->tenant(id);
     return tenant ? (*tenant)->why_broken() : "not there";
   }
-  // Moves a file away, starts, and finds that nothing else is gone and that the timeline is broken, because of it.
+  // Moves a file away and restarts. Expects that nothing else is removed, and that the timeline is broken because of
+  // that file.
   void expect_missing(const fs::path& file) {
     tenants_.reset();
     const fs::path away = folder_ / "away";
@@ -134,7 +135,7 @@ TEST_F(Loading, OnlyWhatACreationDidNotFinishIsRemoved) {
 TEST_F(Loading, ACreationThatFailsLeavesNothingAndTouchesNothing) {
   const TimelineId branch = random_id<TimelineId>();
   const fs::path folder = tenant() / "timelines" / to_string(branch);
-  fs::create_directories(folder);  // it appears while the pageserver runs
+  fs::create_directories(folder);  // The directory appears while the pageserver is running.
   std::ofstream(folder / "file") << "x";
   EXPECT_FALSE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
   EXPECT_TRUE(fs::exists(folder / "file"));

@@ -1,4 +1,4 @@
-// For tests: a timeline of its own in a temporary folder.
+// A test fixture with a timeline in a temporary directory.
 
 #pragma once
 
@@ -38,7 +38,7 @@ class TestTimeline : public testing::Test {
     return *Timeline::attach(root_id_, create_test_root(folder_ / "root", root_id_.timeline, store_options_), nullptr, options());
   }
 
-  // Everything is on disk afterwards, and nothing in memory. Only of a root.
+  // Flushes the timeline and reopens it from disk. Works only for the root timeline.
   void restart() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     timeline_.reset();
@@ -63,7 +63,7 @@ class TestTimeline : public testing::Test {
     return *Timeline::attach({ancestor->id().tenant, random_id<TimelineId>()}, *store, ancestor, options());
   }
 
-  // Ingests one record behind the last one; where it ends.
+  // Ingests a record after the last one, and returns its end LSN.
   Lsn ingest(const RecordBuilder& record) {
     const auto end = try_ingest(record);
     EXPECT_TRUE(end.has_value()) << end.error().message;
@@ -78,7 +78,7 @@ class TestTimeline : public testing::Test {
     return end;
   }
 
-  // Records of which tests need many.
+  // Builders for frequently used records.
   static RecordBuilder full_page(const pg::RelTag& rel, uint32_t blkno, uint8_t fill) {
     Bytes page(pg::kBlockSize, std::byte{fill});
     return RecordBuilder(pg::Rmgr::kXlog, 0xB0).image(0, rel, blkno, page);
@@ -91,11 +91,11 @@ class TestTimeline : public testing::Test {
     return RecordBuilder(pg::Rmgr::kSmgr, 0x20)
         .main(words({nblocks, rel.spcnode, rel.dbnode, rel.relnode, 7}));
   }
-  // A commit without anything else: xact_time.
+  // Builds a commit record that contains only xact_time.
   static RecordBuilder commit(uint32_t xid) {
     return RecordBuilder(pg::Rmgr::kXact, 0x00, xid).main(Bytes(8, std::byte{1}));
   }
-  // xact_time, xinfo with HAS_RELFILENODES, one relation.
+  // Builds a commit record with xact_time, xinfo with HAS_RELFILENODES, and one dropped relation.
   static RecordBuilder commit_that_drops(uint32_t xid, const pg::RelTag& rel) {
     ByteWriter out;
     out.u64(1);
@@ -113,7 +113,7 @@ class TestTimeline : public testing::Test {
     if (!size || !*size) return std::nullopt;
     return (*size)->nblocks;
   }
-  // The last byte of the page (the head has an LSN); -1 for an error.
+  // Returns the last byte of the page (the first bytes hold the LSN), or -1 on error.
   int fill_of(const pg::RelTag& rel, uint32_t blkno, Lsn at) const {
     const auto page = timeline_->reader().get_rel_page(rel, blkno, at);
     return page ? static_cast<int>(page->view().back()) : -1;
@@ -121,7 +121,7 @@ class TestTimeline : public testing::Test {
 
   const TenantTimelineId root_id_{random_id<TenantId>(), random_id<TimelineId>()};
   std::filesystem::path folder_;
-  layer::StoreOptions store_options_ = layer::StoreOptions::defaults();  // of the root
+  layer::StoreOptions store_options_ = layer::StoreOptions::defaults();  // Used for the root timeline.
   TimelineOptions timeline_options_;
   std::shared_ptr<Timeline> timeline_;
   Lsn last_start_;

@@ -16,7 +16,7 @@ using layer::Key;
 using layer::Version;
 
 namespace {
-constexpr std::chrono::milliseconds kRoomPoll{10};  // for a disk that does not keep up, or is full
+constexpr std::chrono::milliseconds kRoomPoll{10};  // The polling interval while the disk is too slow or full.
 constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
 constexpr layer::UnixSeconds kStandbyLeaseSavedEvery = 60;
 }
@@ -26,8 +26,10 @@ Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::sha
   HELIUM_ASSIGN(TimelineMetadata metadata, decode_timeline_metadata(store->metadata()));
   std::shared_ptr<Timeline> timeline(
       new Timeline(id, std::move(store), std::move(ancestor), std::move(metadata), std::move(options)));
-  timeline->store_->set_interpreter(&timeline->interpreter_);  // close() and the destructor stop the store first
-  // Also with a state: a rebuild may drop that, and an ancestor that stands before the branch point comes by only once.
+  // close() and the destructor stop the store before the interpreter is destroyed.
+  timeline->store_->set_interpreter(&timeline->interpreter_);
+  // Request the position even if the branch has an ingest state. A rebuild may drop that state, and a lagging ancestor
+  // passes the branch point only once.
   if (timeline->ancestor_) timeline->ancestor_->want_position(timeline->store_->ancestor_lsn());
   if (timeline->ancestor_) timeline->ancestor_->note_committed(timeline->store_->ancestor_lsn());
   return timeline;
@@ -65,12 +67,14 @@ void Timeline::close() {
 
 bool Timeline::is_archived() const { return store_->index()->archived_lsn == last_record_lsn(); }
 
-// --- reading ---
+// --- Reading ---
 
 Result<bool> Timeline::data_checksums() const {
   int known = data_checksums_.load(std::memory_order_relaxed);
   if (known < 0) {
-    const Timeline* root = this;  // it never changes, and a read from here would look into the files of all ancestors
+    // Read the root's control file. The setting never changes, and a read on a branch would search the files of all
+    // ancestors.
+    const Timeline* root = this;
     while (root->ancestor_) root = root->ancestor_.get();
     HELIUM_ASSIGN(const pg::ControlFile control, root->reader_.control_file(root->start_lsn()));
     known = control.data_checksums();
@@ -79,7 +83,7 @@ Result<bool> Timeline::data_checksums() const {
   return known == 1;
 }
 
-// Each level asks the one above it once, or a chain that is behind would take 2^depth steps.
+// Each level must query its ancestor only once, or a lagging chain would take 2^depth steps.
 Lsn Timeline::readable_lsn() const {
   if (ancestor_ && !inherits_all_.load(std::memory_order_acquire)) {
     if (const Lsn had = ancestor_->readable_lsn(); had < ancestor_lsn()) return had;
@@ -118,7 +122,7 @@ Error Timeline::waits_for_ancestor() const {
                       trouble.empty() ? "" : " (" + trouble + ")")};
 }
 
-// --- positions ---
+// --- WAL positions ---
 
 Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& position) const {
   HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::checkpoint(), lsn));
@@ -130,7 +134,7 @@ Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& posit
   return checkpoint;
 }
 
-// Of the names that PostgreSQL has for a position, the record's end.
+// Converts either of PostgreSQL's two LSNs for a position to the end of the record.
 Lsn Timeline::normalized(Lsn lsn) const {
   const Lsn floor = lsn < start_lsn() ? store_->first_lsn() : start_lsn();
   return lsn <= floor ? lsn : std::max(pg::as_record_end(lsn), floor);
@@ -175,14 +179,15 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
       std::lock_guard lock(progress_mutex_);
       if (rounding == Rounding::kExact && newest_ && newest_->lsn == lsn) return BranchPoint{lsn, newest_};
     }
-    // The rest of what we have already is told with the ancestor's help only, and ingest will not come by again.
+    // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
+    // them again.
     if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn())) return fail(waits_for_ancestor());
   }
   if (lsn > readable_lsn()) {
     if (rounding == Rounding::kDown)
       return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead of timeline {}, which ends at {}", lsn,
                                                        id_.timeline, readable_lsn()));
-    want_position(lsn);  // before the second look: ingest may have passed it meanwhile
+    want_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
     if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
   }
   Result<StartPoint> exactly = start_point(lsn);
@@ -197,7 +202,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
 
 void Timeline::want_position(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->want_position(lsn);
-  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // the batch that is being ingested has asked already
+  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // Wait for the current batch, which has already read wanted_.
   if (lsn > last_record_lsn()) wanted_.insert(lsn);
 }
 
@@ -218,7 +223,8 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
 }
 
 Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
-  // GC holds the lock while it waits for a job's step; requests that waited with it would take all of the API's workers.
+  // GC holds the lock while it waits for a step of a job. Lease requests that waited as long would occupy all API
+  // threads.
   std::unique_lock lock(forgetting_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
     if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the window of history is being moved: try again");
@@ -238,7 +244,8 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
   if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSavedEvery) return false;
   const Status done = store_->amend([&](layer::TimelineIndex& next) { next.standby_leases = standby_leases_; });
-  // On a full disk the lease holds in memory, and the next renewal saves it. A closed timeline has a successor.
+  // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
+  // client must retry with its successor.
   if (!done && done.error().code == ErrorCode::kCanceled)
     return fail(ErrorCode::kUnavailable, "the timeline is being closed: try again");
   return done && is_unprotected;
@@ -256,12 +263,13 @@ std::shared_ptr<void> Timeline::keep_history() {
   return history_keepers_;
 }
 
-// --- WAL ---
+// --- WAL ingest ---
 
 Result<Lsn> Timeline::start_ingest() {
   std::lock_guard lock(ingest_mutex_);
   if (ingest_) return ingest_->state().last_record_lsn;
-  // Also when there is a state: ingest reads the ancestor's sizes, and what it makes of old ones stays (rule 22).
+  // Wait even if the branch has an ingest state. Ingest reads the ancestor's sizes, and stale sizes would cause
+  // permanent damage (rule 22).
   if (!inherits_all()) return fail(waits_for_ancestor());
   IngestState state;
   if (metadata_.state) {
@@ -273,7 +281,8 @@ Result<Lsn> Timeline::start_ingest() {
       std::lock_guard progress_lock(progress_mutex_);
       newest_ = *start;
     } else if (start.error().code == ErrorCode::kInvalid) {
-      // Made at a position that the ancestor did not keep, and rebuilt since. The branch's first record says all.
+      // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
+      // provides the full state.
       HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
       if (!stored) return fail(Error(start.error()));
       HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));
@@ -317,7 +326,8 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
       HELIUM_TRY(ingest_locked(*record, first_wanted_lsn));
-      types[taken.size()] = load<Metrics::RecordType>(&record->bytes[16]);  // the record was decoded, so they are there
+      // The record was decoded, so these header bytes exist.
+      types[taken.size()] = load<Metrics::RecordType>(&record->bytes[16]);
       taken.emplace_back(record->end_lsn, ingest_->position());
       bytes += record->end_lsn - record->start_lsn;
     }
@@ -430,10 +440,10 @@ std::string Timeline::ingest_error() const {
   return ingest_error_;
 }
 
-// --- flushing ---
+// --- Flushing ---
 
 Status Timeline::freeze_locked() {
-  if (!ingest_ || !ingest_->state().last_record_start.is_valid()) return {};  // nothing came yet
+  if (!ingest_ || !ingest_->state().last_record_start.is_valid()) return {};  // No record has been ingested yet.
   HELIUM_TRY(ingest_->store_position());
   IngestState state = ingest_->state();
   state.history = history_;
@@ -488,14 +498,14 @@ Status Timeline::checkpoint() {
         break;
       }
     }
-    HELIUM_TRY(store_->flush_and_wait());  // not just for room: a disk that is full is an error here
+    HELIUM_TRY(store_->flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
   }
   return store_->flush_and_wait();
 }
 
 void Timeline::housekeep(Clock::time_point now) {
   waiters_.expire(now, ingest_error());
-  // Not while ingest is at work: it freezes by itself.
+  // Skip this while ingest is running, because ingest freezes the layer itself.
   std::unique_lock lock(ingest_mutex_, std::try_to_lock);
   if (lock && freeze_is_due_locked(now) && !store_->freeze_would_wait()) {
     if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)

@@ -1,4 +1,4 @@
-// Tenant::create_timeline: a root from initdb or an import, or a branch.
+// Implements Tenant::create_timeline(), which creates a root from initdb or an import, or a branch.
 
 #include <thread>
 
@@ -14,7 +14,7 @@ namespace helium::pageserver {
 namespace {
 
 constexpr int kDefaultPgVersion = 15;
-constexpr int kImportRetries = 600;  // a second apart
+constexpr int kImportRetries = 600;  // Retries are one second apart.
 
 Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
   if (request.pg_version && *request.pg_version != ancestor.pg_version())
@@ -42,7 +42,8 @@ Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptio
   return image;
 }
 
-// Hours of work are not thrown away because the object store is away for a moment.
+// Returns the retry policy for uploads. Only imports retry, so that a short outage of the object store does not waste
+// hours of work.
 layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
   if (request.import_from.empty()) return {};
   return [&request, retries = 0](const Error& error) mutable {
@@ -81,7 +82,8 @@ Status Tenant::import_timeline(const NewTimeline& request) {
 
 Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
   if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id is zero");
-  HELIUM_TRY(check_active());  // an attach may hold the lock for as long as the object store is silent
+  // Check before locking, because an attach may hold the lock while the object store hangs.
+  HELIUM_TRY(check_active());
   const std::shared_lock beside_others(tree_mutex_);
   HELIUM_TRY(check_active());
   if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} exists already", request.id));
@@ -122,7 +124,7 @@ Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTim
   const Lsn asked = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
   HELIUM_ASSIGN(const Timeline::BranchPoint point,
                 ancestor.branch_point(asked, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
-  // A branch ahead of what its ancestor has here begins where a record ends, or it would never start.
+  // A branch point that the ancestor has not ingested yet must be a record end, or the branch could never start.
   if (!point.start && point.lsn != ancestor.start_lsn()) {
     if (auto ends = check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn); !ends) {
       ancestor.forget_position(point.lsn);

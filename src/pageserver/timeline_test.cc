@@ -1,5 +1,5 @@
-// Goal: branches begin where they should, ahead of their ancestor too, and what they share stays right.
-// Method: hand-built records on a root, branches at rounded, exact and future positions.
+// Goal: branches begin at the right LSN, even ahead of their ancestor, and the data that they share stays correct.
+// Method: handmade records on a root, and branches at rounded, exact and future positions.
 
 #include <atomic>
 #include <future>
@@ -47,7 +47,7 @@ TEST_F(Branches, AnExactPositionThatIngestHasJustPassedIsStillFound) {
 
 TEST_F(Branches, ABranchAheadOfItsAncestorWaitsForIt) {
   ingest(commit(1001));
-  // Where two more records will end.
+  // Compute where the next record will end.
   const RecordBuilder next = full_page(kRel, 0, 7);
   const Lsn middle = next_start_ + ((next.build(last_start_).size() + 7) & ~size_t{7});
   const auto point = timeline_->branch_point(middle, Timeline::Rounding::kExact);
@@ -69,7 +69,7 @@ TEST_F(Branches, ABranchAheadOfItsAncestorWaitsForIt) {
   EXPECT_EQ(*child->start_ingest(), middle);
 }
 
-// A walk that asked twice on each level would not end before the world does.
+// A walk that queried each ancestor twice would take 2^60 steps.
 TEST_F(Branches, ALongChainThatIsBehindAnswersAtOnce) {
   ingest(commit(1001));
   const RecordBuilder next = full_page(kRel, 0, 7);
@@ -147,7 +147,7 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
   const RecordBuilder childs_next = full_page(kRel, 3, 4);
   const Lsn childs_start = last_start_, childs_next_start = next_start_;
 
-  // The process dies: each stands where it had been flushed.
+  // Simulate a crash. Each timeline restarts at its last flush.
   const TenantTimelineId child_id = child->id();
   timeline_.reset();
   child.reset();
@@ -191,7 +191,7 @@ TEST_F(Branches, AfterACrashABranchWithAStateWaitsForItsAncestor) {
 }
 
 TEST_F(Branches, APositionBehindAPageHeaderIsTheEndOfTheRecordBefore) {
-  // Records until one ends exactly at a page's end.
+  // Add records until one ends exactly at the end of a WAL page.
   ingest(commit(1001));
   while (pg::wal_page_offset(next_start_) != 0) {
     const size_t left = pg::kWalPageSize - pg::wal_page_offset(next_start_);
@@ -226,10 +226,10 @@ TEST_F(FullDisk, WhoWaitsForItHoldsNoLockThatRequestsNeed) {
   EXPECT_EQ(timeline_->checkpoint().error().code, ErrorCode::kNoSpace);
   ingest(full_page(kRel, 1, 1));
   ASSERT_TRUE(timeline_->store()->freeze_would_wait());
-  // Ingest's thread: the open layer is old enough, and there is no room.
+  // The ingest thread blocks, because the open layer is due for freezing and the disk is full.
   const auto late = Clock::now() + std::chrono::hours(1);
   auto freezing = std::async(std::launch::async, [&] { return timeline_->freeze_if_due(late); });
-  // Requests: none may wait for the disk.
+  // None of these requests may wait for the disk.
   auto asking = std::async(std::launch::async, [&] {
     EXPECT_EQ(timeline_->checkpoint().error().code, ErrorCode::kNoSpace);
     EXPECT_TRUE(timeline_->check_history({}, kStart).has_value());
@@ -246,7 +246,7 @@ TEST_F(FullDisk, WhoWaitsForItHoldsNoLockThatRequestsNeed) {
   EXPECT_EQ(timeline_->disk_consistent_lsn(), timeline_->last_record_lsn());
 }
 
-// Each read of a layer comes to the disk.
+// A fixture without a block cache, so that every layer read goes to the disk.
 class ColdDisk : public TestTimeline {
  protected:
   void SetUp() override {
@@ -261,7 +261,7 @@ TEST_F(ColdDisk, ABranchAtTheEndOfTheRecordThatIsBeingIngestedCanStart) {
   ingest(full_page(kRel, 0, 1));
   restart();
   ingest(commit(1001));
-  const RecordBuilder next = full_page(kRel, 0, 2);  // asks the disk for the size
+  const RecordBuilder next = full_page(kRel, 0, 2);  // Ingesting it reads the relation size from disk.
   const Lsn end = next_start_ + ((next.build(last_start_).size() + 7) & ~size_t{7});
   std::promise<void> begun, go_on;
   disk_->before_read([&, first = std::make_shared<std::atomic<bool>>(true)]() -> Status {
@@ -273,7 +273,7 @@ TEST_F(ColdDisk, ABranchAtTheEndOfTheRecordThatIsBeingIngestedCanStart) {
   auto ingesting = std::async(std::launch::async, [&] { return ingest(next); });
   ASSERT_EQ(begun.get_future().wait_for(std::chrono::seconds(60)), std::future_status::ready);
   auto asking = std::async(std::launch::async, [&] { return timeline_->branch_point(end, Timeline::Rounding::kExact); });
-  asking.wait_for(std::chrono::milliseconds(200));  // it answers, or waits for the record
+  asking.wait_for(std::chrono::milliseconds(200));  // branch_point() either returns or waits for the record.
   go_on.set_value();
   ASSERT_EQ(ingesting.get(), end);
   const auto point = asking.get();
@@ -397,7 +397,7 @@ TEST_F(Batches, AWantedPositionInsideIsKeptAndWhatCameBeforeAnErrorCounts) {
   std::vector<Lsn> ends;
   for (uint32_t i = 0; i < 100; ++i) ends.push_back(wal.add(smgr_create({1663, 5, 20'000 + i, pg::Fork::kMain})));
   wal.last_record_start = kStart;
-  wal.add(commit(1001));  // does not follow
+  wal.add(commit(1001));  // Its prev link is wrong.
   timeline_->want_position(ends[70]);
   bool was_woken = false;
   timeline_->when_readable(ends.back(), Clock::time_point::max(), [&](Status waited) { was_woken = waited.has_value(); });

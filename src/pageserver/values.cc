@@ -140,7 +140,7 @@ Result<ReplOriginValue> decode_repl_origin(ByteView bytes) {
 }
 
 namespace {
-constexpr uint32_t kAuxFilePiece = 1u << 31;  // stored, in the path's length
+constexpr uint32_t kAuxFilePiece = 1u << 31;  // A flag bit in the stored path length.
 }  // namespace
 
 Bytes encode(const AuxFileValue& value) {
@@ -182,7 +182,8 @@ int64_t to_pg_time(Timestamp time) { return (time - kPostgresEpoch).count(); }
 
 Bytes encode(const WalPosition& value) {
   const bool is_long = value.commit_lsn.is_valid() || value.arrival != 0;
-  Bytes out(is_long ? 48 : 32);  // one for each commit: a ByteWriter would grow three times
+  // Sized up front because this runs for every commit, and a ByteWriter would reallocate three times.
+  Bytes out(is_long ? 48 : 32);
   store<uint64_t>(&out[0], value.record_start.bytes());
   store<uint64_t>(&out[8], value.next_full_xid);
   store<uint32_t>(&out[16], value.next_multi);

@@ -1,5 +1,5 @@
-// Goal: no bytes of a damaged layer or index make a value's decoder read outside or disagree with its encoder.
-// Method: decode as each kind; what decodes is encoded and decoded again.
+// Goal: no bytes from a damaged layer or index make a decoder read out of bounds or disagree with its encoder.
+// Method: decode the input as each kind of value. If that succeeds, encode and decode it again.
 
 #include "base/check.h"
 #include "pageserver/values.h"

@@ -1,5 +1,5 @@
-// Goal: what ingest stores, readers get back; damaged values are refused.
-// Method: round trips and every truncation.
+// Goal: readers decode exactly what ingest encoded, and damaged values are rejected.
+// Method: round trips, and truncation at every length.
 
 #include "pageserver/values.h"
 

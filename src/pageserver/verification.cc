@@ -15,13 +15,13 @@ namespace {
 using walclient::WalFeed;
 
 constexpr std::chrono::seconds kConnectPatience{3};
-constexpr std::chrono::seconds kSilence{10};  // keepalives come every second
+constexpr std::chrono::seconds kSilence{10};  // Keepalives arrive every second.
 constexpr std::chrono::milliseconds kLook{500};
 
-// A promoted branch has history of which it has no WAL.
+// Returns the oldest LSN that can be verified. A promoted branch has history before its start, but no WAL for it.
 Lsn first_verifiable(const Timeline& timeline) { return std::max(timeline.start_lsn(), timeline.oldest_lsn()); }
 
-// Where a record ends, at or before `wanted`.
+// Returns a record end at or before `wanted`.
 Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
   if (wanted < timeline.start_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the timeline's start, {}{}", wanted, timeline.start_lsn(),
@@ -91,7 +91,7 @@ Status Verification::check_records() {
   }
   if (at >= to_lsn_) return {};
   Status read = fail(ErrorCode::kUnavailable, "no safekeeper that has this timeline's WAL is known: are they running?");
-  // Each source once more from where the last one ended; one that brings something may be asked again.
+  // Each attempt resumes where the previous one ended. A source is retried as long as it makes progress.
   for (size_t i = 0; i < sources_.size() && at < to_lsn_;) {
     const Lsn before = at;
     read = read_from(sources_[i], at);
@@ -102,7 +102,7 @@ Status Verification::check_records() {
   return fail(std::move(read).error().context(fmt::format("read WAL from {} on", at)));
 }
 
-// Moves `at` from record end to record end.
+// Checks the records that `source` streams, and advances `at` to the end of each one.
 Status Verification::read_from(const HostPort& source, Lsn& at) {
   HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed, WalFeed::connect(source, timeline_->id(), at, kConnectPatience));
   pg::WalStreamDecoder decoder(at);
@@ -189,7 +189,7 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable(*entry.timeline))));
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the range from {} to {} is empty", from, to));
 
-  std::shared_ptr<Verification> last;  // ends outside of the lock
+  std::shared_ptr<Verification> last;  // Declared first, so that it is destroyed after the lock is released.
   std::lock_guard lock(mutex_);
   last = verifications_[id];
   if (last && last->is_running())

@@ -1,15 +1,16 @@
-// Verification: one timeline checked on request, while it goes on serving.
+// Verification checks one timeline on request, while the timeline continues to serve reads.
 //
-// Two parts, either of which can be left out:
-//   records  the timeline's WAL is read once more from a safekeeper (which has it back from the object store where need
-//            be), each check image in it (wal_consistency_checking) is compared with the page that we give at that
-//            record's end (oracle.h), and so are sizes with those before the record (size_check.h)
-//   pages    every page at the end of the range is rebuilt and looked at (page_check.h)
-// A branch is verified from its branch point on; what lies before is its ancestor's.
+// It has two optional phases:
+// - The records phase streams the timeline's WAL again from a safekeeper, which downloads it from the object store if
+//   necessary. Each check image (wal_consistency_checking) is compared with the page that the pageserver serves at that
+//   record's end (oracle.h). Sizes are compared with those before the record (size_check.h).
+// - The pages phase reconstructs and checks every page at the end of the range (page_check.h).
 //
-// Verifications owns them: one at a time per timeline, on a thread of its own; the last one's report is kept.
-// Errors of start(): kNotFound, kExists (one is at work), kLsnTooOld, kLsnInFuture, kInvalid. An error on the way ends
-// it as failed, with what was found until then. Threads: safe from any.
+// A branch is verified from its branch point on. Earlier history belongs to its ancestor.
+//
+// Verifications runs at most one verification per timeline, each on its own thread, and keeps the latest report.
+// start() returns kExists if one is already running, or kNotFound, kLsnTooOld, kLsnInFuture or kInvalid. An error
+// during the run marks it as failed and keeps the findings so far. Thread safe.
 
 #pragma once
 
@@ -29,11 +30,12 @@
 namespace helium::pageserver {
 
 struct VerifyRequest {
-  std::optional<Lsn> from_lsn;  // none: the timeline's start; rounded down to a WAL position
-  std::optional<Lsn> to_lsn;    // none: last_record_lsn
+  // Rounded down to a WAL position. The default is the start of the timeline's retained WAL.
+  std::optional<Lsn> from_lsn;
+  std::optional<Lsn> to_lsn;    // The default is last_record_lsn.
   bool records = true;
   bool pages = true;
-  std::vector<HostPort> safekeepers;  // that have the WAL, besides those that the broker told of
+  std::vector<HostPort> safekeepers;  // Safekeepers with the WAL, in addition to those known from the broker.
 };
 
 struct VerifyState {
@@ -42,28 +44,29 @@ struct VerifyState {
   std::string error;
   VerifyRequest request;
   Lsn from_lsn, to_lsn;
-  uint64_t done = 0, all = 0;  // of the phase: bytes of WAL, or pages
+  uint64_t done = 0, all = 0;  // The progress of the current phase, in bytes of WAL or in pages.
   uint64_t records_read = 0;
   uint64_t wal_bytes_read = 0;
   std::map<std::string, Oracle::Count> records;
   std::vector<Oracle::Difference> record_differences;
   uint64_t size_differences = 0;
-  std::vector<Oracle::Difference> first_size_differences;  // kDifferencesKept at most
-  PageFindings pages;  // while pages are looked at: not yet
+  std::vector<Oracle::Difference> first_size_differences;  // At most Oracle::kDifferencesKept entries.
+  PageFindings pages;  // Filled in when the pages phase ends.
 };
 
 class Verification {
  public:
   Verification(std::shared_ptr<Timeline> timeline, std::vector<HostPort> sources, VerifyRequest request, Lsn from_lsn,
                Lsn to_lsn, std::shared_ptr<Metrics> metrics);
-  ~Verification();  // cancels
+  ~Verification();  // Cancels the verification and waits for its thread.
 
   VerifyState state() const;
   bool is_running() const;
   void cancel();
 
  private:
-  bool canceled() const { return canceled_ || timeline_->is_closed(); }  // closed: it is being rebuilt
+  // A timeline is closed for a rebuild, for example.
+  bool canceled() const { return canceled_ || timeline_->is_closed(); }
   void run();
   Status check_records();
   Status read_from(const HostPort& source, Lsn& at);
@@ -78,7 +81,7 @@ class Verification {
   std::atomic<bool> canceled_{false};
 
   mutable std::mutex mutex_;
-  VerifyState state_;  // without what oracle_ has
+  VerifyState state_;  // Excludes the results that oracle_ holds.
   std::thread thread_;
 };
 
@@ -87,10 +90,10 @@ class Verifications {
   Verifications(Tenants& tenants, std::shared_ptr<Metrics> metrics) : tenants_(tenants), metrics_(std::move(metrics)) {}
 
   Status start(const TenantTimelineId& id, const VerifyRequest& request);
-  // kNotFound: none was started.
+  // Returns the state of the latest verification, or kNotFound if none was started.
   Result<VerifyState> state(const TenantTimelineId& id) const;
   Status cancel(const TenantTimelineId& id);
-  void stop();  // cancels all
+  void stop();  // Cancels all verifications.
 
  private:
   Result<std::shared_ptr<Verification>> find(const TenantTimelineId& id) const;

@@ -20,13 +20,13 @@ Status lower_to_slot(const Timeline& timeline, Lsn compute_start_lsn, ByteView s
   if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot) return {};
   const Result<pg::SlotFile> slot = pg::decode_slot_file(file.content);
   if (!slot) return fail(Error(slot.error()).context(fmt::format("all WAL of timeline {} stays for '{}'", timeline.id().timeline, file.path)));
-  // One that is being made becomes persistent later, unless its compute ends before.
+  // A slot that is still being created becomes persistent later, unless its compute stops first.
   const bool lives = slot->persistent || file.local_lsn > compute_start_lsn;
   if (lives && slot->restart_lsn.is_valid() && slot->restart_lsn < need.from_lsn) need = {slot->restart_lsn, "slot " + slot->name};
   return {};
 }
 
-// Of the window, and of the slots as they are at `at`.
+// Returns the oldest WAL that the history window, or a slot or the archiver as of `at`, needs.
 Result<WalNeed> need_of_users(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) {
   const TermHistory history = cut_history(timeline.term_history(), at);
   const std::optional<std::string> standby = timeline.standby_at_cutoff();
@@ -41,7 +41,7 @@ Result<WalNeed> need_of_users(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) 
   return need;
 }
 
-// Before the segment's first record, if that lies in it whole.
+// Returns the boundary before the segment's first record, if that record lies entirely in the segment.
 std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
   const Result<Lsn> first = pg::find_first_record(segment, start);
   if (!first) return std::nullopt;
@@ -51,7 +51,8 @@ std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
   return record && *record ? std::optional(pg::as_record_end(*first)) : std::nullopt;
 }
 
-// In the last stored segment up to `segno` in which a log can begin; invalid if nothing is stored before that one.
+// Returns a record boundary in the last stored segment up to `segno` in which a log can begin. Returns an invalid LSN
+// if no segment is stored before that one.
 Result<Lsn> find_horizon(ObjectStore& store, const WalFolder& folder, const std::set<uint64_t>& stored, uint64_t segno) {
   for (auto kept = stored.upper_bound(segno); kept != stored.begin() && --kept != stored.begin();) {
     HELIUM_ASSIGN(const Bytes segment, store.get(folder.segment_key(*kept)));
@@ -60,12 +61,14 @@ Result<Lsn> find_horizon(ObjectStore& store, const WalFolder& folder, const std:
   return Lsn();
 }
 
-// False: more can go once safekeepers have offloaded more, or told their terms, or layers are uploaded.
+// Removes WAL before segment `segno`. Returns false if more can be removed later, once safekeepers have offloaded more
+// WAL or sent their term history, or once layers are uploaded.
 Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote, uint64_t segno) {
   const WalFolder folder(*remote.store(), timeline.id());
   const TermHistory history = timeline.term_history();
   if (history.empty()) return false;
-  constexpr uint64_t kBacklogWaitedFor = 512 << 20;  // bytes of layers; the care of all other tenants waits, too
+  // The most layer bytes whose upload is worth waiting for. The wait delays the maintenance of all other tenants.
+  constexpr uint64_t kBacklogWaitedFor = 512 << 20;
   if (timeline.store()->stats().unstored_bytes > kBacklogWaitedFor) return false;
   HELIUM_ASSIGN(const WalFolder::Content content, folder.list());
   HELIUM_ASSIGN(const Lsn lsn, find_horizon(*remote.store(), folder, content.segments, segno));
@@ -73,7 +76,8 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
     const WalHorizon horizon{lsn, witness_term(history, lsn)};
     HELIUM_TRY(timeline.store()->upload());
     if (timeline.store()->remote_consistent_lsn() < horizon.kept_from_lsn()) return false;
-    // Before the put, so that a former owner says nothing; behind it, so that a successor has seen it if anything goes.
+    // Confirm the claim before the put, so that a former owner writes nothing. Confirm it again after the put, so that
+    // a successor has seen the horizon before any WAL is removed.
     HELIUM_TRY(remote.confirm());
     HELIUM_TRY(folder.put_horizon(horizon));
     HELIUM_TRY(remote.confirm());
@@ -111,7 +115,8 @@ Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) 
   Settled& before = settled_[timeline.id().timeline];
   if (before.cutoff_lsn == now.cutoff_lsn && before.last_record_lsn == now.last_record_lsn) return {};
   HELIUM_ASSIGN(const WalNeed need, need_of_users(timeline, now.cutoff_lsn, now.last_record_lsn));
-  // We have seen all of the first segment that stays: a new slot's file comes a moment behind its restart_lsn.
+  // Keep at least one segment that is fully ingested, because a new slot's file is logged shortly after its
+  // restart_lsn.
   now.first_kept_segno = std::min(pg::wal_segment_number(need.from_lsn), pg::wal_segment_number(now.last_record_lsn) - 1);
   if (now.first_kept_segno > std::max(first_segno, before.first_kept_segno)) {
     HELIUM_ASSIGN(const bool is_all, expire_before(timeline, remote, now.first_kept_segno));

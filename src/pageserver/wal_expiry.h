@@ -1,9 +1,15 @@
-// WalExpiry: a tenant's finished WAL segments leave the object store when nobody can need them any more.
+// WalExpiry removes a tenant's completed WAL segments from the object store once they are no longer needed.
+// docs/wal_expiry.md explains what needs WAL.
 //
-// In this order: the index with the cutoff counts in the store; the horizon is put; the claim is confirmed; segments go.
-// Nothing is written down: what a crash leaves is found by the next life's list. Who needs what: docs/wal_expiry.md.
-// A timeline whose cutoff lies in its first segment costs a comparison; one that stands still, one look in each life.
-// Errors: the store's; kFenced; kCorrupt and kTooNew of a slot's file, which then keeps all WAL. Blocking; safe from any thread.
+// It first uploads the index with the GC cutoff, then writes the WAL horizon, then confirms the tenant's claim, and
+// finally removes the segments. It saves no state. After a crash, the next run finds the leftovers by listing the
+// store.
+//
+// A timeline whose cutoff is in its first segment costs only a comparison. An idle timeline is checked once per run of
+// the pageserver.
+//
+// The errors are those of the store, kFenced, and kCorrupt or kTooNew for an unreadable slot file, in which case all
+// WAL is kept. The functions block and are thread safe.
 
 #pragma once
 
@@ -17,28 +23,28 @@ namespace helium::pageserver {
 
 struct WalNeed {
   Lsn from_lsn;
-  std::string by;  // "window", "upload", "archive", or "slot NAME"
+  std::string by;  // "window", "upload", "archive", "archiver", "standby NAME" or "slot NAME".
 };
-// Who needs the oldest WAL.
+// Returns the oldest LSN whose WAL is still needed, and what needs it.
 Result<WalNeed> oldest_wal_need(const Timeline& timeline);
 
-// kLsnTooOld if any of its WAL has expired, or is about to.
+// Returns kLsnTooOld if any of the timeline's WAL has expired or is about to.
 Status check_nothing_expired(ObjectStore& store, const Timeline& timeline);
 
 class WalExpiry {
  public:
-  // The caller keeps the timeline from being rebuilt or deleted meanwhile.
+  // Removes the timeline's expired WAL. The caller must prevent a concurrent rebuild or deletion of the timeline.
   Status expire(const Timeline& timeline, layer::RemoteTenant& remote);
-  // The next expire() looks into the store whatever has changed.
+  // Makes the next expire() check the object store even if the timeline has not changed.
   void forget(const TimelineId& id);
 
  private:
-  // When nothing was left to do.
+  // A timeline's state at the last time that no WAL was left to remove.
   struct Settled {
     Lsn cutoff_lsn, last_record_lsn;
     uint64_t first_kept_segno = 0;
   };
-  std::mutex mutex_;  // held over a whole expire()
+  std::mutex mutex_;  // Held throughout expire().
   std::map<TimelineId, Settled> settled_;
 };
 

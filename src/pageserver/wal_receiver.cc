@@ -34,7 +34,7 @@ void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
 void WalReceiver::look() {
   std::lock_guard lock(mutex_);
   if (running_) return;
-  if (thread_.joinable()) thread_.join();  // its stack goes
+  if (thread_.joinable()) thread_.join();  // This frees the thread's stack.
   wake_locked();
 }
 
@@ -52,7 +52,7 @@ void WalReceiver::wake_locked() {
   if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
                     choose_for_report_locked(timeline_->store()->remote_consistent_lsn()))) {
     const bool has_turn = fits_locked(kUnattendedMax / 2) || (fits_locked(kUnattendedMax) && timeline_->inherits_all());
-    if (!has_turn) return set_unattended_locked(false);  // look() comes again
+    if (!has_turn) return set_unattended_locked(false);  // The next look() retries.
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
     if (!thread) {
@@ -102,7 +102,7 @@ Status WalReceiver::report(const HostPort& safekeeper) {
   const Lsn have = timeline_->last_record_lsn();
   HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), have, std::chrono::seconds(1)));
   HELIUM_TRY(feed->feedback(have, timeline_->store()->remote_consistent_lsn()));
-  // A history and a keepalive come. What is unread at the end would reset the connection.
+  // Read the term history and the keepalive, because closing with unread data would reset the connection.
   for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
   return {};
 }
@@ -110,7 +110,8 @@ Status WalReceiver::report(const HostPort& safekeeper) {
 std::optional<HostPort> WalReceiver::next_source() {
   const auto until = Clock::now() + kLinger;
   while (true) {
-    const bool inherits_all = timeline_->inherits_all();  // walks over the ancestors: who brings news must not wait for that
+    // This walks the ancestor chain, so call it without the lock that broker updates need.
+    const bool inherits_all = timeline_->inherits_all();
     std::unique_lock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
@@ -120,7 +121,7 @@ std::optional<HostPort> WalReceiver::next_source() {
       return std::nullopt;
     };
     const bool may_wait = fits_locked(kUnattendedMax / 2);
-    if (!inherits_all) {  // rule 22: no WAL before the ancestor has come to the branch point
+    if (!inherits_all) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
       if (!may_wait) return end();
       changed_.wait_for(lock, kLookAtAncestor);
       continue;
@@ -129,11 +130,11 @@ std::optional<HostPort> WalReceiver::next_source() {
     if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote_consistent_lsn())) {
       sources_.on_report(now);
       lock.unlock();
-      (void)report(*safekeeper);  // the broker tells whether it has arrived
+      (void)report(*safekeeper);  // A later broker update shows whether the report arrived.
       continue;
     }
     if (now >= until || !may_wait) return end();
-    // Not for long: nobody tells when a reader begins to wait.
+    // Wait only briefly, because there is no notification when a reader starts to wait.
     changed_.wait_until(lock, std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
   }
 }
@@ -147,11 +148,11 @@ void WalReceiver::run() {
     feed_.reset();
     current_.reset();
     if (stopping_) return;
-    if (done) continue;  // left for a better source
+    if (done) continue;  // The stream was idle, or was left for a better source.
     sources_.on_failure(*source, Clock::now());
     const Error error = std::move(done).error();
     timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.message);
-    if (error.message == last_error) continue;  // said already
+    if (error.message == last_error) continue;  // This error is already logged.
     last_error = error.message;
     const bool is_damage = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kRedo;
     log::write(is_damage ? log::Level::kError : log::Level::kInfo, "WAL stream ended",
@@ -177,14 +178,14 @@ Status WalReceiver::stream(const HostPort& source) {
             {{"timeline", to_string(timeline_->id())}, {"safekeeper", to_string(source)}, {"lsn", start}});
 
   pg::WalStreamDecoder decoder(start, timeline_->pg_version());
-  std::optional<TermHistory> announced;  // by this safekeeper
+  std::optional<TermHistory> announced;  // The term history that this safekeeper announced.
   bool history_agrees = false;
   bool healthy = false;
   auto last_event = Clock::now();
   auto last_wal = last_event;
-  auto level_at = last_event;  // since then others may have more than comes from here
-  Clock::time_point last_feedback;  // long ago: the stream may be short
-  Clock::time_point gathered_at;    // until then the safekeeper holds further commits back
+  auto level_at = last_event;  // The last time at which WAL arrived or no other source seemed to have more.
+  Clock::time_point last_feedback;  // Starts in the past, so that even a short stream sends feedback.
+  Clock::time_point gathered_at;    // Until this time, the safekeeper delays further commits to batch them.
   while (true) {
     if (Clock::now() < gathered_at && feed->is_quiet() && timeline_->wait_for_demand(std::exchange(gathered_at, {})))
       HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn(), WalFeed::Hurry::kYes));
@@ -225,7 +226,7 @@ Status WalReceiver::stream(const HostPort& source) {
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
       level_at = std::max(level_at, now);
     } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
-      return {};  // it may be cut off from those that go on
+      return {};  // This safekeeper may be partitioned from those that make progress.
     }
     const bool may_wait = fits_locked(kUnattendedMax / 2) && now - last_wal <= kIdle;
     if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {

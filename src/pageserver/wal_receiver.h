@@ -1,16 +1,21 @@
-// WalReceiver: brings one timeline's WAL from a safekeeper, for ever.
+// WalReceiver streams one timeline's committed WAL from a safekeeper into the timeline, and reconnects as needed.
 //
-// A thread of its own, started with the first news that there is WAL to fetch, or by look() when a reader waits for some;
-// it ends when there has been nothing to fetch for kLinger. It streams committed WAL from the end
-// of the last record, checks the stream's term history (rule 6), takes records apart and gives them to the timeline,
-// and tells the safekeeper how far the timeline is, in memory and on disk. A source that fails, falls silent or lags
-// is left for another (wal_sources.h). A stream that brought nothing for a minute ends when nobody has more, so that idle
-// timelines cost safekeepers no connections. What is uploaded while there is no stream is reported by a short one, until the
-// broker says that a safekeeper has heard it. Timelines that no compute uses and no reader waits for have kUnattendedMax threads
-// together; others wait for their turn. Only half of these may be spent on waiting, for more WAL or for an ancestor. Ingest that
-// waits for the disk stops reading: the safekeeper keeps the WAL. Errors are logged here, once per failed stream, and shown as
-// the timeline's ingest error until WAL flows again. Threads: all functions are safe from any thread and do not block, but
-// stop(), which waits for the thread.
+// Its thread starts when an update shows that there is WAL to fetch, or when look() finds a reader waiting for WAL. The
+// thread exits after kLinger without anything to fetch. It streams from the end of the last ingested record, checks the
+// stream's term history (rule 6), decodes the records and passes them to the timeline. It reports to the safekeeper how
+// far the timeline is ingested and persisted. While ingest waits for the disk, the receiver stops reading and the
+// safekeeper retains the WAL.
+//
+// If a source fails, stops responding or lags, the receiver switches to another (wal_sources.h). A stream without WAL
+// for a minute ends if no safekeeper has more, so that idle timelines hold no connections. An upload that completes
+// while there is no stream is reported over a short connection, until the broker shows that a safekeeper has received
+// it.
+//
+// Timelines without a compute or a waiting reader are called unattended. They share kUnattendedMax threads and
+// otherwise wait for their turn. Only half of those threads may be idle, waiting for more WAL or for an ancestor.
+//
+// Errors are logged once per failed stream, and shown as the timeline's ingest error until WAL arrives again. All
+// functions are thread safe. Only stop() blocks, to wait for the thread.
 
 #pragma once
 
@@ -28,39 +33,45 @@ namespace helium::pageserver {
 
 class WalReceiver {
  public:
-  static constexpr std::chrono::seconds kSilence{6};  // keepalives come every second
-  static constexpr std::chrono::seconds kStandstill{2};  // while others may have more
+  // A stream fails after this long without a message. Keepalives arrive every second.
+  static constexpr std::chrono::seconds kSilence{6};
+  // How long a stream may stall while other sources may have more WAL.
+  static constexpr std::chrono::seconds kStandstill{2};
   static constexpr std::chrono::seconds kIdle{60};
   static constexpr std::chrono::seconds kLinger{2};
-  static constexpr std::chrono::milliseconds kLookAtAncestor{50};  // that must come to the branch point first
+  // The polling interval while the ancestor has not reached the branch point.
+  static constexpr std::chrono::milliseconds kLookAtAncestor{50};
   static constexpr int kUnattendedMax = 64;
 
   explicit WalReceiver(std::shared_ptr<Timeline> timeline);
-  ~WalReceiver();  // stops
+  ~WalReceiver();  // Calls stop().
 
+  // These forward broker updates and hints to WalSources, and start the thread if there is WAL to fetch.
   void on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
   void on_hint(const HostPort& safekeeper, Lsn upto);
-  // Now and then: nobody tells when a reader begins to wait, or when a source has rested.
+  // Starts the thread if it is needed. Call it periodically, because there is no notification when a reader starts to
+  // wait or a source's backoff ends.
   void look();
   void stop();
 
-  // Safekeepers known for this timeline, the one that has the most WAL first.
+  // Returns the known safekeepers of this timeline, the one with the most WAL first.
   std::vector<HostPort> known_sources() const;
-  // "127.0.0.1:5454", or empty when nothing is streamed.
+  // Returns the current source, such as "127.0.0.1:5454", or an empty string if there is no stream.
   std::string source() const;
-  // No safekeeper has heard that WAL up to there is uploaded, and one could be told now.
+  // Returns true if no safekeeper knows that WAL up to `uploaded` is in uploaded layers, and one could be notified now.
   bool would_report(Lsn uploaded) const;
 
  private:
   std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const;
   Status report(const HostPort& safekeeper);
   void wake_locked();
-  // Counts its thread as attended or not. False: it is one of more than `unattended_max`.
+  // Updates whether this receiver counts as unattended. Returns false if it does and there are more than
+  // `unattended_max` such receivers.
   bool fits_locked(int unattended_max);
   void set_unattended_locked(bool is_unattended);
   void run();
-  // Waits until there is something to fetch; nothing when stopping, or when nothing has come for a while: then the thread
-  // has ended.
+  // Waits until there is WAL to fetch, and returns its source. Returns nothing when stopping or after a while without
+  // WAL, and the thread must then exit.
   std::optional<HostPort> next_source();
   Status stream(const HostPort& source);
   Status on_wal(pg::WalStreamDecoder& decoder, const walclient::WalFeed::Wal& wal);
@@ -71,11 +82,11 @@ class WalReceiver {
   std::condition_variable changed_;
   WalSources sources_;
   bool stopping_ = false;
-  std::shared_ptr<walclient::WalFeed> feed_;  // while streaming, so that stop() can end it
+  std::shared_ptr<walclient::WalFeed> feed_;  // Set while streaming, so that stop() can interrupt the stream.
   std::optional<HostPort> current_;
   bool is_unattended_ = false;
   std::thread thread_;
-  bool running_ = false;  // else thread_ has ended, or will without taking the lock again
+  bool running_ = false;  // If false, thread_ has exited or will exit without taking the lock again.
 };
 
 }  // namespace helium::pageserver

@@ -1,5 +1,5 @@
-// Goal: a timeline gets all WAL that some safekeeper has, whatever another one that stands still says of itself.
-// Method: safekeepers of the simplest kind, one of which stops where the other goes on.
+// Goal: a timeline gets all WAL that any safekeeper has, regardless of what a stalled safekeeper reports.
+// Method: two minimal in-process safekeepers, one of which stalls while the other continues.
 
 #include "pageserver/wal_receiver.h"
 
@@ -38,7 +38,7 @@ class Receiving : public TestTimeline {
     ASSERT_TRUE(comes_to(common));
   }
 
-  std::unique_ptr<FeedingSafekeeper> first_ = std::make_unique<FeedingSafekeeper>();  // of equals it is chosen
+  std::unique_ptr<FeedingSafekeeper> first_ = std::make_unique<FeedingSafekeeper>();  // This one is chosen in a tie.
   std::unique_ptr<FeedingSafekeeper> second_ = std::make_unique<FeedingSafekeeper>();
   HandMadeWal wal_;
   std::unique_ptr<WalReceiver> receiver_;
@@ -58,7 +58,7 @@ TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutNewsOfThem) {
   begin_with_both();
 
   const Lsn more = wal_.add(commit(1002));
-  second_->has(wal_.start, wal_.bytes);  // and the broker is silent
+  second_->has(wal_.start, wal_.bytes);  // No broker update announces this WAL.
   timeline_->when_readable(more, Clock::now() + std::chrono::hours(1), [](Status) {});
   EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
 }
@@ -99,7 +99,8 @@ TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
   EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
 }
 
-// The safekeeper announces term 1 alone, once. Only its commit_lsn says whether that contradicts our term 3.
+// The safekeeper announces only term 1, and only once. Its commit_lsn determines whether that contradicts the
+// pageserver's term 3.
 TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork) {
   const Lsn fork = wal_.add(commit(1001));
   first_->has(wal_.start, wal_.bytes);
@@ -110,7 +111,7 @@ TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork
   ASSERT_TRUE(comes_true([&] { return first_->asked() > 0; }));
   EXPECT_EQ(timeline_->ingest_error(), "") << "it only lags";
 
-  ASSERT_EQ(wal_.add(commit(1003)), have);  // so it has no WAL to send, only keepalives
+  ASSERT_EQ(wal_.add(commit(1003)), have);  // The safekeeper then has no WAL to send, only keepalives.
   first_->has(wal_.start, wal_.bytes);
   EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with ours"); }));
 }

@@ -12,14 +12,14 @@ void WalSources::on_progress(const HostPort& address, Lsn commit_lsn, Lsn heard_
     reports_ = 0;
     next_report_ = {};
   }
-  source.heard_lsn = heard_lsn;  // it falls in a crash
+  source.heard_lsn = heard_lsn;  // It can decrease when the safekeeper crashes.
 }
 
 void WalSources::on_hint(const HostPort& address, Lsn upto, Clock::time_point now) {
   Source& source = sources_[address];
   source.hinted_lsn = std::max(source.hinted_lsn, upto);
   source.hint_ends = now + kHintLife;
-  source.resting_until = {};  // it is known to be alive: try at once
+  source.resting_until = {};  // The hint shows that it is alive, so end its backoff.
 }
 
 void WalSources::on_success(const HostPort& address) { sources_[address].rest = std::chrono::milliseconds(0); }
