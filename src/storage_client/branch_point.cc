@@ -15,9 +15,9 @@ namespace helium::storage_client {
 namespace {
 
 constexpr auto kIngestTimeout = std::chrono::seconds(30);
-constexpr auto kIngestStuck = std::chrono::seconds(60);  // nothing came for so long
+constexpr auto kIngestStuck = std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
 
-// The position that a branch at `lsn` needs the pageserver to have seen: it rounds down to what it knows.
+// Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
 Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
   const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
   const Notice notice(fmt::format("the pageserver to read WAL up to {}", to_string(lsn)));
@@ -74,7 +74,8 @@ Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, co
 
 Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
-  // Safekeepers that were put back in time do not matter here, as long as the pageserver has all committed WAL.
+  // Safekeepers that were restored to an earlier state do not matter here, as long as the pageserver has all committed
+  // WAL.
   HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
   if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn)) HELIUM_TRY(check_one_history(config, tenant, timeline));
   return wait_for_ingest(config, {tenant, timeline.id}, now);
@@ -88,7 +89,8 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
   }
   if (moment.lsn.empty()) {
     HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
-    // What it has of this branch, but not yet of the branch's own ancestors, it cannot branch from: soon after its start.
+    // Soon after a restart, the pageserver may have this branch's WAL but not yet its ancestors'. It cannot branch
+    // there until it does.
     HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, ancestor.id}));
     if (now > std::max(seen.start_lsn, seen.readable_lsn) && now <= seen.last_record_lsn)
       HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
@@ -116,7 +118,7 @@ Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& te
 }
 
 Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point) {
-  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // it may lie ahead of the pageserver
+  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // An exact point may not be ingested yet.
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));
   HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));

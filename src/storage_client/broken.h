@@ -1,4 +1,5 @@
-// What the pageserver could not load or attach, and why, and what it has archived, by id. Nothing if it does not answer soon.
+// Queries the pageservers for tenants and timelines that could not be loaded or attached, and for archived timelines.
+// Results are keyed by id. A pageserver that does not respond quickly contributes nothing.
 
 #pragma once
 
@@ -11,7 +12,7 @@
 namespace helium::storage_client {
 
 struct TenantTrouble {
-  std::string state;  // "broken", "unattached", "detached", "moving"
+  std::string state;  // "broken", "unattached", "detached" or "moving".
   std::string why;
 };
 std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config);

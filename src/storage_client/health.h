@@ -1,7 +1,7 @@
 // Decides whether each branch has enough copies of its WAL, a quorum, and a pageserver that ingests its WAL.
 //
-// The functions here are pure and work on plain values. health_check.h collects their input from the daemons.
-// A daemon that is behind is only faulty if it makes no progress, so the decision compares two samples.
+// The functions here are pure and work on plain values. health_check.h collects their input from the daemons. A lagging
+// daemon is only faulty if it makes no progress, so the decision compares two samples.
 
 #pragma once
 
@@ -52,8 +52,8 @@ struct TimelineSample {
 struct HealthFinding {
   enum class Kind { kFewCopies, kNoQuorum, kPageserverDown, kIngestStalled };
   Kind kind;
-  bool is_problem = false;  // False means a warning: the branch works, and no copy is lost for good.
-  std::string text;         // Says what is wrong and what to do. It does not name the branch.
+  bool is_problem = false;  // False means a warning: the branch works, and no copy is permanently lost.
+  std::string text;         // Describes what is wrong and what to do. It does not name the branch.
 };
 
 struct TimelineHealth {
@@ -67,7 +67,7 @@ struct TimelineHealth {
 // The caller should take more samples for some seconds before it calls judge_timeline().
 bool awaits_progress(const TimelineSample& first, const TimelineSample& latest);
 
-// Judges a timeline by `latest`. Anything that has been behind without moving since `first` counts as stalled.
+// Judges a timeline by `latest`. A daemon that has lagged without progress since `first` counts as stalled.
 TimelineHealth judge_timeline(const TimelineSample& first, const TimelineSample& latest);
 
 // Returns a short label for tables, such as "no quorum".

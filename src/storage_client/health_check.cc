@@ -27,7 +27,7 @@ std::optional<TimelineListing> list_safekeeper_timelines(const ClusterConfig& co
   return listing;
 }
 
-// One round of requests. It asks each safekeeper once, and a pageserver once for each timeline that it must ingest.
+// One round of requests. It queries each safekeeper once, and a pageserver once for each timeline that it must ingest.
 class HealthSampler {
  public:
   explicit HealthSampler(const ClusterConfig& config) : config_(config) {

@@ -1,4 +1,4 @@
-// Asks the safekeepers and pageservers about every branch and applies the rules of health.h.
+// Queries the safekeepers and pageservers about every branch and applies the rules of health.h.
 // `helium status`, `helium doctor` and the metrics of helium_control all report this one result.
 
 #pragma once

@@ -14,7 +14,7 @@
 namespace helium::storage_client {
 namespace {
 
-constexpr Timeout kTimelineRequestTimeout = std::chrono::seconds(2);  // as in pageserver_timeline()
+constexpr Timeout kTimelineRequestTimeout = std::chrono::seconds(2);  // The same timeout as in pageserver_timeline().
 constexpr Timeout kHistoryRequestTimeout = std::chrono::seconds(10);
 constexpr Timeout kStaleMajorityTimeout = std::chrono::seconds(20);
 constexpr const char* kRestoredStatePage = "See docs/restored_state.md";
@@ -25,19 +25,20 @@ TermHistory committed_history_of(const SafekeeperTimeline& safekeeper) {
   return cut_history(history, safekeeper.commit_lsn);
 }
 
-// Whether `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
+// Returns true if `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
 bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Lsn commit_lsn) {
   return fit_history(history, commit_lsn, committed_history_of(other), other.commit_lsn) == HistoryFit::kDisagrees;
 }
 
-// An old control.db does not know that a branch has got WAL since. Its members are then the active safekeepers.
+// An outdated control.db may not know that a branch has WAL by now. Its members are then assumed to be the active
+// safekeepers.
 TimelineConfig with_assumed_members(const ClusterConfig& config, TimelineConfig timeline) {
   if (timeline.members.empty()) timeline.members = config.active_safekeepers();
   timeline.confirmed_by = timeline.members;
   return timeline;
 }
 
-// True if the safekeepers were put back to a time before the timeline got its first WAL.
+// Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
 bool majority_lacks_timeline(const ClusterConfig& config, const std::vector<uint64_t>& members, const TenantTimelineId& id) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   const auto lacks = [&](uint64_t member) {
@@ -137,7 +138,8 @@ Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const 
                 fmt::format("the pageserver cannot use timeline {}: {}", to_string(id.timeline), info.value("reason", "")));
   PageserverHistory found;
   HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
-  found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);  // an earlier release has none
+  // Earlier releases lack this field.
+  found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);
   found.latest_term = number_field(info, "latest_term");
   found.has_ingest_error = !info.value("ingest_error", "").empty();
   for (const nlohmann::json& entry : info.value("term_history", nlohmann::json::array())) {
@@ -163,7 +165,8 @@ HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<co
   verdict.donor_id = now.donor_id;
   const SafekeeperTimeline& donor = *std::ranges::find(answers, now.donor_id, &SafekeeperTimeline::safekeeper_id);
 
-  // A member that is being filled, or is of another generation, may have answered later than the rest and be ahead of them.
+  // A member that is being filled, or is of another generation, may have responded later than the others and be ahead
+  // of them.
   const auto counts = [&](const SafekeeperTimeline& each) { return !each.filling && generation_of(each) == membership.generation; };
   bool conflicts = contradicts(donor, pageserver.history, pageserver.last_record_lsn);
   verdict.commit_lsn = pageserver.known_commit_lsn;
@@ -190,7 +193,8 @@ Status check_one_history(const ClusterConfig& config, const TenantId& tenant, co
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
 
-  // A busy primary can look like this too, because the answers are not simultaneous. Then the first round ends the loop.
+  // A busy primary can cause this verdict too, because the responses are not simultaneous. The first round then ends
+  // the loop.
   const Notice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
   const SafekeeperTimeline donor = *std::ranges::find(answers, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
   const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;

@@ -1,5 +1,5 @@
 // Goal: judge_histories() finds every state in which an election would drop committed WAL, and accepts ordinary lag.
-// Method: hand-made answers of three safekeepers and a pageserver.
+// Method: handmade responses of three safekeepers and a pageserver.
 
 #include "storage_client/history_check.h"
 

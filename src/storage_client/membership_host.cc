@@ -25,7 +25,7 @@ constexpr Timeout kAnswerTimeout = std::chrono::seconds(2);
 constexpr Timeout kCatchUpTimeout = std::chrono::seconds(60);
 constexpr auto kLastMemberGrace = std::chrono::milliseconds(50);
 constexpr auto kStandstillMax = std::chrono::seconds(60);
-constexpr size_t kOutstandingMax = 2;  // requests to one safekeeper that are not answered
+constexpr size_t kOutstandingMax = 2;  // The limit on pending requests to one safekeeper.
 
 struct Call {
   HostPort server;
@@ -39,7 +39,8 @@ struct Answer {
   bool is_delete = false;
 };
 
-// Answers may come long after their round: then they are for a later one. Threads own a share of it.
+// Collects responses. A response that arrives after its round is used by a later round. The request threads share
+// ownership of the mailbox.
 struct Mailbox {
   std::mutex mutex;
   std::condition_variable arrived;
@@ -47,7 +48,7 @@ struct Mailbox {
   std::map<uint64_t, size_t> outstanding;
 };
 
-// For tests: the process dies, as by power cut, after so many messages of changes.
+// For tests. Kills the process with SIGKILL after a given number of membership messages.
 struct Failpoint {
   explicit Failpoint(const char* variable) {
     if (const char* text = getenv(variable)) left = std::atoi(text);
@@ -89,7 +90,7 @@ class Host {
   }
 
  private:
-  // -- one round ------------------------------------------------------------------------------------------------------
+  // -- One round of requests --
   void round() {
     size_t begun = 0;
     for (const MembershipChange::Request& request : change_.requests()) {
@@ -148,7 +149,7 @@ class Host {
     mailbox->arrived.notify_all();
   }
 
-  // -- messages as HTTP -----------------------------------------------------------------------------------------------
+  // -- Mapping messages to HTTP --
   static bool is_delete(const MembershipChange::Request& request) {
     return std::holds_alternative<MembershipChange::Delete>(request.message);
   }
@@ -160,7 +161,7 @@ class Host {
     return fmt::format("/v1/tenant/{}/timeline/{}{}", to_string(id_.tenant), to_string(id_.timeline), what);
   }
   Call ask(const wire::Member& member) const { return {address_of(member), "GET", path("/membership"), ""}; }
-  // A catch-up's answer is not of our kind, and does not matter.
+  // The response to a catch-up is not a membership reply, so it is ignored and the membership is queried afterwards.
   std::optional<Call> follow_up(const MembershipChange::Request& request) const {
     if (!std::holds_alternative<MembershipChange::CatchUp>(request.message)) return std::nullopt;
     return ask(request.to);
@@ -213,7 +214,7 @@ class Host {
         .dump();
   }
 
-  // -- for people -----------------------------------------------------------------------------------------------------
+  // -- Progress and error messages --
   std::string describe() const {
     const wire::Membership* membership = change_.newest();
     return fmt::format("{} {} {}", to_string(change_.state()), membership ? wire::to_string(*membership) : "",

@@ -1,9 +1,9 @@
-// Carries out a change of one timeline's members: sends what walclient::MembershipChange wants said to the safekeepers'
-// management APIs, and hands it the answers.
+// Runs a membership change for one timeline. It sends the requests of walclient::MembershipChange to the safekeepers'
+// management APIs, and passes the responses back to it.
 //
-// Blocking. Nothing is remembered here: whoever dies in the middle is gone on from by the next call, of any process.
-// Errors: kInvalid: the order makes no sense or another change is in the way; kTimeout: nothing moved for a while, says
-// who does not answer. Both say what to do.
+// The call blocks and saves no state. If the process dies during a change, the next call from any process resumes it.
+// It returns kInvalid if the request is invalid or conflicts with another change. It returns kTimeout, naming the
+// unresponsive safekeepers, if there is no progress for a while. Both errors explain what to do.
 
 #pragma once
 
@@ -16,10 +16,10 @@
 
 namespace helium::storage_client {
 
-// The addresses of all safekeepers that the cluster knows, as members name them.
+// Returns all safekeepers of the cluster, with the addresses by which members reach each other.
 std::vector<wire::Member> known_members(const ClusterConfig& config);
 
-// `say` gets a line whenever there is something new to tell. Returns the membership that is in force at the end.
+// Runs the change and returns the final membership. `say` is called with a line of text whenever the progress changes.
 Result<wire::Membership> run_membership_change(const ClusterConfig& config, const TenantId& tenant,
                                                const TimelineConfig& timeline,
                                                walclient::MembershipChange::Config order,

@@ -17,7 +17,7 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 constexpr auto kResolveTimeout = std::chrono::seconds(20);
-// A compute that is alive feeds its followers by itself: give it this long before a catch-up is ordered.
+// A running compute sends WAL to lagging members itself, so wait this long before requesting a catch-up.
 constexpr auto kCatchUpAfter = std::chrono::milliseconds(30);
 constexpr auto kPollInterval = std::chrono::milliseconds(3);
 constexpr auto kChangeGrace = std::chrono::seconds(3);
@@ -30,8 +30,8 @@ void order_catch_up(const ClusterConfig& config, const TenantTimelineId& id, con
                     const std::vector<SafekeeperTimeline>& answers) {
   const auto donor = std::ranges::find(answers, decision.donor_id, &SafekeeperTimeline::safekeeper_id);
   for (const uint64_t laggard : decision.laggards) {
-    // An error here is not the end: the member may be fed by a compute, or another member may answer. The next
-    // round sees what came of it.
+    // An error is not fatal, because a compute may send the WAL or another member may respond. The next round shows the
+    // result.
     (void)catch_up_safekeeper(config, laggard, id, *donor, decision.target.lsn);
   }
 }
@@ -58,8 +58,8 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
       decision.target.lsn = std::max(decision.target.lsn, member.flush_lsn);
     }
   }
-  // The aim is kept while its log term is the highest, but not beyond what anybody here holds: the one member
-  // that had it may have gone, and then it was never acknowledged.
+  // Keep the previous target while its log term is the highest, but lower it to what a responding member holds. The
+  // only member that had it may be gone, and then it was never acknowledged.
   if (aim && aim->log_term == decision.target.log_term) decision.target.lsn = std::min(decision.target.lsn, aim->lsn);
 
   std::set<uint64_t> holders;
@@ -80,7 +80,7 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
 
 Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
   const TenantTimelineId id{tenant, timeline.id};
-  if (!timeline.has_wal()) return timeline.start_lsn;  // nobody ever wrote to it
+  if (!timeline.has_wal()) return timeline.start_lsn;  // The timeline has never been written to.
 
   const Notice notice(fmt::format("the safekeepers to agree on the end of branch '{}'", timeline.branch_name));
   const Clock::time_point begin = Clock::now();
@@ -89,7 +89,7 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
   std::vector<uint64_t> ids = timeline.members;
   wire::Membership membership;
   membership.generation = 0;
-  for (bool is_first = true;; is_first = false) {  // mostly any majority agrees
+  for (bool is_first = true;; is_first = false) {  // The first round queries only a majority, which usually agrees.
     const std::vector<SafekeeperTimeline> answers = is_first ? ask_first_majority(config, ids, id) : ask_safekeepers(config, ids, id);
     std::vector<MemberPosition> positions;
     for (const SafekeeperTimeline& answer : answers) {
@@ -107,7 +107,7 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
     if (decision.kind == NowDecision::Kind::kResolved) return decision.target.lsn;
     if (is_first) continue;
     if (decision.kind == NowDecision::Kind::kNoMajority) {
-      // In the middle of a change of members some are heard of late.
+      // During a membership change, some members become known only in later rounds.
       if (is_changing && Clock::now() - begin < kChangeGrace) {
         std::this_thread::sleep_for(kPollInterval);
         continue;

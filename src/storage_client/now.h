@@ -1,14 +1,17 @@
-// Now: the end of everything acknowledged on a timeline, found by asking its safekeepers.
+// Resolves "now" on a timeline, which is the end of all acknowledged WAL, by querying its safekeepers.
 //
-// No single member knows it: the newest acknowledged bytes may be on any majority, and commit_lsn as each
-// member knows it may lag. So: ask a majority; what counts is the highest flush_lsn of the highest log term
-// among the answers; that position is the answer once a majority holds it in that log term. A member that
-// lags is told to catch up from the one that leads. The target stays fixed while the log term does, or a busy
-// timeline would run ahead of us for ever.
-// Who the members are, they say themselves: the highest generation that anybody tells of counts, joint ones by both
-// halves; what members of another generation, and newcomers that are being filled, say of their WAL does not. Once a member was replaced, a
-// position is held by who has promised no later term than its log's: behind an election that came to nothing only the
-// next one tells the end.
+// No single member knows that position. The newest acknowledged WAL may be on any majority, and each member's
+// commit_lsn may lag. The client therefore queries a majority, and takes the highest flush_lsn of the highest log term
+// as its target. The target is the result once a majority holds it in that log term. Lagging members are asked to catch
+// up from the leading one. The target stays fixed as long as the log term does, because otherwise it would never be
+// reached on a busy timeline.
+//
+// The responses also determine the membership. The highest reported generation applies, and a joint membership needs a
+// majority of both halves. WAL positions from members of another generation, and from new members that are still being
+// filled, are ignored.
+//
+// A member counts as holding the target only if it has promised no term later than its log term. That matters once a
+// member was replaced. After an election that did not complete, only the next election may determine the end.
 
 #pragma once
 
@@ -27,12 +30,12 @@ namespace helium::storage_client {
 
 struct MemberPosition {
   uint64_t safekeeper_id = 0;
-  uint64_t log_term = 0;  // the term that owns flush_lsn
+  uint64_t log_term = 0;  // The term that flush_lsn belongs to.
   Lsn flush_lsn;
   Lsn commit_lsn;
   uint32_t generation = 1;
   bool filling = false;
-  uint64_t term = 0;      // promised
+  uint64_t term = 0;      // The highest term that the member has promised.
 };
 
 struct NowTarget {
@@ -44,17 +47,17 @@ struct NowTarget {
 struct NowDecision {
   enum class Kind { kNoMajority, kResolved, kWait };
   Kind kind = Kind::kNoMajority;
-  NowTarget target;                // kResolved: the answer; kWait: what a majority shall hold
-  uint64_t donor_id = 0;           // kWait: who has it
-  std::vector<uint64_t> laggards;  // kWait: who could catch up
+  NowTarget target;                // The result for kResolved. For kWait, the position that a majority must reach.
+  uint64_t donor_id = 0;           // For kWait, a member that has the target.
+  std::vector<uint64_t> laggards;  // For kWait, the members that could catch up.
 };
 
-// The pure decision over the answers of one round. `aim` is the target of the round before, if any.
+// Evaluates the responses of one round, without any I/O. `aim` is the previous round's target, if any.
 NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> answers,
                        std::optional<NowTarget> aim);
 
-// Asks, lets laggards catch up, asks again. kUnavailable when no majority answers, kTimeout when none comes to
-// hold the position; both say what to do.
+// Polls the safekeepers and makes lagging ones catch up until "now" is known. Returns kUnavailable if no majority
+// responds, and kTimeout if no majority reaches the position. Both errors explain what to do.
 Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
 
 }  // namespace helium::storage_client

@@ -1,5 +1,5 @@
-// Goal: "now" includes everything that any client saw acknowledged, and never a byte that could still be lost.
-// Method: directed answers, then every small cluster by enumeration against a judge who sees all members.
+// Goal: "now" includes everything that was acknowledged to any client, and never a byte that could still be lost.
+// Method: handmade responses, and an exhaustive check of small clusters against a reference that sees all members.
 
 #include "storage_client/now.h"
 
@@ -42,7 +42,7 @@ TEST(DecideNow, ALeaderAheadMakesTheOthersCatchUp) {
 }
 
 TEST(DecideNow, TwoAnswersThatDifferMayHideAThirdThatHoldsMore) {
-  // Member 3 is silent: members 1 and 3 may have acknowledged up to 100 together.
+  // Member 3 does not respond. Members 1 and 3 together may have acknowledged WAL up to 100.
   const NowDecision decision = decide(3, {at(1, 5, 100), at(2, 5, 60)});
   EXPECT_EQ(decision.kind, Kind::kWait);
   EXPECT_EQ(decision.target.lsn, Lsn(100));
@@ -101,8 +101,8 @@ TEST(DecideNow, InAJointMembershipBothHalvesCount) {
   EXPECT_EQ(decide_now(joint, answers, {}).kind, Kind::kWait) << "the new half does not hold it";
 }
 
-// As AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms: member 2, silent, may have adopted term 6 without what 1 and 4 hold
-// of term 5, and the next election goes by that.
+// This is the case of AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms. The unresponsive member 2 may have adopted
+// term 6 without the term 5 WAL that members 1 and 4 hold, and the next election would follow member 2.
 TEST(DecideNow, ALaterPromiseHoldsNothing) {
   wire::Membership stable{3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};
   std::vector<MemberPosition> answers{at(1, 5, 100), at(4, 5, 100)};
@@ -114,9 +114,9 @@ TEST(DecideNow, ALaterPromiseHoldsNothing) {
   EXPECT_EQ(decide_now(stable, answers, {}).kind, Kind::kResolved) << "it is known to be committed";
 }
 
-// Every state of three members with positions 1 to 3 in log terms 1 or 2, and every majority that may answer.
-// The judge: a position is acknowledged when two members hold it in one log term. An answer must cover every
-// acknowledged position of the highest term that acknowledged any, and must be held by a majority itself.
+// Covers every state of three members with positions 1 to 3 in log term 1 or 2, and every majority that may respond. A
+// position counts as acknowledged when two members hold it in the same log term. The result must cover every
+// acknowledged position of the highest term that acknowledged any, and must itself be held by a majority.
 TEST(DecideNow, IsRightForEverySmallCluster) {
   std::vector<MemberPosition> states;
   for (uint64_t term = 1; term <= 2; ++term) {

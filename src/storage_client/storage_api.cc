@@ -44,7 +44,7 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
       error.message = fmt::format("{} does not answer at {} ({}){}", what, to_string(server), error.message,
                                   error.code == ErrorCode::kUnavailable ? remedy : "");
     }
-    // Our daemons explain their errors; a bare status with a page of HTML comes from somebody else.
+    // Helium's daemons explain their errors, so a bare status with an HTML page comes from another program.
     if (error.message.starts_with("HTTP status ")) return fail(foreign_answer(server, what));
     return fail(std::move(error));
   }
@@ -112,7 +112,8 @@ Result<SafekeeperTimeline> ask_safekeeper(const ClusterConfig& config, uint64_t 
   return decode_safekeeper_timeline(member, answer);
 }
 
-// One that exists already, or that an interrupted command's request is just making, is taken as it is.
+// Creates a timeline. If it already exists, or a request from an interrupted command is still creating it, that
+// timeline is returned.
 Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const TenantTimelineId& id, const json& order) {
   const auto deadline = std::chrono::steady_clock::now() + kCreateTimeout;
   while (true) {
@@ -127,11 +128,11 @@ Result<PageserverTimeline> create_timeline(const ClusterConfig& config, const Te
   }
 }
 
-// For threads that need a copy: without all the tenants.
+// Returns a copy of the configuration with only the safekeepers, for threads that need their own copy.
 ClusterConfig safekeepers_of(const ClusterConfig& config) { return {.host = config.host, .safekeepers = config.safekeepers}; }
 
-// Asks several safekeepers at once, each on a thread of its own. A thread that waits for a silent member may
-// outlive the call: it owns a share of all that it touches.
+// Queries several safekeepers in parallel, each on its own thread. A thread that waits for an unresponsive member may
+// outlive the call, so it shares ownership of everything that it uses.
 template <typename Answer, typename Ask>
 std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
   struct Round {
@@ -329,7 +330,8 @@ Status check_safekeeper_majority(const ClusterConfig& config) {
 
 Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
                             const TimelineConfig& timeline) {
-  // Who is silent would hold us up for long, and might make the timeline when we have forgotten it.
+  // Check first that the safekeeper responds. Otherwise the creation could block for long, and could take effect after
+  // the caller has given up on it.
   HELIUM_ASSIGN([[maybe_unused]] const json status,
                 call_safekeeper(config, safekeeper_id, "GET", "/v1/status", nullptr, kQuickTimeout));
   json members = json::array();

@@ -1,4 +1,4 @@
-// Requests to the storage daemons' HTTP APIs, with errors that say what to do. Blocking; plain values.
+// Blocking requests to the HTTP APIs of pageservers and safekeepers. Error messages explain what to do.
 
 #pragma once
 
@@ -20,41 +20,44 @@ using namespace cluster;
 
 struct PageserverTimeline {
   TimelineId id;
-  Lsn start_lsn;  // initdb_lsn, or of a branch ancestor_lsn
+  Lsn start_lsn;  // initdb_lsn for a root, and ancestor_lsn for a branch.
   Lsn last_record_lsn;
-  Lsn readable_lsn;  // lower while an ancestor is not as far as the branch point
+  Lsn readable_lsn;  // Lower than last_record_lsn while an ancestor has not reached the branch point.
   Lsn disk_consistent_lsn;
   std::string system_id;
-  std::string ingest_error;  // empty: all is well
+  std::string ingest_error;  // Empty if there is no error.
 };
 
 struct BranchPoint {
   TimelineId ancestor_id;
   Lsn lsn;
-  bool exact = false;  // take it as it is; else the pageserver rounds down to a WAL position
-  std::vector<HostPort> safekeepers;  // that have the ancestor's WAL
+  bool exact = false;  // If false, the pageserver rounds `lsn` down to a WAL position.
+  std::vector<HostPort> safekeepers;  // The safekeepers that have the ancestor's WAL.
 };
 
-// The pageserver answers, or kUnavailable. Which cluster it says it belongs to: none if it was started by an earlier release.
+// Returns the cluster identity that the pageserver reports, or kUnavailable if it does not respond. The identity is
+// empty if an earlier release started the pageserver.
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id);
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant);
-// For a tenant to go to: of those that answer, the one with the fewest.
+// Chooses a pageserver for a tenant. Returns the responding one with the fewest tenants.
 Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
 
-// These ask the tenant's pageserver.
-// Creations may be repeated: what is there already is as good.
+// The following functions send their request to the tenant's pageserver. Creation may be repeated, and succeeds if the
+// tenant or timeline already exists.
 Status create_tenant(const ClusterConfig& config, const TenantId& tenant);
-// A timeline of its own, from a fresh initdb.
+// Creates a root timeline from a fresh initdb.
 Result<PageserverTimeline> create_root_timeline(const ClusterConfig& config, const TenantTimelineId& id,
                                                 const NewCluster& wanted);
 Result<PageserverTimeline> create_branch(const ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at);
 Result<PageserverTimeline> pageserver_timeline(const ClusterConfig& config, const TenantTimelineId& id);
 
-// Verification of stored WAL and pages; bodies and answers are JSON (docs/pageserver_api.md).
+// Start, poll and cancel a verification of stored WAL and pages. Request and response bodies are JSON
+// (docs/pageserver_api.md).
 Result<std::string> start_verification(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
 Result<std::string> verification_state(const ClusterConfig& config, const TenantTimelineId& id);
 Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& id);
-// Forgets the branch's own layers, and those of its branches, and begins to take them from WAL again. Body: JSON.
+// Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
+// is JSON.
 Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
 
 struct TermStart {
@@ -68,29 +71,31 @@ struct SafekeeperTimeline {
   Lsn flush_lsn;
   Lsn commit_lsn;
   std::vector<TermStart> term_history;
-  wire::Membership membership;  // as it says
-  bool filling = false;         // a newcomer that does not count yet
-  uint64_t term = 0;            // promised
+  wire::Membership membership;  // The membership that this safekeeper reports.
+  bool filling = false;         // True for a new member that does not count toward the quorum yet.
+  uint64_t term = 0;            // The highest term that the safekeeper has promised.
 };
 
-// Ids of the safekeepers that answer /v1/status.
+// Returns the ids of the safekeepers that respond to /v1/status.
 std::vector<uint64_t> reachable_safekeepers(const ClusterConfig& config);
-// kUnavailable when fewer than a majority answer; names the silent ones.
+// Returns kUnavailable, naming the unresponsive safekeepers, if fewer than a majority respond.
 Status check_safekeeper_majority(const ClusterConfig& config);
-// Tells one member that the timeline exists; harmless when it has it already, in the same shape.
+// Creates the timeline on one member. Succeeds if the member already has it with the same parameters.
 Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
                             const TimelineConfig& timeline);
-// Fine if it does not have it.
+// Deletes the timeline on one safekeeper. Succeeds if the safekeeper does not have it.
 Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
-// Asks all members at once. Silent ones are left out; does not wait long for them once a majority has answered.
+// Queries all members in parallel and omits those that do not respond. Once a majority has responded, it waits only
+// briefly for the others.
 std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                 const TenantTimelineId& id);
-// The same of as few as are a majority, in turn and without a thread; it ends at the first that does not answer at once.
+// Like ask_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first member
+// that does not respond quickly.
 std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
                                                    const TenantTimelineId& id);
-// The body of a GET, a JSON text.
+// Sends a GET request and returns the JSON response body.
 Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
-// Makes a member pull WAL of the donor's log term up to `upto`.
+// Makes a member fetch WAL of the donor's log term up to `upto`.
 Status catch_up_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);
 

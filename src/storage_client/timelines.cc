@@ -23,7 +23,7 @@ bool is_member(const TimelineConfig& timeline, uint64_t safekeeper_id) {
   return std::ranges::find(timeline.members, safekeeper_id) != timeline.members.end();
 }
 
-// As 'helium status' shows them, too: by the name of its project, or the first digits of its id.
+// Resolves a tenant id, a project name or the first digits of an id, as 'helium status' shows them.
 Result<TenantId> tenant_called(const ClusterConfig& config, const std::string& text) {
   const Result<TenantId> id = parse_tenant_id(text);
   if (id) return id;
@@ -99,7 +99,7 @@ Status check_new_branch_name(const TenantConfig& tenant, const std::string& bran
 
 Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline) {
   if (timeline.members.empty()) {
-    // Before any safekeeper hears of it: a membership's number names these members for ever.
+    // Save the members before contacting any safekeeper, because a generation number must always mean the same members.
     timeline.members = cluster.config.active_safekeepers();
     HELIUM_TRY(cluster.store());
   }
@@ -119,7 +119,7 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
       return true;
     });
     if (timeline.confirmed_by.size() > known)
-      HELIUM_TRY(cluster.store());  // before a slow one answers: see create_missed_timelines()
+      HELIUM_TRY(cluster.store());  // Save without waiting for slower members. See create_missed_timelines().
   }
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
@@ -139,7 +139,7 @@ std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineC
 
 namespace {
 
-// Whether the error says that nothing was made, and never will be.
+// Returns true if the error proves that the request had no effect and never will.
 bool is_refusal(const Error& error) {
   return error.code != ErrorCode::kTimeout && error.code != ErrorCode::kUnavailable && error.code != ErrorCode::kClosed;
 }
@@ -196,7 +196,7 @@ Status finish_deletions(Cluster& cluster) {
     all_were_told = false;
   }
   if (!all_were_told) return {};
-  // Once more, for WAL that was offloaded meanwhile.
+  // Repeat the deletion on the pageserver, to remove WAL that was offloaded meanwhile.
   std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
     const auto swept =
         call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));
@@ -238,14 +238,14 @@ Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id) {
       if (timeline.creation || !is_member(timeline, safekeeper_id) || has_confirmed(timeline, safekeeper_id)) continue;
       const Status created = create_on_safekeeper(cluster.config, safekeeper_id, tenant.id, timeline);
       if (created) {
-        // At once: should this be forgotten, and then the safekeeper's disk be lost, it would get the timeline again, empty,
-        // and vote as if it had never acknowledged anything.
+        // Save the confirmation immediately. If it were lost and the safekeeper then lost its disk, the safekeeper
+        // would get an empty timeline again, and vote as if it had never acknowledged anything.
         timeline.confirmed_by.push_back(safekeeper_id);
         HELIUM_TRY(cluster.store());
         continue;
       }
       keep_first(first, created);
-      if (!is_refusal(created.error())) return first;  // it does not answer
+      if (!is_refusal(created.error())) return first;  // The safekeeper does not respond.
     }
   }
   return first;

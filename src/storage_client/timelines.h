@@ -1,4 +1,4 @@
-// Finding tenants and branches by what the user typed, and bringing timelines into being at the safekeepers.
+// Looks up tenants and branches from user input, and creates and deletes timelines on the storage daemons.
 
 #pragma once
 
@@ -11,45 +11,49 @@
 
 namespace helium::storage_client {
 
-// The tenant of `text`, or the default one when it is empty. kNotFound says how to choose or create one.
+// Returns the tenant that `text` names, or the default tenant if `text` is empty. A kNotFound error explains how to
+// choose or create one.
 Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text);
 
 // Returns the project's name, or the first digits of its id if it has no name. find_tenant() accepts both.
 std::string project_label(const ClusterConfig& config, const TenantId& id);
 
-// kNotFound names the branches that there are.
+// Returns the branch with that name. A kNotFound error lists the existing branches.
 Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name);
 
-// The id that the user wants, or a new one when `text` is empty. kExists when a timeline has it.
+// Parses the id that the user chose, or generates one if `text` is empty. Returns kExists if the id is already used.
 Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text);
 
-// kExists when the tenant has a branch of that name; kInvalid for a bad name.
+// Returns kExists if the tenant has a branch with that name, and kInvalid for a malformed name.
 Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name);
 
-// Of the safekeepers that have its WAL.
+// Returns the addresses of the safekeepers that have the timeline's WAL.
 std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline);
 
-// Makes a timeline known to all safekeepers that have not confirmed it yet and answer now; notes who confirmed: who did is
-// never told again. On the first call the cluster's safekeepers become its members. kUnavailable when a majority has not
-// confirmed. Call under the cluster's lock, with a `timeline` of its configuration, which is stored.
+// Creates a timeline on each member that has not confirmed it yet, and records the confirmations. A member that has
+// confirmed never gets the request again. The first call makes the cluster's active safekeepers the members. Returns
+// kUnavailable if no majority has confirmed.
+// The caller must hold the cluster lock, and `timeline` must be part of the cluster's configuration, which this
+// function saves.
 Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline);
 
-// A timeline is written into the configuration before it is made anywhere, with its `creation`; this makes it, or goes on
-// where an interrupted command stopped. Nothing to do for one that is finished. An answer that refuses it takes it out of the
-// configuration again; after any other error it stays, and the next command that needs it tries again.
-// Call under the cluster's lock; the cluster is stored.
+// Creates a timeline on the storage daemons, or resumes an interrupted creation. The timeline must already be in the
+// configuration with its `creation` field set. Does nothing for a finished timeline.
+// If the pageserver rejects the timeline, it is removed from the configuration. After any other error it stays, and the
+// next command that needs it retries. The caller must hold the cluster lock. The function saves the configuration.
 Status finish_creation(Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
-// Its first part, which changes nothing here and needs no lock.
+// Performs the pageserver step of finish_creation(). It does not change the configuration and needs no lock.
 Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant,
                                                 const TimelineConfig& timeline);
-// All that commands left unfinished; says what it does. Takes the lock.
+// Finishes all interrupted creations and prints its progress. Takes the cluster lock.
 Status finish_all_creations(Cluster& cluster);
 
-// Tells the safekeepers of deleted timelines. What a silent one misses stays written down. Call under the cluster's lock.
+// Deletes the pending deleted timelines on the safekeepers. The deletions stay pending while a safekeeper does not
+// respond. The caller must hold the cluster lock.
 Status finish_deletions(Cluster& cluster);
 
-// Tells a safekeeper that just came up about the timelines whose creation or deletion it missed; goes on behind one that it
-// refuses, and returns the first error.
+// Sends a safekeeper that has just started the timeline creations and deletions that it missed. Continues after a
+// rejected timeline, and returns the first error.
 Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id);
 
 }  // namespace helium::storage_client

@@ -1,5 +1,5 @@
-// Goal: a safekeeper is told of a timeline once, and never again, whatever happens to other timelines meanwhile.
-// Method: a cluster's folder, and a safekeeper that takes some timelines and refuses others.
+// Goal: a safekeeper that has confirmed a timeline never gets its creation again, whatever happens to other timelines.
+// Method: a cluster directory, and a fake safekeeper that accepts some timelines and rejects others.
 
 #include "storage_client/timelines.h"
 
@@ -35,7 +35,7 @@ class TimelinesTest : public testing::Test {
     fs::remove_all(folder_);
   }
 
-  // Safekeeper 3 has not heard of its timelines.
+  // Creates a cluster in which safekeeper 3 has not confirmed any timeline.
   Cluster make_cluster(int count) {
     Cluster cluster = *Cluster::at_default_place();
     cluster.config.safekeepers = make_safekeepers(3, 5454, 7676);
@@ -51,7 +51,7 @@ class TimelinesTest : public testing::Test {
 
   fs::path folder_;
   http::Server safekeeper_{std::make_shared<prometheus::Registry>()};
-  std::vector<std::string> told_;  // by the server's thread, while we wait for it
+  std::vector<std::string> told_;  // Written by the server's thread while the test waits for the response.
   std::string refused_;
 };
 
@@ -63,7 +63,8 @@ TEST_F(TimelinesTest, WhatASafekeeperHasTakenIsRememberedThoughAnotherTimelineFa
   refused_ = ids[1];
   EXPECT_FALSE(create_missed_timelines(cluster, 3));
   EXPECT_EQ(told_, ids);
-  // It would come back empty, and vote, should the safekeeper have lost its disk since.
+  // A confirmed timeline is not sent again. If the safekeeper had lost its disk, it would recreate the timeline empty
+  // and vote.
   told_.clear();
   ASSERT_TRUE(cluster.load());
   EXPECT_FALSE(create_missed_timelines(cluster, 3));
