@@ -1,5 +1,6 @@
-// Whether anybody uses PostgreSQL, through a proxy or past it: looks at its statistics, and how long they have shown nothing.
-// Threads: one.
+// Detects whether PostgreSQL is in use, through a proxy or directly, by polling its statistics views, and measures how
+// long it has been idle.
+// Threads: not thread-safe.
 
 #pragma once
 
@@ -12,19 +13,20 @@
 namespace helium::compute {
 
 struct Activity {
-  std::vector<std::string> keeps_awake;  // "open transaction", …
-  std::string trace;  // differs from an earlier look's if a session came, went or ran a statement since
+  std::vector<std::string> keeps_awake;  // Reasons not to suspend, such as "open transaction".
+  std::string trace;  // Changes between two polls if a session started, ended or ran a statement.
 };
 
-// `own_sessions`: how many the looker has opened so far.
+// Polls PostgreSQL's activity. `own_sessions` is the number of sessions that the caller has opened so far, which do not
+// count as activity.
 Result<Activity> look_at_activity(PgConnection& connection, uint64_t own_sessions);
 
-// Pure.
+// Computes the idle time from successive polls. It does no I/O and reads no clock.
 class IdleClock {
  public:
   using Clock = std::chrono::steady_clock;
 
-  // True: there was activity.
+  // Records one poll. Returns true if there was activity since the previous one.
   bool observe(Clock::time_point now, Activity activity) {
     const bool is_active = !activity.keeps_awake.empty() || !last_.keeps_awake.empty() || activity.trace != last_.trace;
     if (is_active) active_at_ = now;
@@ -32,7 +34,7 @@ class IdleClock {
     last_ = std::move(activity);
     return is_active;
   }
-  Clock::duration idle() const { return looked_at_ - active_at_; }  // up to the last look
+  Clock::duration idle() const { return looked_at_ - active_at_; }  // Measured up to the last poll.
   const std::vector<std::string>& keeps_awake() const { return last_.keeps_awake; }
 
  private:

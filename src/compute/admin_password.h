@@ -1,5 +1,6 @@
-// With authentication on, a primary gives the cluster's password to a cloud_admin that has none. One that has one keeps it.
-// Errors: PostgreSQL's. Threads: any; it blocks.
+// Sets the password of cloud_admin to the cluster's password, unless the role already has one. A primary does this when
+// authentication is on.
+// Errors: those of PostgreSQL. Threads: any thread may call it. It blocks.
 
 #pragma once
 

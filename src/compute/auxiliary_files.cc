@@ -27,7 +27,7 @@ std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
   return paths;
 }
 
-// The file's bytes, unless they are in WAL, or no file is there, or it is too large.
+// Returns the file's content, or nullopt if the file is already in WAL, does not exist, or is too large.
 Result<std::optional<Bytes>> not_yet_told(const fs::path& pgdata, const std::string& path) {
   struct stat file {};
   if (::stat((pgdata / path).c_str(), &file) != 0 || !S_ISREG(file.st_mode)) return std::nullopt;
@@ -63,7 +63,8 @@ std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKe
   std::vector<Bytes> messages;
   const auto add = [&](const pg::AuxiliaryMessage& message) { messages.push_back(pg::encode_auxiliary_message(message, key)); };
   for (const auto& [path, content] : changes) {
-    // Or a crash between two pieces would mix them with those of an earlier file of that size.
+    // A file that is sent in several pieces is removed first. Otherwise a crash between two pieces could mix them with
+    // the pieces of an earlier file of the same size.
     if (!content || content->size() > pg::kAuxiliaryPieceMax) add({path, true, {}});
     if (content) pg::visit_auxiliary_messages(path, *content, add);
   }
@@ -88,7 +89,7 @@ Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_ve
   LastWal last{{}, end_of_wal};
   if (!control.is_shut_down()) return last;
 
-  // Records are chained by their starts: the last one must be the shutdown checkpoint.
+  // Each record points to the start of the previous one, so the last existing record must be the shutdown checkpoint.
   Lsn prev = control.checkpoint_lsn();
   std::byte length[sizeof(uint32_t)];
   LocalWal wal(pgdata / "pg_wal");

@@ -1,8 +1,10 @@
-// Auxiliary files at the compute's ends: what the start makes of those that storage has, and what a clean stop still has
-// to tell (pg/auxiliary_file.h; decision 0006).
+// Handles auxiliary files (replication slots, logical decoding state, statistics) when a compute starts and stops. A
+// start validates the files that storage returns. A clean stop writes to WAL the files that are not there yet. See
+// pg/auxiliary_file.h and decision 0006.
 //
-// Ownership: functions on values and paths. Errors: kInvalid: storage names a file that is not on the short list, or is too
-// large; kCorrupt: the state of a slot, the control file. Threads: one.
+// Errors: kInvalid if storage names a file that is not on the allowlist or is too large. kCorrupt if a slot's state
+// file or the control file is damaged.
+// Threads: not thread-safe.
 
 #pragma once
 
@@ -22,18 +24,20 @@ namespace helium::compute {
 
 pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId& timeline);
 
-// Those of one folder, ascending, relative to `pgdata`.
+// Returns the auxiliary files in one directory, as sorted paths relative to `pgdata`.
 std::vector<std::string> auxiliary_paths_in(const std::filesystem::path& pgdata, const char* folder);
 
-// By path: the content, or nothing for a removal. And the main data of the records that say so.
+// Maps a path to its new content, or to nullopt if the file was removed. messages_of() encodes such changes as the main
+// data of logical message records.
 using FileChanges = std::map<std::string, std::optional<Bytes>>;
 std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKey& key);
 
-// Refuses paths below pg_replslot, pg_logical and pg_stat that no compute of ours has put into WAL.
+// Rejects a path under pg_replslot, pg_logical or pg_stat that a Helium compute would never have written to WAL.
 Status check_auxiliary_path(const std::string& path, uint64_t size);
 
-// After PostgreSQL has exited: a record for each of the sequences and logical messages (their main data), and for each auxiliary
-// file that is not in WAL yet, as WAL that follows the shutdown checkpoint. None if the exit was not a clean one.
+// The WAL that the agent appends after the shutdown checkpoint, once PostgreSQL has exited. build_last_wal() creates
+// records for the given sequences, for the given logical messages (passed as main data), and for each auxiliary file
+// that is not in WAL yet. The WAL is empty if PostgreSQL did not shut down cleanly.
 struct LastWal {
   Bytes wal;
   Lsn end;

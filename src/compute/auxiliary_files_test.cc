@@ -1,5 +1,6 @@
-// Goal: nothing but files of the short list comes back, and a clean stop tells what is not in WAL yet, as WAL that follows the
-// shutdown checkpoint. Method: a data directory made by hand whose last WAL is decoded again.
+// Goal: only files on the allowlist are restored, and a clean stop appends the files that are not in WAL yet after the
+// shutdown checkpoint.
+// Method: the tests build a data directory by hand and decode the WAL that is generated for it.
 
 #include "compute/auxiliary_files.h"
 
@@ -69,7 +70,7 @@ class LastWalTest : public testing::Test {
     return build_last_wal(pgdata_, end, 15, timeline_, sequences);
   }
 
-  // Near a page's end, so that what follows crosses it.
+  // This LSN is near the end of a WAL page, so that the following records cross the page boundary.
   static constexpr Lsn kX{0x3000000 + 8192 - 160};
   fs::path pgdata_;
   const TimelineId timeline_ = random_id<TimelineId>();
@@ -177,7 +178,7 @@ TEST_F(LastWalTest, HasNothingToTellWithoutFiles) {
 TEST_F(LastWalTest, FollowsTheShutdownCheckpointOnly) {
   write("pg_replslot/s/state", as_bytes("slot"));
   EXPECT_EQ(build(checkpoint_.end_lsn + 64).error().code, ErrorCode::kCorrupt);
-  // PostgreSQL did not stop cleanly.
+  // Makes the control file show that PostgreSQL did not shut down cleanly.
   Bytes control = *read_file(pgdata_ / "global/pg_control");
   store<uint32_t>(control.data() + 16, 6);
   store(control.data() + 288, Crc32c().add(ByteView(control).first(288)).value());

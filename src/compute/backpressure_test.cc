@@ -1,5 +1,5 @@
-// Goal: writers come down to the pageserver's speed without a jolt, and nothing stops them for good.
-// Method: the pure functions; a writer and a pageserver in simulated time.
+// Goal: writers slow down smoothly to the pageserver's speed, and are never stopped completely.
+// Method: the tests call the pure functions, and simulate a writer and a pageserver in virtual time.
 
 #include "compute/backpressure.h"
 
@@ -69,7 +69,7 @@ TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
   for (const uint64_t mb_per_second : {1, 20, 200}) {
     WalDebt debt;
     Lsn written(8), received = written, told = written, second_ago;
-    for (int ms = 0; ms <= 120'000; ++ms) {  // the writer could do a megabyte in each
+    for (int ms = 0; ms <= 120'000; ++ms) {  // The writer could write 1 MB per millisecond.
       received = std::min(written, received + mb_per_second * kMb / 1000);
       if (ms % 50 == 0) told = received;
       if (debt.pay(Seconds(0.001), pressure_of(kDefaultLagLimits, written, {told}).delay_per_mb) < Seconds(0.001)) {

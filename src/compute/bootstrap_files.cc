@@ -20,7 +20,7 @@ namespace helium::compute {
 Status BootstrapFiles::take_slot(const wire::BootstrapPiece& piece, bool& keep) {
   const Result<pg::SlotFile> slot = pg::decode_slot_file(piece.content);
   if (!slot) return fail(Error(slot.error()).context(fmt::format("use '{}' of the timeline", piece.path)));
-  keep = slot->persistent;  // others ended with their session
+  keep = slot->persistent;  // Other slots ended with their session.
   if (!keep) return {};
   ++needs_.slots;
   needs_.logical = needs_.logical || slot->logical();
@@ -38,7 +38,7 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
   return {};
 }
 
-// What came out of WAL need not go into it again.
+// Marks a file as restored from WAL, so that it is not written to WAL again.
 Status BootstrapFiles::mark(const std::string& path, uint64_t size) {
   if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kNone) return {};
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(size))};

@@ -1,9 +1,11 @@
-// BootstrapFiles: writes the files of a timeline that may be many or large (two-phase, slots, snapshots, mappings, statistics)
-// into the data directory, as their pieces come, and says what they ask of the compute.
+// BootstrapFiles writes those files of a timeline that may be numerous or large (two-phase state, slots, snapshots,
+// mappings, statistics) into the data directory as their pieces arrive. It also collects what they require of the
+// compute.
 //
-// A file without all of its pieces, or with pieces of two sizes, was never complete: it is left out.
-// Ownership: the folder is the caller's. Errors: kIo, kNoSpace; kInvalid: a path that is not on the short list; kCorrupt: the
-// state of a slot. Threads: one.
+// A file with missing pieces, or whose pieces disagree about its size, was never saved completely and is left out.
+// Ownership: the caller owns the directory.
+// Errors: kIo, kNoSpace, kInvalid for a path that is not on the allowlist, kCorrupt for a damaged slot state file.
+// Threads: not thread-safe.
 
 #pragma once
 
@@ -18,12 +20,13 @@
 
 namespace helium::compute {
 
-// What the files of the timeline ask of the compute.
+// What the timeline's files require of the compute's settings and startup.
 struct FileNeeds {
   int32_t prepared_transactions = 0;
   int32_t slots = 0;
-  bool logical = false;         // one of them is
-  std::optional<Lsn> archive_lsn;  // the agent's notes: pg/auxiliary_file.h
+  bool logical = false;         // True if at least one slot is logical.
+  // This field and the following ones come from the agent's own notes (pg/auxiliary_file.h).
+  std::optional<Lsn> archive_lsn;
   bool owns_subscriptions = false;
   bool admin_has_password = false;
   uint64_t cache_token = 0;
@@ -35,7 +38,7 @@ class BootstrapFiles {
   explicit BootstrapFiles(std::filesystem::path pgdata) : pgdata_(std::move(pgdata)) {}
 
   Status add(const wire::BootstrapPiece& piece);
-  // After the last piece.
+  // Removes incomplete files and returns the requirements. Call it after the last piece.
   Result<FileNeeds> finish();
 
  private:

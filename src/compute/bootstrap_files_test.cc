@@ -1,5 +1,6 @@
-// Goal: the timeline's files are written as they come, slots say what they need, and what is not complete or not on the short list
-// is not there. Method: slots that stock servers wrote (tests/compat), pieces by hand.
+// Goal: the timeline's files are written as they arrive, the requirements of slots are reported, and files that are
+// incomplete or not on the allowlist are left out.
+// Method: slot files written by stock servers (tests/compat), and pieces built by hand.
 
 #include "compute/bootstrap_files.h"
 

@@ -34,7 +34,7 @@ constexpr const char* kListCatalog = R"(
                        FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')
                        ORDER BY oid LIMIT {2})))";
 
-// More roles than this do not fit into the copy of roles.
+// The saved copy of the roles (wire::kRolesCopy) cannot hold more roles than this.
 constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
 
 constexpr const char* kReadRoles = R"(
@@ -85,7 +85,7 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool exists, has("pg_authid WHERE rolname = " + role.literal()));
     HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
-    // Up to 15, who may create roles may make himself the operating system's user.
+    // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
     HELIUM_ASSIGN(const bool is_harmless, has("current_setting('server_version_num') v WHERE v::int >= 160000"));
     return run(fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
                            change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", is_harmless ? " CREATEROLE" : "", options));
@@ -132,8 +132,8 @@ class CatalogChange {
     return oid != 0 ? drop_database_in_use(postgres_, oid) : Status();
   }
 
-  // The object that the change means, or 0 if it is gone. A change may be retried hours later, when another object has
-  // the name.
+  // Returns the oid of the object that the change refers to, or 0 if it no longer exists. A change may be retried hours
+  // later, when another object has the name.
   Result<uint32_t> find_oid(std::string_view catalog, std::string_view column, const SqlName& name) {
     const std::string has_name = fmt::format("{} = {}", column, name.literal());
     const std::string which = change_.contains("oid") ? "true" + and_oid() : has_name;
@@ -144,9 +144,9 @@ class CatalogChange {
     return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: change it by SQL",
                                                 name.identifier()));
   }
-  // A change with the field "replaces" must not undo what SQL did after it was ordered. With an oid, that object must
-  // exist, and the expression `value` must be the old or the new value. Without an oid, the name must be free, unless
-  // an earlier attempt has made the object.
+  // Checks that a change with the field "replaces" does not undo what SQL did after the change was requested. With an
+  // oid, that object must exist, and the expression `value` must yield the old or the new value. Without an oid, the
+  // name must be free, unless an earlier attempt created the object.
   Status check_unchanged(std::string_view catalog, std::string_view column, const SqlName& name, std::string_view value,
                          const std::string& new_value) {
     if (!change_.contains("replaces")) return {};
@@ -240,7 +240,8 @@ Status change_catalog(const HostPort& postgres, PgConnection& connection, std::s
     if (!id.empty())
       HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET {} = {}", setting, sql_quoted(id, '\''))));
     return {};
-  } catch (const nlohmann::json::exception&) {  // its text may quote a verifier
+  } catch (const nlohmann::json::exception&) {
+    // The exception's message is not used, because it may contain a verifier.
     return fail(ErrorCode::kInvalid, R"(the body must be {"changes": [{"op": …, "name": …}, …]})");
   }
 }

@@ -1,8 +1,10 @@
-// Roles and databases: what the control plane orders and lists, and the verifiers that proxies ask for. pg_authid is the truth.
+// Changes and lists roles and databases for the control plane, and reads password verifiers for proxies. pg_authid is
+// the source of truth.
 //
-// No password comes here, only verifiers, and no statement reaches PostgreSQL's log or statistics.
-// Errors: kInvalid: a bad or reserved name; kNotFound; kExists: PostgreSQL refuses, with its words; kUnavailable.
-// Threads: as the connection. JSON: docs/protocols/compute_spec.md.
+// This code receives only verifiers, never passwords. Its statements do not appear in PostgreSQL's log or statistics.
+// Errors: kInvalid for a bad or reserved name, kNotFound, kUnavailable, and kExists with PostgreSQL's message if
+// PostgreSQL rejects a statement.
+// Threads: one thread per connection. The JSON format is in docs/protocols/compute_spec.md.
 
 #pragma once
 
@@ -21,20 +23,21 @@ inline constexpr const char* kIsSuperuser =
     "EXISTS (SELECT FROM unnest(ARRAY(SELECT oid FROM pg_authid WHERE rolsuper)) s "
     "WHERE pg_has_role(r.oid, s, 'MEMBER'))";
 
-// A session that nothing logs, and that no setting of a user's leads astray.
+// Opens a session whose statements are not logged, and which overrides the settings that a user may have changed.
 Result<PgConnection> connect_quietly(const HostPort& postgres);
 Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string& database);
 
 // Runs a statement for a caller of the API. An error has PostgreSQL's message and nothing of the statement.
 Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql);
 
-// Each change is an ensure. They are made in order, up to the first that fails.
+// Applies the changes in order and stops at the first that fails. Each change is idempotent.
 Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json);
 // The query that lists roles and databases as one JSON value. `lsn` is an SQL expression for its field "lsn".
 std::string catalog_query(std::string_view lsn);
 Result<std::string> catalog_json(PgConnection& connection);
 
-// The roles that have a SCRAM password: all, or the one of that name (in hex digits). A NOLOGIN role has the oid 0.
+// Returns all roles that have a SCRAM password, or only the one whose hex-encoded name is `name`. A NOLOGIN role is
+// returned with oid 0.
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name = {});
 
 }  // namespace helium::compute

@@ -1,4 +1,4 @@
-// Work that a thread of its own does again and again, until a stop is requested; and the pause between two turns.
+// Helpers for a task that runs periodically on its own thread until a stop is requested.
 
 #pragma once
 
@@ -10,7 +10,7 @@
 
 namespace helium::compute {
 
-// False: it was cut short.
+// Sleeps for `time`. Returns false, and wakes early, if a stop is requested.
 inline bool rest_unless_stopped(const std::stop_token& stop, std::chrono::milliseconds time) {
   std::mutex mutex;
   std::unique_lock lock(mutex);
@@ -18,7 +18,8 @@ inline bool rest_unless_stopped(const std::stop_token& stop, std::chrono::millis
   return !stop.stop_requested();
 }
 
-// The first turn comes after a pause, too. Request the stop before the thread is destroyed.
+// Starts a thread that sleeps for `pause` before each call of `work`, including the first. The caller must request the
+// stop before it destroys the thread.
 template <typename Work>
 std::jthread start_chore(std::stop_token stop, std::chrono::milliseconds pause, Work work) {
   return std::jthread([stop = std::move(stop), pause, work = std::move(work)] {

@@ -8,12 +8,13 @@ namespace helium::compute {
 namespace {
 
 constexpr Timeout kSourcePatience{2000};
-constexpr Timeout kFetchBackPatience{30'000};  // for WAL that it has itself, but perhaps in the object store only
+// Applies when the safekeeper has the WAL but may have to download it from the object store.
+constexpr Timeout kFetchBackPatience{30'000};
 constexpr Timeout kSourceRetry{200};
 
 }  // namespace
 
-// To the one whose last failure is longest ago.
+// Connects to the reachable safekeeper whose last failure is the oldest.
 Status CommittedWal::connect() {
   const std::vector<Peers::Safekeeper> answering = peers_.wal_service().answering;
   const auto best = std::ranges::min_element(answering, {}, [this](const auto& each) { return failures_[each.id].at; });
@@ -67,7 +68,7 @@ Result<ByteView> CommittedWal::next() {
   const Error& error = wal.error();
   trouble_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
                          error.message.empty() ? "it closed the connection" : error.message);
-  // By the second time, the others have had their turn.
+  // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
   if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;
   return ByteView();

@@ -1,8 +1,11 @@
-// CommittedWal: the timeline's committed WAL from a position on, without gaps, from whichever safekeeper has it.
+// CommittedWal streams the timeline's committed WAL from a given position, without gaps, from any safekeeper that has
+// it.
 //
-// Committed WAL is the same everywhere, so one safekeeper goes on where another one ended. One is left when it fails, or
-// sends nothing although more is known to be committed (it is cut off from the primary, was replaced, or hangs).
-// Ownership: spec and peers outlive it; somebody else keeps the peers fresh. Threads: one.
+// Committed WAL is identical on all safekeepers, so the stream can continue on another one. The reader switches when
+// its safekeeper fails, or sends nothing although more WAL is known to be committed. That happens when the safekeeper
+// is cut off from the primary, was replaced, or hangs.
+// Ownership: `spec` and `peers` must outlive this object, and the caller must keep `peers` up to date.
+// Threads: not thread-safe.
 
 #pragma once
 
@@ -22,15 +25,16 @@ class CommittedWal {
  public:
   CommittedWal(const EndpointSpec& spec, Peers& peers, Lsn from) : spec_(spec), peers_(peers), position_(from) {}
 
-  // The bytes at position(), which moves behind them; valid until the next call. Empty: none now. Waits only to connect.
-  // Errors: kLsnTooOld: they have expired.
+  // Returns the WAL at position() and advances position() past it. The bytes are valid until the next call. An empty
+  // result means that no WAL is available now. Blocks only while connecting.
+  // Errors: kLsnTooOld if the WAL has expired.
   Result<ByteView> next();
   Lsn position() const { return position_; }
-  int fd() const { return socket_ ? socket_->fd().get() : -1; }  // to wait on, when next() had nothing
+  int fd() const { return socket_ ? socket_->fd().get() : -1; }  // Poll this after next() returned nothing.
 
-  void report(const wire::StandbyStatus& status);  // for `helium safekeeper status`
+  void report(const wire::StandbyStatus& status);  // Sends the status that `helium safekeeper status` shows.
   uint64_t safekeeper_id() const { return socket_ ? source_.id : 0; }
-  const std::string& trouble() const { return trouble_; }  // why the last one was left
+  const std::string& trouble() const { return trouble_; }  // Why the last stream ended.
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -47,12 +51,13 @@ class CommittedWal {
   Lsn position_;
   Peers::Safekeeper source_;
   std::optional<walclient::PgSocket> socket_;
-  Clock::time_point content_at_;          // when it last sent WAL, or had no reason to
-  std::map<uint64_t, Failure> failures_;  // the last one of each safekeeper
+  Clock::time_point content_at_;          // The last time that the safekeeper sent WAL or had none to send.
+  std::map<uint64_t, Failure> failures_;  // The most recent failure, by safekeeper id.
   std::string trouble_ = "no safekeeper answers";
 };
 
-// Feeds the decoder, and visits the records that are whole then. Errors: kCorrupt; the visitor's.
+// visit_records() feeds `wal` to the decoder and calls the visitor for each record that is now complete.
+// Errors: kCorrupt, or the visitor's error.
 using RecordVisitor = std::function<Status(const pg::WalRecordView&)>;
 Status visit_records(pg::WalStreamDecoder& decoder, ByteView wal, const RecordVisitor& visit);
 

@@ -30,7 +30,7 @@ constexpr milliseconds kIdlePoll{1000};
 constexpr milliseconds kStorageLook{500};
 constexpr milliseconds kImmediateStopPatience{2000};
 constexpr milliseconds kRestartBackoffMax{10000};
-constexpr milliseconds kStableLife{30000};  // a life that lasted this long starts the backoff again
+constexpr milliseconds kStableLife{30000};  // A run that lasts this long resets the backoff.
 constexpr size_t kLogLinesShown = 8;
 constexpr int kRefusalsBelieved = 2;
 
@@ -47,14 +47,14 @@ std::string describe_exit(int wait_status) {
   return fmt::format("exit status {}", WEXITSTATUS(wait_status));
 }
 
-// What PostgreSQL itself gave as the reason, of the end of its log.
+// Returns the last FATAL line in `tail`, which is the end of PostgreSQL's log.
 std::string reason_of(const std::string& tail) {
   const size_t fatal = tail.rfind("FATAL:  ");
   if (fatal == std::string::npos) return "the reason is in postgres.log";
   return tail.substr(fatal, tail.find('\n', fatal) - fatal);
 }
 
-// This is not synced: after a power failure nobody waits for the result of the stop any more.
+// The file is not synced, because after a power failure no caller is waiting for the result of the stop.
 void write_unclean_stop_file(std::string_view reason) {
   const Result<Fd> file = open_file(wire::kUncleanStopFile, O_CREAT | O_TRUNC | O_WRONLY | O_NOFOLLOW, 0600);
   if (file) (void)pwrite_all(*file, as_bytes(reason), 0);
@@ -90,7 +90,7 @@ void Compute::stop_cleaner() {
   cleaner_stop_ = false;
 }
 
-// ---- from any thread
+// ---- Callable from any thread
 
 void Compute::wake() {
   const uint64_t one = 1;
@@ -141,9 +141,9 @@ void Compute::set_error(std::string error) {
   state_.error = std::move(error);
 }
 
-// ---- the main thread
+// ---- Main thread only
 
-// Sleeps until a signal, a wake() or the timeout; turns signals into requests.
+// Sleeps until a signal, a wake() or the timeout. Converts signals into stop requests.
 bool Compute::wait_for_event(milliseconds timeout) {
   ++main_loop_turns_;
   pollfd fds[] = {{signals_.get(), POLLIN, 0}, {bell_.get(), POLLIN, 0}};
@@ -158,7 +158,7 @@ bool Compute::wait_for_event(milliseconds timeout) {
   return true;
 }
 
-// Says in the log that storage is away, and that it is back.
+// Logs when the compute starts and stops waiting for storage, and runs the role's periodic work.
 void Compute::watch_storage() {
   const Clock::time_point now = Clock::now();
   if (now - storage_looked_at_ < kStorageLook) return;
@@ -208,7 +208,8 @@ int Compute::run() {
   }
 }
 
-// A read-only endpoint keeps nothing over a stop, so it loses nothing by an unclean one.
+// Records whether the stop was clean. A read-only endpoint saves nothing across a stop, so an unclean stop loses
+// nothing there.
 void Compute::report_stop(Outcome outcome) {
   const std::shared_ptr<ComputeLife> last = life();
   std::string reason;
@@ -237,8 +238,9 @@ void Compute::note_stop_progress(Clock::time_point at) {
   state_.stop_progress_at = at;
 }
 
-// A server that does not start with what ALTER SYSTEM had set is tried once more, since it may have been killed, or its port taken;
-// then without. If it still does not start, the settings were not to blame. True: the next try is due at once.
+// Handles a failed start that the ALTER SYSTEM settings may have caused. The first retry still uses the settings,
+// because the server may have been killed or its port may have been in use. The second retry runs without them. If that
+// fails too, the settings were not the cause and are restored. Returns true if the caller should retry at once.
 bool Compute::try_kept_settings_otherwise() {
   if (ready_) return false;
   if (set_aside_) {
@@ -249,7 +251,7 @@ bool Compute::try_kept_settings_otherwise() {
   if (!refused_ || blameless_ || last->fenced() || last->damaged() || stop_.load() != StopMode::kNone) return false;
   if (last->kept_settings().settings.empty()) return false;
   if (++refusals_ < kRefusalsBelieved) {
-    if (was_ready_) return false;  // then it is tried anyway, after a pause
+    if (was_ready_) return false;  // The caller retries anyway, after the backoff.
     set_error("");
     return true;
   }
@@ -274,7 +276,7 @@ void Compute::bring_settings_back() {
   state_.notices.clear();
 }
 
-// The first crash costs no wait. False when a stop was asked for meanwhile.
+// Sleeps before a restart, except after the first crash. Returns false if a stop was requested in the meantime.
 bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
   milliseconds backoff{0};
   if (crashes_in_a_row > 1) backoff = std::min(milliseconds(50) * (1 << std::min<uint64_t>(crashes_in_a_row, 10)), kRestartBackoffMax);
@@ -288,7 +290,7 @@ bool Compute::wait_backoff(uint64_t crashes_in_a_row) {
 }
 
 Compute::Outcome Compute::run_life() {
-  stop_cleaner();  // the new life moves its folders to the same place
+  stop_cleaner();  // The new run moves directories into the trash that the cleaner is emptying.
   auto life = std::make_shared<ComputeLife>(options_.spec, heritage_, peers_, [this] { wake(); });
   {
     const std::lock_guard lock(mutex_);
@@ -325,10 +327,11 @@ Compute::Outcome Compute::run_life() {
   }
   if (life->fenced()) outcome = Outcome::kFenced;
   is_saving_ = outcome == Outcome::kStopped;
-  const bool has_unused_cache = refused_ && life->why_cold().empty();  // with unlogged tables, which are nowhere else
+  // That cache holds the only copy of the unlogged tables.
+  const bool has_unused_cache = refused_ && life->why_cold().empty();
   if (outcome == Outcome::kStopped || has_unused_cache) life->on_stopped();
   life->end();
-  heritage_ = life->heritage();  // final now
+  heritage_ = life->heritage();  // It cannot change after end().
   return outcome;
 }
 
@@ -337,7 +340,7 @@ PostgresCommand Compute::bare_command() const {
           .library_fd = options_.library.get(), .log_fd = options_.log.get()};
 }
 
-// What the life comes to if postgres cannot be spawned.
+// Waits for prepare() to finish. Returns the outcome of the run for the case that postgres is not spawned.
 Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres) {
   bool canceled = false;
   std::optional<PostgresCommand> foreseen;
@@ -461,7 +464,8 @@ Compute::Outcome Compute::supervise(pid_t pid) {
         log::info("PostgreSQL ended", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }
-      if (present->damaged() && present->primary() == nullptr) return Outcome::kCrashed;  // its role has said why
+      // The WAL role has logged the reason.
+      if (present->damaged() && present->primary() == nullptr) return Outcome::kCrashed;
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;
       if (error.empty()) error = fmt::format("PostgreSQL ended ({}); the end of its log:\n{}", describe_exit(*status), tail);

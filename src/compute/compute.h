@@ -1,12 +1,14 @@
-// Compute: supervises one endpoint: lives one after the other, and the ways out.
+// Compute supervises one endpoint. It performs one run (ComputeLife) after another until the endpoint stops.
 //
-//   prepare (own thread) → postgres starting → running ─┬─ stop asked: fast (SIGINT) or immediate (SIGQUIT) → exit 0
+//   prepare (own thread) → postgres starting → running ─┬─ stop requested: fast (SIGINT), immediate (SIGQUIT) → exit 0
 //        ▲                                              ├─ fenced by a later term: everything killed → exit 3
-//        └────────────── backoff ◄── new life ◄─────────┴─ postgres died: begin anew
+//        └────────────── backoff ◄─── new run ◄─────────┴─ postgres died: start again
 //
-// A first start that fails ends the program with the reason (exit 1); later ones are tried for ever.
-// Ownership: owns the present life. Errors: by exit status and log. Threads: run() on the main thread, which spawns
-// postgres (the parent-death signal belongs to the spawning thread); the rest from any.
+// If the first start fails, the program reports the reason and exits with status 1. Later starts are retried
+// indefinitely.
+// Ownership: it owns the current run. Errors: reported through the exit status and the log.
+// Threads: run() must be called on the main thread, which spawns postgres, because the parent-death signal is tied to
+// the spawning thread. The other methods may be called from any thread.
 
 #pragma once
 
@@ -56,7 +58,7 @@ class Compute {
   int run();
 
   void request_stop(StopMode mode);
-  // In place of the spec's, for the present life and later ones.
+  // Replaces the pageserver addresses of the spec, for the current run and later ones.
   void set_pageservers(std::vector<HostPort> pageservers);
   // Waits until run() is about to return.
   bool wait_ended(std::chrono::milliseconds timeout);
@@ -65,18 +67,19 @@ class Compute {
     ComputeStatus status = ComputeStatus::kStarting;
     pid_t postgres_pid = 0;
     uint64_t restarts = 0;
-    double start_milliseconds = 0;  // of the present life, until PostgreSQL accepted connections
-    std::string error;              // of the last life, or why it failed
-    std::vector<std::string> notices;  // what the user should know of a start that went well: a line each
+    double start_milliseconds = 0;  // Time that the current run took until PostgreSQL accepted connections.
+    std::string error;              // Why the last run ended or failed to start.
+    std::vector<std::string> notices;  // Warnings for the user about a successful start, one line each.
     std::chrono::steady_clock::time_point stop_progress_at;  // when a stop last made progress
     std::string unclean_stop;  // why the stop was not clean; empty if it was
   };
   State state() const;
-  bool was_elected() const;  // in any of its lives: from the votes on, for then another compute may be told of its log
+  // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
+  bool was_elected() const;
   std::shared_ptr<ComputeLife> life() const;
   // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
   uint64_t main_loop_turns() const { return main_loop_turns_.load(); }
-  // Returns true once PostgreSQL has stopped for good, and the main thread saves what the next start needs.
+  // Returns true once PostgreSQL has stopped for the last time and the main thread is saving what the next start needs.
   bool is_saving() const { return is_saving_.load(); }
   Peers& peers() { return peers_; }
   const EndpointSpec& spec() const { return options_.spec; }
@@ -88,8 +91,8 @@ class Compute {
   Outcome wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres);
   PostgresCommand bare_command() const;
   Outcome supervise(pid_t pid);
-  bool wait_for_event(std::chrono::milliseconds timeout);  // handles signals; true when something happened
-  std::optional<int> reap(pid_t pid);                      // the postmaster's wait status once it has ended
+  bool wait_for_event(std::chrono::milliseconds timeout);  // Handles signals. Returns false on timeout.
+  std::optional<int> reap(pid_t pid);                      // Returns the postmaster's wait status once it has exited.
   void drive_stop(pid_t pid);
   void note_stop_progress(std::chrono::steady_clock::time_point at);
   void report_stop(Outcome outcome);
@@ -111,25 +114,25 @@ class Compute {
   std::atomic<bool> prepare_done_{false};
   std::atomic<uint64_t> main_loop_turns_{0};
   std::atomic<bool> is_saving_{false};
-  std::atomic<bool> ended_elected_{false};  // was_elected(), when there is no life any more
+  std::atomic<bool> ended_elected_{false};  // The result of was_elected() after the last run has ended.
 
-  // Main thread.
+  // Only the main thread uses the following fields.
   std::chrono::steady_clock::time_point life_started_;
   StopMode stop_sent_ = StopMode::kNone;
-  std::chrono::steady_clock::time_point stop_deadline_;  // of an immediate stop
+  std::chrono::steady_clock::time_point stop_deadline_;  // When an immediate stop escalates to SIGKILL.
   std::optional<FastStop> fast_stop_;
-  std::string stall_reason_;  // why the agent made a fast stop an immediate one
+  std::string stall_reason_;  // Why the agent turned a fast stop into an immediate one.
   bool ready_ = false;
-  bool was_ready_ = false;  // in any life
-  bool refused_ = false;    // in this life PostgreSQL ended by itself before it was ready
-  // What ALTER SYSTEM had set, since PostgreSQL was ready last.
-  int refusals_ = 0;        // it did not start with them so often
-  bool set_aside_ = false;  // for this try
-  bool blameless_ = false;  // it did not start without them either
-  Heritage heritage_;  // of the last life: members change while we run
+  bool was_ready_ = false;  // PostgreSQL accepted connections in this or an earlier run.
+  bool refused_ = false;    // In this run, PostgreSQL exited by itself before it was ready.
+  // The next three fields track failed starts with the ALTER SYSTEM settings since PostgreSQL was last ready.
+  int refusals_ = 0;        // Number of failed starts with these settings.
+  bool set_aside_ = false;  // The current attempt runs without these settings.
+  bool blameless_ = false;  // PostgreSQL also failed to start without these settings.
+  Heritage heritage_;  // State from the previous run, since the safekeeper membership can change at any time.
   StorageWatch storage_watch_;
   std::chrono::steady_clock::time_point storage_looked_at_;
-  std::thread cleaner_;  // removes what earlier lives left
+  std::thread cleaner_;  // Removes the files of earlier runs.
   std::atomic<bool> cleaner_stop_{false};
 
   mutable std::mutex mutex_;

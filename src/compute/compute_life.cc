@@ -45,7 +45,8 @@ void ComputeLife::on_damaged() {
   wake_();
 }
 
-// Every further commit would go into a history that the pageserver refuses. The next start fails with the same error.
+// Stops PostgreSQL, because every further commit would go into a history that the pageserver rejects. The next start
+// fails with the same error.
 void ComputeLife::on_history_conflict(const Error& error) {
   if (prepared_) log::error("the pageserver has another history: PostgreSQL is stopped", {{"error", error}});
   on_damaged();
@@ -56,7 +57,7 @@ Status ComputeLife::prepare() {
   const auto since = [&] {
     return std::chrono::duration<double, std::milli>(std::chrono::steady_clock::now() - began).count();
   };
-  // What may fail here comes first: an election ends the compute that has the timeline now.
+  // Local steps that may fail come first, because the election stops the compute that currently serves the timeline.
   HELIUM_TRY(make_empty_folders("."));
   HELIUM_TRY(services_.make_cache());
   HELIUM_TRY(files_.begin());

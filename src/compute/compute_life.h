@@ -1,17 +1,19 @@
-// ComputeLife: one life of a compute, from its claim on the timeline to the death of its last process. It owns and routes:
+// ComputeLife is one run of a compute, from claiming the timeline until its last process has exited. It owns and
+// connects these parts:
 //
-//   WalRole     where it starts, what it reads at, what it makes durable
-//   LocalFiles  the data directory and the settings
-//   Services    the cache and its way to the pageserver
-//   WarmStart   what it takes over of an earlier life's cache, and leaves to the next
+//   WalRole     decides the start LSN and the read LSNs, and makes WAL durable
+//   LocalFiles  writes the data directory and the settings
+//   Services    runs the cache and its connection to the pageserver
+//   WarmStart   adopts the cache of an earlier run, and saves the cache for the next one
 //
-// prepare() makes what is local and may fail, claims the timeline, bootstraps, writes the data directory and starts the file
-// layer. The caller then spawns postgres with command() from the main thread. end() undoes all of it. After a crash, a life is
-// never repaired: a new one begins.
+// prepare() first does the local steps that may fail. It then claims the timeline, fetches the bootstrap, writes the
+// data directory and starts the file layer. The caller then spawns postgres with command() from the main thread. end()
+// undoes all of this. A run is never repaired after a crash. A new run starts instead.
 //
 // Ownership: shared with HTTP handlers, which may still hold it after end().
-// Errors: prepare(): as WalRole.
-// Threads: prepare() on one thread, cancel(), fenced() and the getters from any, end() on the main thread.
+// Errors: prepare() returns the errors of WalRole.
+// Threads: prepare() runs on one thread and end() on the main thread. Any thread may call cancel(), fenced() and the
+// getters.
 
 #pragma once
 
@@ -35,7 +37,8 @@ namespace helium::compute {
 
 class ComputeLife {
  public:
-  // The main loop's bell: something happened that it must look at (fenced, damaged). From any thread, quick.
+  // Wakes the main loop after a state change, such as fenced or damaged. It is called from any thread and must not
+  // block.
   using Wake = std::function<void()>;
 
   ComputeLife(const EndpointSpec& spec, Heritage heritage, Peers& peers, Wake wake);
@@ -44,50 +47,51 @@ class ComputeLife {
   ComputeLife& operator=(const ComputeLife&) = delete;
 
   Status prepare();
-  void cancel();  // prepare() returns soon
+  void cancel();  // Makes prepare() return soon.
 
-  // As PageClient has them; at any time, from any thread.
+  // Sets the pageserver addresses (see PageClient). Any thread may call it at any time.
   void set_pageservers(const std::vector<HostPort>& pageservers) { services_.set_pageservers(pageservers); }
   HostPort pageserver() const { return services_.pageserver(); }
 
-  // As LocalFiles has them. The first is there early in prepare(), which rings the bell then; from any thread.
+  // Returns the predicted postgres command (see LocalFiles), or nullopt if it is not known yet. It becomes known early
+  // in prepare(), which then wakes the main loop. Any thread may call it.
   std::optional<PostgresCommand> foreseen_command(const PostgresCommand& bare) const {
     return has_begun_ ? std::optional(files_.foreseen_command(bare, services_.cache())) : std::nullopt;
   }
-  // After prepare().
+  // Returns the final postgres command. Call it after prepare().
   PostgresCommand command(const PostgresCommand& bare) const { return files_.command(bare, services_.cache()); }
   bool interception_proven() const { return services_.cache().interception_proven(); }
   const KeptSettings& kept_settings() const { return files_.kept_settings(); }
   const std::string& why_cold() const { return warm_.why_cold(); }
-  void prewarm() { warm_.prewarm(files_.needs(), services_.cache()); }  // once, from the main thread
-  // How long prepare() took, for the log.
+  void prewarm() { warm_.prewarm(files_.needs(), services_.cache()); }  // Call it once, from the main thread.
+  // When each phase of prepare() finished, in milliseconds since prepare() began. Used for the log.
   struct Phases {
-    double elected_ms = 0;       // since prepare() began
-    double bootstrapped_ms = 0;  // the pageserver's answer was there
+    double elected_ms = 0;       // The timeline was claimed.
+    double bootstrapped_ms = 0;  // The pageserver's bootstrap response arrived.
     double prepared_ms = 0;
   };
   const Phases& phases() const { return phases_; }
 
   bool fenced() const { return fenced_.load(); }
-  bool damaged() const { return damaged_.load(); }  // PostgreSQL is killed, and a new life must begin
-  // For which answers of storage it waits at this moment.
+  bool damaged() const { return damaged_.load(); }  // True if PostgreSQL was killed and a new run must start.
+  // Returns the storage responses that the compute is currently waiting for.
   std::vector<StorageWait> waits() const;
   // After prepare(): a number that grows whenever storage commits WAL or returns a page.
   uint64_t storage_progress() const;
   Heritage heritage() const { return primary() != nullptr ? primary()->heritage() : Heritage(); }
 
-  // From the main thread: about once a second; after PostgreSQL has exited as it was asked to.
+  // The main thread calls look_after() about once a second, and on_stopped() after PostgreSQL has exited on request.
   void look_after(std::chrono::steady_clock::time_point now);
   void on_stopped();
-  // Every PostgreSQL process is as good as dead afterwards; any thread.
+  // Kills PostgreSQL. None of its processes can do useful work afterwards. Any thread may call it.
   void kill_postgres() { services_.kill_postgres(); }
-  // Kills what is left, stops all threads. After a clean stop the cache is kept.
+  // Kills the remaining processes and stops all threads. After a clean stop, it saves the cache.
   void end();
-  bool has_kept_cache() const { return has_kept_cache_; }  // after end()
+  bool has_kept_cache() const { return has_kept_cache_; }  // Valid after end().
 
   WalRole& role() const { return *role_; }
-  PrimaryWal* primary() const { return dynamic_cast<PrimaryWal*>(role_.get()); }  // null in another role
-  // For verification and metrics; null before prepare() has succeeded.
+  PrimaryWal* primary() const { return dynamic_cast<PrimaryWal*>(role_.get()); }  // Null unless this is a primary.
+  // These accessors are for verification and metrics. They return null until prepare() has succeeded.
   vfs::CacheServer* cache() const { return prepared_ ? &services_.cache() : nullptr; }
   PageserverSource* source() const { return prepared_ ? &services_.source() : nullptr; }
   PageClient* page_client() const { return prepared_ ? &services_.client() : nullptr; }

@@ -10,13 +10,14 @@
 namespace helium::compute {
 namespace {
 
-// Of a line of /proc/self/cgroup, "ID:CONTROLLERS:PATH". Each group above counts, too; a container sees its own as the root.
+// Returns true if the cgroup or one of its ancestors has a CPU quota. `line` is from /proc/self/cgroup and has the form
+// "ID:CONTROLLERS:PATH". A container sees its own cgroup as the root.
 bool has_quota(const std::string& line, const std::filesystem::path& mount) {
   const size_t path_at = line.find(":/");
   const bool is_version_2 = line.starts_with("0::");
   if (path_at == std::string::npos || (!is_version_2 && !line.substr(0, path_at).contains("cpu"))) return false;
   for (std::filesystem::path group = line.substr(path_at + 2);; group = group.parent_path()) {
-    int64_t quota = 0;  // "max" or -1 where there is none
+    int64_t quota = 0;  // The file contains "max" or -1 if there is no quota.
     std::ifstream(is_version_2 ? mount / group / "cpu.max" : mount / "cpu" / group / "cpu.cfs_quota_us") >> quota;
     if (quota > 0) return true;
     if (!group.has_relative_path()) return false;
@@ -35,7 +36,7 @@ std::optional<CoreTimes> read_core_times(const std::filesystem::path& root) {
   CoreTimes times;
   std::ifstream stat(root / "proc/stat");
   for (std::string line; std::getline(stat, line) && line.starts_with("cpu");) {
-    if (line.starts_with("cpu ")) continue;  // the machine's
+    if (line.starts_with("cpu ")) continue;  // This line is the total for the machine.
     std::istringstream fields(line.substr(3));
     size_t core = 0;
     std::array<uint64_t, 8> ticks{};  // user, nice, system, idle, iowait, irq, softirq, steal

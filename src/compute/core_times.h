@@ -1,5 +1,5 @@
-// What Linux tells of the cores that this thread may run on. `root` has proc and sys.
-// Source: proc(5), "/proc/stat"; cgroups(7). Safe from any thread.
+// Reads from Linux the CPU time of the cores that the calling thread may run on. Thread-safe.
+// Source: proc(5), "/proc/stat"; cgroups(7).
 
 #pragma once
 
@@ -9,14 +9,15 @@
 
 namespace helium::compute {
 
-// Sums over the cores, in ticks since the machine began.
+// CPU time summed over the cores, in clock ticks since boot.
 struct CoreTimes {
   uint64_t cores = 0;
-  uint64_t idle = 0;  // also while the disk is waited for
-  uint64_t all = 0;   // with what a virtual machine's host took
+  uint64_t idle = 0;  // Includes iowait.
+  uint64_t all = 0;   // Includes steal time.
 };
 
-// Nothing where that cannot be read, or a cgroup limits this process's time: then an idle core is not its to use.
+// `root` is the directory that contains proc and sys. Returns nullopt if the times cannot be read, or if a cgroup
+// limits this process's CPU time, because the process cannot then freely use an idle core.
 std::optional<CoreTimes> read_core_times(const std::filesystem::path& root = "/");
 
 }  // namespace helium::compute

@@ -28,7 +28,7 @@ namespace fs = std::filesystem;
 constexpr const char* kTrash = "trash";
 constexpr size_t kLocationMax = 1024;  // MAXPGPATH
 
-// What initdb makes, but for base/1, which the pageserver names like every other database.
+// The directories that initdb creates, except base/1, which the pageserver lists like every other database.
 constexpr const char* kDataFolders[] = {
     "base",         "global",        "pg_commit_ts",         "pg_dynshmem",         "pg_logical",  "pg_logical/mappings",
     "pg_logical/snapshots", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets", "pg_notify",   "pg_replslot",
@@ -53,14 +53,14 @@ Status write_plain(const fs::path& path, ByteView content, int mode = 0600) {
 
 Status put_aside(const fs::path& endpoint_dir, const char* name) {
   const fs::path folder = endpoint_dir / name, trash = endpoint_dir / kTrash;
-  if (::access(folder.c_str(), F_OK) != 0) return {};  // the endpoint's first life
+  if (::access(folder.c_str(), F_OK) != 0) return {};  // This is the endpoint's first run.
   HELIUM_TRY(make_folder(trash));
   const fs::path target = trash / fmt::format("{}-{:016x}", name, random_u64());
   if (::rename(folder.c_str(), target.c_str()) != 0) return fail_errno(fmt::format("move '{}' aside", folder.string()), errno);
   return {};
 }
 
-// File by file, as long as `go_on` says so.
+// Removes a directory file by file, for as long as `go_on` returns true.
 template <typename GoOn>
 void remove_while(const fs::path& folder, GoOn go_on) {
   std::error_code error;
@@ -72,7 +72,7 @@ void remove_while(const fs::path& folder, GoOn go_on) {
   if (error) log::info("cannot remove what earlier lives left", {{"folder", folder.string()}, {"error", error.message()}});
 }
 
-// Where it lies: a disk that earlier lives filled has no room for another folder either.
+// Deletes the files of earlier runs in place, because a full disk has no space even for a trash directory.
 template <typename GoOn>
 void remove_earlier_lives(const fs::path& endpoint_dir, GoOn go_on) {
   for (const char* name : {kTrash, kPgdata, kCache}) remove_while(endpoint_dir / name, go_on);
@@ -94,7 +94,8 @@ Result<vfs::FreeRoom> free_room(const fs::path& folder) {
   return free;
 }
 
-// From its end; unlogged tables go last, and only if that helps.
+// Truncates the saved cache from its end until there is enough space to start. Unlogged tables are dropped last, and
+// only if that frees enough space.
 Status shrink_kept_cache(const fs::path& endpoint_dir) {
   constexpr uint32_t kStepSlots = 1024;
   Result<vfs::KeptFolder> kept = vfs::KeptFolder::open(endpoint_dir / kKeptCache);
@@ -110,11 +111,12 @@ Status shrink_kept_cache(const fs::path& endpoint_dir) {
   return {};
 }
 
-// What a start needs.
+// Returns kNoSpace unless the disk has enough free bytes and inodes for a start.
 Status check_room(const fs::path& endpoint_dir) {
   HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
   if (vfs::may_start(free)) return {};
-  std::error_code unknown;  // and not canonical(): folders above may be closed to PostgreSQL's user
+  // canonical() is not used, because PostgreSQL's user may have no access to the parent directories.
+  std::error_code unknown;
   const fs::path absolute = fs::absolute(endpoint_dir / "", unknown).lexically_normal().parent_path();
   const std::string shown = (unknown ? endpoint_dir : absolute).string();
   if (free.bytes < vfs::room_to_start()) {
@@ -142,7 +144,7 @@ Status write_bootstrap_files(const fs::path& pgdata, const wire::BootstrapReply&
     HELIUM_TRY(make_parents(folder + "/"));
   }
   for (const wire::BootstrapFile& file : bootstrap.files) {
-    if (S_ISLNK(file.mode)) continue;  // a tablespace: its link is there already
+    if (S_ISLNK(file.mode)) continue;  // This is a tablespace link, which already exists.
     if (!is_safe_relative_path(file.path)) {
       return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", file.path));
     }
@@ -177,7 +179,8 @@ Status make_empty_folders(const fs::path& endpoint_dir) {
   HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
   if (!vfs::trash_goes_first(free)) {
     Status made = begin_anew(endpoint_dir);
-    if (made || made.error().code != ErrorCode::kNoSpace) return made;  // a quota may leave less than the disk has
+    // A quota can cause kNoSpace although the disk has free space.
+    if (made || made.error().code != ErrorCode::kNoSpace) return made;
   }
   remove_earlier_lives(endpoint_dir, [] { return true; });
   HELIUM_TRY(shrink_kept_cache(endpoint_dir));
@@ -213,9 +216,9 @@ pg::SyntheticCheckpoint make_start_checkpoint(const wire::BootstrapReply& bootst
   checkpoint.this_tli = 1;
   checkpoint.prev_tli = 1;
   checkpoint.full_page_writes = settings.full_page_writes;
-  checkpoint.wal_level = settings.wal_level;  // in WAL from 17 on
+  checkpoint.wal_level = settings.wal_level;  // Part of the WAL record since PostgreSQL 17.
   checkpoint.time = now_seconds;
-  checkpoint.oldest_active_xid = 0;  // a shutdown checkpoint: nothing runs
+  checkpoint.oldest_active_xid = 0;  // No transaction is running at a shutdown checkpoint.
   return pg::build_shutdown_checkpoint(bootstrap.lsn, bootstrap.prev_record_start, checkpoint,
                                        bootstrap.system_identifier, static_cast<int>(bootstrap.pg_version));
 }

@@ -1,6 +1,6 @@
-// Goal: the data directory holds what PostgreSQL needs to start at X, and nothing leads outside of it.
-// Method: one made from a handmade answer of the pageserver; the files are read back. That PostgreSQL starts from it is
-// the integration tests' part.
+// Goal: the data directory contains what PostgreSQL needs to start at X, and no path leads outside it.
+// Method: the tests write it from a handmade bootstrap response and read the files back. The integration tests check
+// that PostgreSQL starts from it.
 
 #include "compute/data_directory.h"
 
@@ -51,7 +51,7 @@ TEST_F(DataDirectoryTest, EarlierLivesAreMovedAsideAndRemoved) {
   EXPECT_FALSE(fs::exists(folder_ / "trash"));
 }
 
-// Method: a tmpfs that an earlier life's cache fills (needs root).
+// Method: the cache of an earlier run fills a tmpfs (needs root).
 TEST_F(DataDirectoryTest, WhatEarlierLivesLeftMakesRoomForTheNext) {
   if (::mount("tmpfs", folder_.c_str(), "tmpfs", 0, "size=80m") != 0) GTEST_SKIP() << "cannot mount a tmpfs";
   const auto fill = [](const fs::path& path, off_t bytes) {
@@ -73,7 +73,7 @@ TEST_F(DataDirectoryTest, WhatEarlierLivesLeftMakesRoomForTheNext) {
   ::umount(folder_.c_str());
 }
 
-// What users notice of it: an endpoint whose disk was full to the last block, or the last inode, never started again.
+// Regression tests: an endpoint whose disk had no free block or no free inode never started again.
 class FilledDiskTest : public DataDirectoryTest {
  protected:
   ~FilledDiskTest() override { ::umount(folder_.c_str()); }
@@ -91,7 +91,7 @@ class FilledDiskTest : public DataDirectoryTest {
   }
 };
 
-// Method: an ext4 in a file, where a folder takes a block (needs root).
+// Method: an ext4 image on a loop device, where even a directory needs a block (needs root).
 TEST_F(FilledDiskTest, EarlierLivesGoBeforeAnythingIsMade) {
   const fs::path image = folder_.string() + ".ext4";
   const std::string make = "truncate -s 100M '" + image.string() + "' && /sbin/mkfs.ext4 -q -m 0 '" + image.string() +
@@ -140,7 +140,7 @@ TEST_F(DataDirectoryTest, WhatTheNextStartWouldNotUseIsDiscarded) {
 
 TEST_F(DataDirectoryTest, WalSegmentsAreWholeFilesThatTakeLittleRoom) {
   const Lsn x(2 * pg::kWalSegmentSize - 16);
-  const Bytes wal(48, std::byte{7});  // runs into the next segment
+  const Bytes wal(48, std::byte{7});  // Extends into the next segment.
   ASSERT_TRUE(write_wal_segments(folder_, pg::build_sparse_pieces(x, wal, 77, 15)));
   const std::vector<Bytes> wanted = pg::build_sparse_segments(x, wal, 77, 15);
   ASSERT_EQ(wanted.size(), 2u);
@@ -192,7 +192,7 @@ TEST_F(DataDirectoryTest, TablespacesAreLinksOfTheAnswerAndNothingElse) {
   }
 }
 
-// Rule 11: the checkpoint crosses a page at 1.4 % of all offsets, and now and then a segment.
+// Rule 11: the checkpoint record crosses a page boundary at 1.4 % of all offsets, and sometimes a segment boundary.
 TEST_F(DataDirectoryTest, TheStartCheckpointParsesAtEveryOffset) {
   for (uint64_t offset = 0; offset < pg::kWalPageSize; offset += 8) {
     const Lsn page(offset % 16 == 0 ? 0x3000000 : 0x4000000 - pg::kWalPageSize);

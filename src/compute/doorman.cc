@@ -18,9 +18,11 @@ namespace helium::compute {
 namespace {
 
 constexpr std::chrono::milliseconds kDoormanRest{1000};
-constexpr std::chrono::milliseconds kOpeningPoll{2};  // while a proxy waits for PostgreSQL
+constexpr std::chrono::milliseconds kOpeningPoll{2};  // Used while a proxy is waiting for PostgreSQL to start.
 constexpr std::chrono::milliseconds kVotePatience{2000};
-constexpr std::chrono::milliseconds kOwnSessionLife{2000};  // who copies or drops its database waits five seconds for it
+// Maximum age of the agent's session. A statement that copies or drops its database waits only five seconds for it to
+// close.
+constexpr std::chrono::milliseconds kOwnSessionLife{2000};
 
 }  // namespace
 
@@ -62,7 +64,7 @@ void Doorman::try_to_sleep() {
   tried_.wait_for(lock, 2 * kVotePatience, [this] { return !sleep_asked_; });
 }
 
-// ---- its own thread
+// ---- The Doorman's own thread
 
 void Doorman::run(const std::stop_token& stop) {
   for (bool sleeps = false; !sleeps && !stop.stop_requested();) {
@@ -77,7 +79,8 @@ void Doorman::run(const std::stop_token& stop) {
     if (std::exchange(removed_copy_, false)) (void)sync_folder(".");
     session_.close_if_older(kOwnSessionLife);
     if (sleep_asked_) {
-      for (int tries = 0; tries < 3 && !sleeps; ++tries) {  // a client that has just left may still be seen to go
+      // Retry, because a client that has just disconnected may still show up as activity.
+      for (int tries = 0; tries < 3 && !sleeps; ++tries) {
         std::this_thread::sleep_for(std::chrono::milliseconds(20) * tries);
         open_links();
         look();
@@ -97,7 +100,7 @@ void Doorman::run(const std::stop_token& stop) {
   links_.clear();
 }
 
-// Waits for something to happen, and answers what has come.
+// Waits up to the timeout for events, then handles incoming messages and connections.
 void Doorman::serve(Clock::duration patience) {
   std::vector<pollfd> fds{{bell_.get(), POLLIN, 0}, {listener_.get(), POLLIN, 0}};
   for (const auto& [number, link] : links_) fds.push_back({number, POLLIN, 0});
@@ -128,7 +131,8 @@ bool Doorman::hear(Link& link) {
   }
 }
 
-// A proxy has few questions open, so there is room unless it has not read for minutes: then it counts as gone.
+// Sends a message without blocking. A proxy has few outstanding requests, so the socket buffer is full only if the
+// proxy has not read for minutes. In that case the link is closed.
 void Doorman::tell(Link& link, const wire::LinkMessage& message) {
   const std::string line = wire::encode_link_message(message);
   if (send_now(link.socket, {as_bytes(line)}).value_or(0) != line.size()) shutdown_socket(link.socket);
@@ -177,7 +181,8 @@ bool Doorman::proxies_agree() {
   return quiesce_.state() == wire::Quiesce::State::kAgreed;
 }
 
-// The look comes behind the roles: if it shows nothing new, nobody has changed them past the proxies.
+// Tries to suspend the endpoint, and returns true if the stop was requested. Activity is checked after the roles are
+// read. If there was none, no client that bypasses the proxies can have changed the roles.
 bool Doorman::fall_asleep() {
   bool sleeps = proxies_agree();
   if (sleeps) {
@@ -185,7 +190,7 @@ bool Doorman::fall_asleep() {
     const bool is_primary = compute_.spec().mode == EndpointMode::kPrimary;
     const std::string catalog = is_primary ? session_.run(catalog_json).value_or("") : "";
     sleeps = !look();
-    serve(Clock::duration::zero());  // a client may have knocked meanwhile
+    serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
     sleeps = sleeps && quiesce_.state() == wire::Quiesce::State::kAgreed;
     if (sleeps) {
       log::info("the endpoint goes to sleep", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});

@@ -1,8 +1,10 @@
-// Doorman: the agent's side of its links to proxies. It tells them when PostgreSQL takes clients and what a role's verifier is now,
-// and it puts an idle endpoint to sleep: quiesce, one more look, a copy of the roles, a fast stop. docs/proxy.md.
+// Doorman is the agent's side of its links to proxies (docs/proxy.md). It notifies them when PostgreSQL accepts
+// clients, and returns the current verifier of a role on request. It also suspends an idle endpoint: it quiesces the
+// proxies, checks for activity once more, saves a copy of the roles and requests a fast stop.
 //
-// An endpoint that never sleeps and that no proxy asks about gets no SQL from here.
-// Ownership: the compute outlives it. Threads: has one; the public functions are for any other.
+// It runs no SQL if the endpoint has no suspend timeout and no proxy sends a request.
+// Ownership: the Compute must outlive it. Threads: it runs its own thread. Any other thread may call the public
+// methods.
 
 #pragma once
 
@@ -24,13 +26,13 @@ class Doorman {
   explicit Doorman(Compute& compute) : compute_(compute), timeout_seconds_(compute.spec().suspend_timeout_seconds) {}
   ~Doorman();
 
-  // In the endpoint's folder, before PostgreSQL starts.
+  // Creates the socket in the endpoint's directory and starts the thread. Call it before PostgreSQL starts.
   Status start();
 
-  void set_suspend_timeout(double seconds);  // 0: never
+  void set_suspend_timeout(double seconds);  // 0 means never suspend.
   IdleClock activity() const;
   OwnSession& session() { return session_; }
-  // Now, if nobody is busy. Returns when that is decided, or after some seconds.
+  // Suspends the endpoint now, unless it is busy. Returns when that is decided, or after a few seconds.
   void try_to_sleep();
 
  private:
@@ -43,11 +45,11 @@ class Doorman {
 
   void run(const std::stop_token& stop);
   void serve(Clock::duration patience);
-  bool hear(Link& link);  // false: it has ended
+  bool hear(Link& link);  // Receives and handles messages. Returns false if the link has ended.
   void tell(Link& link, const wire::LinkMessage& message);
   void open_links();
   wire::LinkMessage role(const std::string& name);
-  bool look();  // true: there was activity
+  bool look();  // Polls PostgreSQL. Returns true if there was activity.
   Clock::duration until_next_look() const;
   bool fall_asleep();
   bool proxies_agree();
@@ -59,16 +61,16 @@ class Doorman {
   OwnSession session_{compute_.spec().pg_address};
   Fd folder_, listener_, bell_;
 
-  // Its own thread.
-  bool removed_copy_ = false;  // and that is not durable yet
-  std::map<int, Link> links_;  // by descriptor
+  // Only the Doorman's own thread uses the following fields.
+  bool removed_copy_ = false;  // The saved copy of the roles was removed, and the removal is not synced yet.
+  std::map<int, Link> links_;  // Keyed by file descriptor.
   wire::Quiesce quiesce_;
   Clock::time_point looked_at_ = Clock::now();
 
   mutable std::mutex mutex_;
   std::condition_variable tried_;
-  IdleClock idle_;                        // guarded by mutex_
-  std::atomic<bool> sleep_asked_{false};  // changed under it
+  IdleClock idle_;                        // Guarded by mutex_.
+  std::atomic<bool> sleep_asked_{false};  // Changed only while mutex_ is held.
 
   std::jthread thread_;
 };

@@ -37,9 +37,9 @@ constexpr const char* kRevokeOtherGrants = R"(
   FROM grants, pg_identify_object(classid, objid, 0) o,
        LATERAL (SELECT NOT has_schema_privilege(grantor, o.schema::regnamespace::oid, 'USAGE') AS lacks_usage) u)";
 
-// A function with SECURITY DEFINER, a view or an index expression runs with its owner's rights. So what a tenant's
-// role made must never go to a superuser, or to a role that can use the server's files or programs. Up to PostgreSQL 15
-// a role with CREATEROLE can grant that. {0} is the role, {1} is kIsSuperuser.
+// A function with SECURITY DEFINER, a view or an index expression runs with its owner's rights. So the objects of a
+// tenant's role must never be reassigned to a superuser, or to a role that can use the server's files or programs. Up
+// to PostgreSQL 15, a role with CREATEROLE can grant those rights. {0} is the role, {1} is kIsSuperuser.
 constexpr const char* kReassignOwned = R"(
   WITH dangerous AS (SELECT oid FROM pg_authid
                      WHERE rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')
@@ -56,7 +56,8 @@ constexpr const char* kReassignOwned = R"(
 
 std::string oid_literal(std::string_view oid) { return fmt::format("'{}'::oid", oid); }
 
-// `query` returns statements. Names stay in the server's encoding, and the server quotes them.
+// Runs `query` and then executes each row that it returns as a statement. Names stay in the server's encoding, and the
+// server quotes them.
 Status run_generated(PgConnection& connection, const std::string& query) {
   HELIUM_ASSIGN(const auto statements, run_for_caller(connection, query));
   for (const auto& row : statements) HELIUM_TRY(run_for_caller(connection, row[0]));
@@ -101,7 +102,7 @@ Status release_role(PgConnection& connection, const std::string& role) {
     HELIUM_TRY(run_generated(connection, fmt::format(kReassignOwned, role, kIsSuperuser)));
     for (PgConnection::Rows before;;) {
       HELIUM_ASSIGN(const auto revokes, run_for_caller(connection, fmt::format(kRevokeOtherGrants, role)));
-      if (revokes.empty() || revokes == before) break;  // DROP ROLE names what cannot be revoked
+      if (revokes.empty() || revokes == before) break;  // DROP ROLE will report the grants that cannot be revoked.
       for (const auto& row : revokes) HELIUM_TRY(run_for_caller(connection, row[0]));
       before = revokes;
     }
@@ -109,7 +110,8 @@ Status release_role(PgConnection& connection, const std::string& role) {
   });
 }
 
-// `pids` is a query. All processes are signaled first, so that they end at the same time.
+// Terminates the processes that the query `pids` returns, and waits for them. All are signaled first, so that they exit
+// concurrently.
 Status end_processes(PgConnection& main, const std::string& pids) {
   HELIUM_TRY(run_for_caller(main, fmt::format("SELECT pg_terminate_backend(pid) FROM ({0}) p (pid); "
                                               "SELECT pg_terminate_backend(pid, 5000) FROM ({0}) p (pid)", pids)));
@@ -126,9 +128,9 @@ Status release_and_drop_role(const HostPort& postgres, PgConnection& main, const
     HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
     HELIUM_TRY(release_role(connection, role));
   }
-  HELIUM_TRY(release_role(main, role));  // for shared objects: databases, tablespaces and memberships
+  HELIUM_TRY(release_role(main, role));  // This handles shared objects: databases, tablespaces and memberships.
   HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
-  return end_processes(main, sessions);  // a login that was in progress at first was not listed then
+  return end_processes(main, sessions);  // The first call missed logins that were still in progress.
 }
 
 // Prepared transactions and subscriptions can be removed only from inside their database.

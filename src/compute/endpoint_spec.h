@@ -1,8 +1,9 @@
-// EndpointSpec: what a compute is told: endpoint.json, written by the control plane into the endpoint's folder.
+// EndpointSpec is the configuration of a compute. The control plane writes it as endpoint.json into the endpoint's
+// directory.
 //
-// Ownership: a plain value. Errors: parse_endpoint_spec gives kInvalid and names the field. Threads: any.
-// The file's fields: docs/protocols/compute_spec.md. Unknown fields are ignored, so that an older compute_ctl reads a
-// later file.
+// The fields are documented in docs/protocols/compute_spec.md. Unknown fields are ignored, so that an older compute_ctl
+// can read a newer file.
+// Errors: the parsers return kInvalid and name the bad field. Threads: any.
 
 #pragma once
 
@@ -24,16 +25,16 @@ namespace helium::compute {
 
 struct SafekeeperAddress {
   uint64_t id = 0;
-  HostPort wal;   // the WAL service
-  HostPort http;  // management
+  HostPort wal;   // Address of the WAL service.
+  HostPort http;  // Address of the management API.
   friend bool operator==(const SafekeeperAddress&, const SafekeeperAddress&) = default;
 };
 
-// Of one run of compute_ctl: from its arguments and environment, not from the file.
+// Warm start options of one compute_ctl process. They come from its arguments and environment, not from the file.
 struct Warmth {
-  bool starts_cold = false;  // neither a kept cache, nor prewarm unasked
-  bool prewarms = false;     // in any case
-  bool keeps = true;         // the cache at a clean stop, and the list of hot blocks
+  bool starts_cold = false;  // Ignore a saved cache, and prewarm only if `prewarms` is set.
+  bool prewarms = false;     // Always prewarm.
+  bool keeps = true;         // Save the list of hot blocks, and the cache at a clean stop.
 };
 
 // These come from the agent's command line. See vfs::CacheOptions.
@@ -44,38 +45,40 @@ struct DiskLimits {
 };
 
 struct EndpointSpec {
-  ClusterIdentity cluster;  // whose storage it is; unknown in files of an earlier release
+  ClusterIdentity cluster;  // The cluster that owns the storage. Unknown in files from an earlier release.
   std::string name;
   TenantTimelineId timeline;
   std::string branch_name;
   EndpointMode mode = EndpointMode::kPrimary;
-  Lsn lsn;                                // of a static one
-  std::vector<HostPort> pageserver_apis;  // of read-only ones: where `pageservers` grant leases
-  std::vector<HostPort> primary_apis;     // of a standby: agents of which one may be the timeline's primary
-  std::vector<HostPort> standby_apis;     // of a primary: the agents of the timeline's standbys, running or not
-  int pg_version = 0;      // major
+  Lsn lsn;                                // Static endpoints only: the LSN to read at.
+  std::vector<HostPort> pageserver_apis;  // Read-only endpoints only: the pageserver APIs that grant leases.
+  std::vector<HostPort> primary_apis;     // Standbys only: the agents that may be the timeline's primary.
+  std::vector<HostPort> standby_apis;     // Primaries only: the agents of the timeline's standbys, running or not.
+  int pg_version = 0;      // Major version.
   HostPort pg_address;     // where PostgreSQL listens
   HostPort http_address;   // where compute_ctl listens
-  std::vector<HostPort> pageservers;  // the tenant's; then the one that it is moving to, if any
+  std::vector<HostPort> pageservers;  // The tenant's pageserver, then the one that the tenant is moving to, if any.
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
-  uint64_t cache_bytes = 0;  // the budget; 0: by the free disk
+  uint64_t cache_bytes = 0;  // The cache budget. 0 derives it from the free disk space.
   Warmth warmth;
   DiskLimits disk_limits{};
-  int primary_lock_fd = -1;  // see primary_lock.h; from the arguments, and open for as long as compute_ctl runs
-  double suspend_timeout_seconds = 0;  // it sleeps when it was idle for so long; 0: never
-  bool trusts_proxy = false;           // of a point in time: its own passwords are those of the past, and do not count
+  // See primary_lock.h. Opened from a command line argument, and kept open until compute_ctl exits.
+  int primary_lock_fd = -1;
+  double suspend_timeout_seconds = 0;  // Idle time after which the endpoint suspends. 0 means never.
+  // Static endpoints only: rely on the proxy for authentication, because the endpoint's own passwords are outdated.
+  bool trusts_proxy = false;
   std::vector<SafekeeperAddress> safekeepers;
-  uint32_t generation = 1;  // of the timeline's membership
-  std::string pg_bin_dir;   // holds postgres
+  uint32_t generation = 1;  // Generation of the timeline's safekeeper membership.
+  std::string pg_bin_dir;   // Directory that contains the postgres binary.
   std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
 };
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
-// Of {"seconds": n}.
+// Parses {"seconds": n}.
 Result<double> parse_suspend_timeout(std::string_view json);
-// Of an object that has just the fields which name them.
+// Parses the fields "pageserver" and "next_pageserver" of a JSON object.
 Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
-// Of an object's field that is a list of "host:port"; none if it is missing.
+// Parses a field of a JSON object as a list of "host:port". Returns an empty list if the field is missing.
 Result<std::vector<HostPort>> parse_addresses(std::string_view json, const char* field);
 
 }  // namespace helium::compute

@@ -1,5 +1,5 @@
-// Goal: endpoint.json becomes a spec, and what is wrong in it is named.
-// Method: one good document, then each field taken out or spoiled.
+// Goal: endpoint.json is parsed into a spec, and errors name the bad field.
+// Method: the tests start from one valid document, and remove or corrupt one field at a time.
 
 #include "compute/endpoint_spec.h"
 

@@ -54,7 +54,7 @@ bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
     has_progressed = true;
   }
 
-  // A process counts from its second look on, so that a stream of refused connections does not pass for progress.
+  // A process counts only from its second check on, so that a stream of refused connections is not taken for progress.
   const std::map<pid_t, uint64_t> before = std::exchange(written_bytes_, {});
   for (const pid_t child : children_of(postmaster_)) {
     const uint64_t written = written_bytes_[child] = bytes_written_by(child);

@@ -14,7 +14,7 @@
 
 namespace helium::compute {
 
-// Returns whether the control file of the data directory says that the shutdown checkpoint is complete.
+// Returns whether the control file of the data directory shows that the shutdown checkpoint is complete.
 bool has_shutdown_checkpoint(int pg_version);
 
 class FastStop {
@@ -23,7 +23,7 @@ class FastStop {
 
   FastStop(pid_t postmaster, int pg_version, Clock::time_point now);
 
-  // Call this often until the postmaster has exited. `storage_progress` is a number that changes when storage answers.
+  // Call this often until the postmaster has exited. `storage_progress` is a number that changes when storage responds.
   // Returns true when the shutdown has stalled, and the caller should make it an immediate one.
   bool is_stalled(Clock::time_point now, uint64_t storage_progress);
   Clock::time_point progress_at() const { return progress_at_; }
@@ -34,7 +34,7 @@ class FastStop {
   Clock::time_point next_look_at_, progress_at_;
   bool has_disconnected_ = false;
   uint64_t storage_progress_ = 0;
-  std::map<pid_t, uint64_t> written_bytes_;  // by the postmaster's children, at the last look
+  std::map<pid_t, uint64_t> written_bytes_;  // Bytes written by each child of the postmaster, as of the last check.
 };
 
 }  // namespace helium::compute

@@ -1,10 +1,12 @@
 // Protects the rows that running standbys need, from a primary's start until those standbys have connected to it.
 //
-// PostgreSQL forgets hot standby feedback when it stops. Before it starts again, the agent asks the standbys for their
-// xmin. If one has any, no process may read a table until the agent has sent that xmin through a replication connection
-// of its own (vfs/preload/launcher.h). The agent keeps that connection until each standby has its own, or has ended.
-// Ownership: spec and peers outlive it. Errors: kIo from prepare(); later ones are logged, and the primary opens.
-// Threads: prepare() from the thread that prepares, the rest from the main thread.
+// PostgreSQL forgets hot standby feedback when it stops. Before it starts again, the agent requests the xmin of each
+// standby. If any standby has one, no process may read a table until the agent has sent that xmin through its own
+// replication connection (vfs/preload/launcher.h). The agent keeps that connection until each standby has connected
+// itself or has stopped.
+// Ownership: `spec` and `peers` must outlive this object.
+// Errors: prepare() returns kIo. Later errors are logged, and the primary accepts clients anyway.
+// Threads: prepare() runs on the thread that prepares the run, and the other methods on the main thread.
 
 #pragma once
 
@@ -33,7 +35,8 @@ class FeedbackHandover {
   const EndpointSpec& spec_;
   const Peers& peers_;
   uint64_t term_ = 0;
-  std::vector<std::pair<HostPort, uint64_t>> standbys_;  // the API and the xmin of those that have not connected yet
+  // API address and xmin of each standby that has not connected yet.
+  std::vector<std::pair<HostPort, uint64_t>> standbys_;
   std::atomic<bool> is_ready_{true};
   std::jthread thread_;
 };

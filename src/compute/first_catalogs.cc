@@ -43,7 +43,7 @@ std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstra
     for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
   };
   const auto of_a_user = databases.lower_bound(pg::kFirstNormalObjectId);
-  if (of_a_user != databases.begin()) add(*std::prev(of_a_user));  // initdb makes "postgres" last
+  if (of_a_user != databases.begin()) add(*std::prev(of_a_user));  // initdb creates "postgres" last.
   if (of_a_user != databases.end()) add(*of_a_user);
   return catalogs;
 }

@@ -1,9 +1,11 @@
-// The catalogs that the first sessions of a fresh PostgreSQL read, one block after the other: the cache fetches them all at once
-// while PostgreSQL starts. Pure.
+// Lists the catalogs that the first sessions of a new PostgreSQL would otherwise fetch one block at a time. The cache
+// fetches them all at once while PostgreSQL starts. This code does no I/O.
 //
-// They go by the relfilenodes that initdb gives; one that was rewritten since starts cold. The large ones of which a session reads
-// little (pg_proc, pg_depend, …) would only take time from the start.
-// Source: PostgreSQL 15 catalog headers; what a login, the agent's look at a role and a simple query were seen to open.
+// The catalogs are identified by the relfilenodes that initdb assigns, so a catalog that was rewritten since is not
+// prefetched. Large catalogs of which a session reads little (pg_proc, pg_depend, …) are left out, because they would
+// slow the start down.
+// Source: PostgreSQL 15 catalog headers, and traces of the files opened by a login, the agent's role lookup and a
+// simple query.
 
 #pragma once
 
@@ -14,7 +16,8 @@
 
 namespace helium::compute {
 
-// The shared ones; those of "postgres", for the agent's session; and of the oldest database of a user, which is a project's.
+// Returns the shared catalogs, the catalogs of the database "postgres" (for the agent's session), and those of the
+// oldest user database (the one created with the project).
 std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap);
 
 }  // namespace helium::compute

@@ -7,13 +7,14 @@
 namespace helium::compute {
 namespace {
 
-// Ascending.
+// Returns the written free space map blocks in ascending order.
 std::vector<FreeSpaceMaps::Block> written_map_blocks(const vfs::CacheInspector& cache) {
   std::vector<FreeSpaceMaps::Block> blocks;
   cache.visit_files([&](const vfs::CachedFile& file) {
     const auto* rel = std::get_if<pg::RelTag>(&file.what);
     if (rel == nullptr || rel->forknum != pg::Fork::kFsm || file.segno != 0) return;
-    if (cache.nblocks(pg::RelTag{rel->spcnode, rel->dbnode, rel->relnode, pg::Fork::kInit})) return;  // unlogged
+    // Skip unlogged relations.
+    if (cache.nblocks(pg::RelTag{rel->spcnode, rel->dbnode, rel->relnode, pg::Fork::kInit})) return;
     cache.visit_blocks(file.what, [&](const vfs::CachedBlock& block) {
       if (block.written) blocks.emplace_back(*rel, block.blkno);
     });

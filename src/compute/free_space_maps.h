@@ -1,6 +1,8 @@
-// FreeSpaceMaps: which pages of the maps in the cache storage has not been told of (decision 0005).
+// FreeSpaceMaps tracks which free space map pages in the cache have changed since they were last sent to storage
+// (decision 0005).
 //
-// Memory: an entry for each page that was written in this life. Errors: a page that goes meanwhile is left out.
+// Memory: one entry for each page that was written in this run. Errors: a page that disappears in the meantime is
+// skipped.
 // Threads: one at a time.
 
 #pragma once
@@ -18,12 +20,13 @@ class FreeSpaceMaps {
  public:
   using Block = std::pair<pg::RelTag, uint32_t>;
   struct Changes {
-    std::vector<Bytes> messages;  // main data of records
+    std::vector<Bytes> messages;  // The main data of the WAL records to write.
     std::vector<std::pair<Block, uint32_t>> checksums;
     bool is_all = true;
   };
 
-  // About `most_bytes` of them at most, beginning behind the last one that was told. `copied_lsn`: as in a message.
+  // Returns the changed pages, up to about `most_bytes`, starting after the last page that was sent. `copied_lsn` is
+  // stored in each pg::PageMessage.
   Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t most_bytes);
   void note_told(const Changes& changes);
 

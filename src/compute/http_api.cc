@@ -253,7 +253,7 @@ std::string status_json(const Compute& compute) {
       {"postgres_pid", state.postgres_pid},
       {"restarts", state.restarts},
       {"start_milliseconds", state.start_milliseconds},
-      // Anybody may ask, and PostgreSQL's log, which follows the first line, quotes statements.
+      // This route needs no token. The lines after the first are from PostgreSQL's log, which may contain statements.
       {"error", auth::is_on() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
   };
@@ -314,7 +314,8 @@ void add_catalog_routes(http::Server& server, const Compute& compute, OwnSession
   const auto answer = [&](std::optional<std::string_view> changes) {
     Result<std::string> catalog = catalog_after(compute, own, changes);
     if (catalog) return http::Response{200, *catalog};
-    if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;  // it may be falling asleep
+    // The endpoint may be suspending.
+    if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;
     return http::error_response(catalog.error());
   };
   server.route("GET", "/v1/catalog", [answer](const http::Request&) { return answer(std::nullopt); });

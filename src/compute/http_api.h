@@ -1,5 +1,5 @@
-// The compute's management API and metrics. Routes and answers: docs/protocols/compute_spec.md.
-// Ownership: compute and doorman outlive the server. Threads: handlers run on the server's.
+// The compute's management API and metrics. Routes and responses are documented in docs/protocols/compute_spec.md.
+// Ownership: `compute` and `doorman` must outlive the server. Threads: the handlers run on the server's threads.
 
 #pragma once
 
@@ -11,7 +11,7 @@
 
 namespace helium::compute {
 
-// The registry whose metrics are read from the compute at each scrape.
+// Returns a registry that reads its metrics from the compute at each scrape.
 std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute);
 void add_routes(http::Server& server, Compute& compute, Doorman& doorman);
 

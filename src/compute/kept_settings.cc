@@ -42,7 +42,7 @@ Status set_kept_aside(const fs::path& endpoint_dir) { return rename_kept(endpoin
 
 Status bring_kept_back(const fs::path& endpoint_dir) {
   if (::access((endpoint_dir / kAsideFile).c_str(), F_OK) != 0) return {};
-  // ALTER SYSTEM may have made another one, in the moment before the server was known to run.
+  // ALTER SYSTEM may have written a new file just before the agent saw that the server was running.
   const bool is_replaced = ::access((endpoint_dir / kKeptFile).c_str(), F_OK) == 0;
   return rename_kept(endpoint_dir, kAsideFile, is_replaced ? kRefusedFile : kKeptFile);
 }

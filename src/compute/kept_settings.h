@@ -1,10 +1,12 @@
-// Kept settings: what ALTER SYSTEM set in earlier lives of the endpoint: postgresql.auto.conf beside endpoint.json.
+// Manages the settings that ALTER SYSTEM made in earlier runs. They are saved as postgresql.auto.conf next to
+// endpoint.json.
 //
-// The file layer writes it when ALTER SYSTEM syncs its own file (vfs/preload/system_settings.h); each life begins with it.
-// PostgreSQL checks values when they are set, but not whether it could start with them: a file with which the server does not start
-// is set aside. It is refused when the server has started without it; else, also when the compute ended meanwhile, it comes back.
+// The file layer writes this copy when ALTER SYSTEM syncs its own file (vfs/preload/system_settings.h), and each run
+// starts with it. PostgreSQL validates values when they are set, but does not check that it can start with them. So if
+// the server does not start, the file is renamed to kAsideFile. If the server then starts without it, the file becomes
+// kRefusedFile. Otherwise the file is restored, also if the compute exited in the meantime.
 //
-// Ownership: functions on the endpoint's folder. Errors: kIo. Threads: one.
+// Errors: kIo. Threads: not thread-safe.
 
 #pragma once
 
@@ -23,13 +25,13 @@ inline constexpr const char* kRefusedFile = "postgresql.auto.conf.refused";
 
 struct KeptSettings {
   std::vector<pg::SystemSetting> settings;
-  std::vector<std::string> dropped;  // what the endpoint must not have, and why: a line each
+  std::vector<std::string> dropped;  // One line for each setting that was left out, with the reason.
 };
-// Without a file: none.
+// Reads the saved settings. The result is empty if there is no file.
 Result<KeptSettings> load_kept_settings(const std::filesystem::path& endpoint_dir);
 
 Status set_kept_aside(const std::filesystem::path& endpoint_dir);
-// If it is aside.
+// Restores the file if it was set aside.
 Status bring_kept_back(const std::filesystem::path& endpoint_dir);
 Status refuse_kept(const std::filesystem::path& endpoint_dir);
 

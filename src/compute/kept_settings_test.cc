@@ -1,4 +1,4 @@
-// Goal: what ALTER SYSTEM set is given up only when a server has started without it.
+// Goal: the ALTER SYSTEM settings are discarded only after a server has started without them.
 
 #include "compute/kept_settings.h"
 
@@ -33,7 +33,7 @@ TEST_F(KeptSettingsTest, ComeBackUnlessTheyAreRefused) {
   set("work_mem = '77MB'\n");
   ASSERT_TRUE(set_kept_aside(folder_));
   EXPECT_EQ(present(), "");
-  // The compute ended before the server was ready; the next start looks.
+  // The compute exited before the server was ready. The next start restores the file.
   ASSERT_TRUE(bring_kept_back(folder_));
   EXPECT_EQ(present(), "77MB");
   ASSERT_TRUE(set_kept_aside(folder_));

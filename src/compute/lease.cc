@@ -10,14 +10,15 @@
 namespace helium::compute {
 namespace {
 
-constexpr Timeout kLeasePatience{5000};  // bounds how long a stop takes
+constexpr Timeout kLeasePatience{5000};  // Also limits how long a request can delay a stop.
 constexpr Timeout kLeaseRetry{100};
-// A lease lasts for ten minutes. A static one costs an upload; a standby's moves on with its replay.
+// A lease lasts ten minutes. Renewing a static endpoint's lease costs an upload. A standby's lease advances with its
+// replay.
 constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 
 }  // namespace
 
-// While the tenant moves, both pageservers are asked.
+// Sends one lease request. While the tenant is moving, it goes to both pageservers.
 Result<Lsn> Lease::ask(Lsn lsn) {
   using nlohmann::json;
   const bool follows = spec_.mode == EndpointMode::kStandby;
@@ -25,7 +26,7 @@ Result<Lsn> Lease::ask(Lsn lsn) {
       fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant), to_string(spec_.timeline.timeline));
   json request{{"lsn", to_string(lsn)}};
   if (follows) request["standby"] = spec_.name;
-  else if (!valid_until().empty()) request["renewal"] = true;  // of exactly what was granted
+  else if (!valid_until().empty()) request["renewal"] = true;  // Renews exactly the LSN that was granted.
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has answered with one");
   for (const HostPort& api : peers_.pageserver_apis()) {
     const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeasePatience));

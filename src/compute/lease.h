@@ -1,8 +1,10 @@
-// Lease: has the pageserver keep the history that a read-only compute reads: one LSN, or for a standby all from one on.
+// A Lease makes the pageserver retain the history that a read-only compute reads. That is one LSN for a static
+// endpoint, and everything from one LSN onward for a standby.
 //
-// Nothing that is read depends on it: what is not retained any more is refused, never answered wrongly.
-// Ownership: spec and peers outlive it. Errors: kLsnTooOld: that history is gone, for good. Threads: any.
-// The request: docs/pageserver_api.md, lsn_lease.
+// Correctness does not depend on the lease. A read of history that is no longer retained fails, and never returns wrong
+// data.
+// Ownership: `spec` and `peers` must outlive it. Errors: kLsnTooOld if that history is permanently gone. Threads: any.
+// The request is documented under lsn_lease in docs/pageserver_api.md.
 
 #pragma once
 
@@ -19,13 +21,15 @@ class Lease {
  public:
   Lease(const EndpointSpec& spec, Peers& peers) : spec_(spec), peers_(peers) {}
 
-  // Asks until it is granted or refused (or kCanceled). Returns the position at or before `lsn` that a compute can start at.
+  // Requests the lease, and retries until it is granted or refused, or until `stop` is requested (kCanceled). Returns
+  // the position at or before `lsn` at which a compute can start.
   Result<Lsn> take(Lsn lsn, const std::stop_token& stop);
-  // Asks once, if that is due. Only a refusal is an error. From one thread.
+  // Sends one renewal request if a renewal is due. Returns an error only if the history is gone. Only one thread may
+  // call it.
   Status renew(Lsn lsn);
 
-  std::string valid_until() const;         // by the pageserver's clock
-  std::vector<StorageWait> waits() const;  // while it is not granted
+  std::string valid_until() const;         // The expiry time, by the pageserver's clock.
+  std::vector<StorageWait> waits() const;  // Not empty while lease requests are failing.
 
  private:
   Result<Lsn> ask(Lsn lsn);
@@ -34,7 +38,7 @@ class Lease {
   Peers& peers_;
   std::chrono::steady_clock::time_point due_;
 
-  mutable std::mutex mutex_;  // guards what follows
+  mutable std::mutex mutex_;  // Guards the following fields.
   std::string valid_until_;
   std::string trouble_;
 };

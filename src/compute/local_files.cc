@@ -15,7 +15,8 @@
 namespace helium::compute {
 namespace {
 
-// A few at a time: they may be more than fits into memory. Auxiliary files are the primary's.
+// Fetches the timeline's files in batches, because together they may not fit in memory. Only a primary restores
+// auxiliary files.
 Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& spec) {
   BootstrapFiles files(kPgdata);
   Bytes cursor;
@@ -25,7 +26,7 @@ Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& s
     if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
     for (const wire::BootstrapPiece& piece : some->pieces) {
       if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
-        if (!spec.warmth.prewarms) return files.finish();  // two-phase files come first
+        if (!spec.warmth.prewarms) return files.finish();  // The two-phase files come first, so all have been received.
         if (piece.path != pg::kHotBlocksFile) continue;
       }
       HELIUM_TRY(files.add(piece));
@@ -37,7 +38,7 @@ Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& s
   return files.finish();
 }
 
-// Before the data directory: folders of databases are made through these links.
+// Must run before the data directory is written, because database directories are created through these links.
 Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer& cache) {
   HELIUM_ASSIGN(const auto tablespaces, tablespaces_of(bootstrap));
   for (const Tablespace& tablespace : tablespaces) {
@@ -96,7 +97,7 @@ Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optio
   is_branch_ = bootstrap.is_branch;
   message_key_ = auxiliary_key(control, spec_.timeline.timeline);
   if (!recovery) cache.set_auxiliary_key(message_key_);
-  // A killed PostgreSQL has left it, and its pid may be somebody else's by now.
+  // Removes the socket lock file that a killed PostgreSQL leaves. The pid in it may belong to another process by now.
   ::unlink(fmt::format("{}/{}.lock", wire::kSocketFolder, wire::postgres_socket(spec_.pg_address.port)).c_str());
   return {};
 }
@@ -105,8 +106,8 @@ PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector
                                       const vfs::CacheServer& cache) const {
   command.arguments = arguments;
   command.environment = cache.child_environment();
-  // Where dblink and postgres_fdw go without a host. By TCP: the socket trusts whom the agent and the proxy let in. No PGPORT: it
-  // would count for other hosts, too.
+  // Sets the default host for dblink and postgres_fdw. They must use TCP, because the Unix socket trusts the clients
+  // that the agent and the proxy let in. PGPORT is not set, because it would apply to other hosts too.
   command.environment.push_back("PGHOST=" + spec_.pg_address.host);
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();

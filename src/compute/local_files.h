@@ -1,7 +1,8 @@
-// LocalFiles: the data directory and the settings of one life, made from the timeline as it is where the life starts.
+// LocalFiles creates the data directory and the settings of one run, from the timeline's state at the run's start LSN.
 //
-// Ownership: keeps the descriptors open that PostgreSQL is given. Errors: those of data_directory.h, settings.h and the pageserver.
-// Threads: begin() and write() on one; afterwards the rest from any.
+// Ownership: it keeps the file descriptors open that PostgreSQL inherits.
+// Errors: those of data_directory.h, settings.h and the pageserver.
+// Threads: begin() and write() run on one thread. After that, any thread may call the other methods.
 
 #pragma once
 
@@ -24,13 +25,15 @@ class LocalFiles {
  public:
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
-  // What needs no storage. Afterwards there is a foreseen_command(), from any thread: it is right unless the timeline asks for more.
+  // Does the steps that do not need storage. Afterwards any thread may call foreseen_command(). That command is final
+  // unless the timeline requires higher settings.
   Status begin();
-  // Fills pgdata, which is empty, and tells the cache which folders and SLRU segments there are.
+  // Fills the empty pgdata, and registers the directories and SLRU segments with the cache.
   Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                vfs::CacheServer& cache);
 
-  // `command` has the program, the library and the log; they add the rest.
+  // These two methods complete a `command` that has only the program, the library and the log. foreseen_command() uses
+  // the predicted arguments, and command() the final ones.
   PostgresCommand foreseen_command(PostgresCommand command, const vfs::CacheServer& cache) const {
     return completed(std::move(command), foreseen_arguments_, cache);
   }
@@ -40,10 +43,10 @@ class LocalFiles {
   const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
   const pg::ServerLimits& limits() const { return settings_.limits; }
   const FileNeeds& needs() const { return needs_; }
-  const Sha256::Digest& message_key() const { return message_key_; }  // pg/auxiliary_file.h
+  const Sha256::Digest& message_key() const { return message_key_; }  // See pg/auxiliary_file.h.
   const PgSettings& settings() const { return settings_; }
   bool is_branch() const { return is_branch_; }
-  // What ALTER SYSTEM had set and this life runs with, or had to leave out.
+  // Returns the ALTER SYSTEM settings that this run uses, and those that it had to leave out.
   const KeptSettings& kept_settings() const { return kept_; }
 
  private:

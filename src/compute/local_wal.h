@@ -1,8 +1,9 @@
-// LocalWal: reads the WAL that PostgreSQL writes into its pg_wal folder.
+// LocalWal reads the WAL that PostgreSQL writes to its pg_wal directory.
 //
-// Unit: LSNs; bytes are as they stand in the segment files, page headers included. Owns one open segment at a time.
-// Errors: kNotFound: no such segment file; kTruncated: the file is shorter than asked; kIo.
-// Threads: one. PostgreSQL writes to the same files meanwhile: what lies behind its last write means nothing.
+// It returns bytes as they are in the segment files, including page headers, and keeps one segment open at a time.
+// Errors: kNotFound if the segment file is missing, kTruncated if it is too short, kIo.
+// Threads: not thread-safe. PostgreSQL writes to the same files concurrently, and bytes after its last write are
+// meaningless.
 
 #pragma once
 
@@ -20,7 +21,7 @@ class LocalWal {
  public:
   explicit LocalWal(std::filesystem::path folder) : folder_(std::move(folder)) {}
 
-  // The bytes at [from, from + bytes.size()), over as many segments as it takes.
+  // Reads the range [from, from + bytes.size()), which may span several segments.
   Status read(Lsn from, MutableByteView bytes);
 
  private:

@@ -1,4 +1,4 @@
-// The end of a log file, for messages to people. Errors: an unreadable file gives "". Threads: any.
+// Reads the end of a log file for use in error messages. Returns "" if the file cannot be read. Thread-safe.
 
 #pragma once
 
@@ -8,7 +8,7 @@
 
 namespace helium::compute {
 
-// At most `lines` lines, from at most the last 16 kB.
+// Returns at most `lines` lines from the last 16 kB of the file.
 std::string last_lines(const std::filesystem::path& path, size_t lines);
 
 }  // namespace helium::compute

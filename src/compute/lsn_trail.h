@@ -1,7 +1,8 @@
-// LsnTrail: when a rising position reached which value. It gives a standby's lag in seconds by one clock, and where it was a
-// minute ago.
+// LsnTrail records when an increasing LSN reached each value. A standby uses it to compute its lag in seconds with a
+// single clock, and to find its position of a minute ago.
 //
-// Bounded: with too many samples every other one goes, and ages err upwards. Pure; not thread safe.
+// Memory is bounded. When there are too many samples, adjacent pairs are merged, so ages may be overestimated. The
+// class reads no clock and is not thread-safe.
 
 #pragma once
 
@@ -26,13 +27,14 @@ class LsnTrail {
     samples_.push_back({now, lsn});
   }
 
-  // For how long the position has been beyond `lsn`. Forgets what lies up to there.
+  // Returns how long ago the position first exceeded `lsn`. Discards the samples up to `lsn`.
   Clock::duration time_beyond(Lsn lsn, Clock::time_point now) {
     while (!samples_.empty() && samples_.front().lsn <= lsn) samples_.pop_front();
     return samples_.empty() ? Clock::duration() : now - samples_.front().at;
   }
 
-  // Where it was then, or at the first sample. Forgets what lies before. Precondition: there is a sample.
+  // Returns the position at the time `then`, or the first sample if that is later. Discards older samples.
+  // Precondition: there is at least one sample.
   Lsn lsn_at(Clock::time_point then) {
     while (samples_.size() > 1 && samples_[1].at <= then) samples_.pop_front();
     return samples_.front().lsn;

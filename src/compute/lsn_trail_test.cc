@@ -13,7 +13,7 @@ TEST(LsnTrail, LagIsTheAgeOfTheOldestPositionThatIsNotReached) {
   trail.note(trail_second(2), Lsn(100));
   trail.note(trail_second(50), Lsn(200));
   EXPECT_EQ(trail.time_beyond(Lsn(99), trail_second(51)), std::chrono::seconds(50));
-  EXPECT_EQ(trail.time_beyond(Lsn(100), trail_second(51)), std::chrono::seconds(1));  // an idle time does not count
+  EXPECT_EQ(trail.time_beyond(Lsn(100), trail_second(51)), std::chrono::seconds(1));  // Idle time does not count.
   EXPECT_EQ(trail.time_beyond(Lsn(200), trail_second(99)), std::chrono::seconds(0));
 }
 

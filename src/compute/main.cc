@@ -53,7 +53,8 @@ Result<fs::path> own_folder() {
   return self.parent_path();
 }
 
-// Opened before stepping down: the folders above it may be closed to PostgreSQL's user.
+// Opens the file layer library. This happens before root privileges are dropped, because PostgreSQL's user may have no
+// access to the library's parent directories.
 Result<Fd> open_library() {
   HELIUM_ASSIGN(const fs::path folder, own_folder());
   const fs::path path = folder / "libhelium_vfs.so";
@@ -67,7 +68,7 @@ Result<Fd> open_library() {
   return library;
 }
 
-// One compute_ctl per folder. The lock lasts as long as the process.
+// Ensures that only one compute_ctl runs in the directory. The lock is held until the process exits.
 Result<Fd> lock_folder() {
   HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
@@ -76,7 +77,8 @@ Result<Fd> lock_folder() {
   return lock;
 }
 
-// For the control plane: why this endpoint does not run, and that another one ends for it.
+// Marker files for the control plane. "fenced" explains why this endpoint is not running. "elected" shows that this
+// endpoint won a take-over, so the previous primary is being stopped.
 constexpr const char* kFencedFile = "fenced";
 constexpr const char* kElectedFile = "elected";
 
@@ -97,7 +99,8 @@ SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSettin
           .mode = spec.mode};
 }
 
-// Before the term is taken over: a compute that cannot serve must not end the one that does.
+// Checks that PostgreSQL can start. This runs before the election, so that a compute that cannot serve does not stop
+// the one that is serving.
 Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   const std::string program = spec.pg_bin_dir + "/postgres";
   if (::access(program.c_str(), X_OK) != 0) return fail_errno(fmt::format("run '{}'", program), errno);
@@ -105,15 +108,17 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
     return fail(std::move(listener).error().context(
         fmt::format("PostgreSQL's port {} (choose another at 'endpoint create')", spec.pg_address.port)));
   }
-  if (!takes_over) return {};  // nobody is lost by a start that fails, and a trial takes as long as the start
-  HELIUM_TRY(make_empty_folders("."));  // on a disk that an earlier life filled, there is no room for a trial either
-  // What ALTER SYSTEM set refuses no start: should only that keep PostgreSQL from starting, it is set aside, with a word.
+  if (!takes_over) return {};  // A failed start stops no other compute, and a trial takes as long as the start itself.
+  HELIUM_TRY(make_empty_folders("."));  // If an earlier run filled the disk, there is no space for a trial either.
+  // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
+  // with a notice.
   HELIUM_ASSIGN(KeptSettings kept, load_kept_settings("."));
   if (!kept.settings.empty() && try_settings(program, trial_input(spec, std::move(kept.settings)))) return {};
   return try_settings(program, trial_input(spec, {}));
 }
 
-// Ends the compute when its folder was deleted: what it writes would go nowhere, and nobody could stop it any more.
+// Stops the compute if its directory is deleted, because its files would be lost and it could no longer be stopped in
+// the normal way.
 void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, Compute& compute) {
   constexpr std::chrono::milliseconds kInterval{1000}, kPatience{10'000};
   while (!stop.stop_requested()) {
@@ -127,24 +132,25 @@ void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, 
   }
 }
 
-// Whoever ordered a take-over has gone, or has given it up: then it must not happen later, when nobody expects it. Once this
-// compute is elected, the other one is ended, and it stays. `leash`: a pipe that nobody writes to.
+// Cancels a take-over if the process that requested it has exited or given up, so that it does not happen unexpectedly
+// later. Once this compute is elected, the other one is fenced, so this one keeps running. `leash` is a pipe that
+// carries no data. The requester closes it to cancel.
 void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute) {
   constexpr int kInterval = 100;
   constexpr std::chrono::milliseconds kEndPatience{60'000};
-  pollfd end{leash.get(), 0, 0};  // nothing but its end
+  pollfd end{leash.get(), 0, 0};  // Wait only for hangup.
   while (!stop.stop_requested() && !compute.was_elected()) {
     if (::poll(&end, 1, kInterval) <= 0) continue;
     if (compute.was_elected()) break;
     log::info("the take-over is given up: whoever ordered it does not wait any more, and no election was won");
     compute.request_stop(StopMode::kImmediate);
-    compute.wait_ended(kEndPatience);  // it may be elected yet
+    compute.wait_ended(kEndPatience);  // The election may still succeed.
     break;
   }
   if (compute.was_elected()) leave_word(kElectedFile, "the timeline was taken over\n");
 }
 
-// The pipe's end that is our stdin. Nobody else gets it.
+// Moves the pipe on stdin to a close-on-exec descriptor, so that no child inherits it.
 Result<Fd> take_leash() {
   Fd leash(::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
   if (!leash) return fail_errno("keep stdin", errno);
@@ -153,7 +159,8 @@ Result<Fd> take_leash() {
   return leash;
 }
 
-// For the control plane: would an endpoint with this endpoint.json, on stdin, be refused for its settings?
+// Implements --check-spec for the control plane. Reads an endpoint.json from stdin and checks that PostgreSQL accepts
+// its settings.
 Result<int> check_spec() {
   const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
   HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
@@ -167,7 +174,7 @@ Result<int> check_spec() {
   return 0;
 }
 
-// PostgreSQL's processes have its log open, and cannot be asked to open another one.
+// Rotates postgres.log in place, because PostgreSQL's processes keep it open and cannot be made to reopen it.
 void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
   constexpr std::chrono::milliseconds kInterval{1000};
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
@@ -189,7 +196,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
   spec.warmth = warmth;
   spec.disk_limits = disk_limits;
-  Fd primary_lock;  // opened before stepping down: PostgreSQL's user has no access to it
+  Fd primary_lock;  // Opened before root privileges are dropped, because PostgreSQL's user has no access to it.
   if (!primary_lock_path.empty()) {
     HELIUM_ASSIGN(primary_lock, open_file(primary_lock_path, O_RDONLY));
     spec.primary_lock_fd = primary_lock.get();

@@ -36,7 +36,7 @@ std::filesystem::path OldWal::status_path(uint64_t segno, const char* suffix) co
   return options_.pg_wal / "archive_status" / (pg::wal_segment_name(1, segno) + suffix);
 }
 
-// ---- files
+// ---- Files
 
 Status OldWal::fill_start_segment(Lsn from) {
   HELIUM_ASSIGN(const Fd segment, open_file(segment_path(start_segno_), O_WRONLY));
@@ -50,8 +50,9 @@ void OldWal::fill_first_page() {
   if (!filled) log::info("WAL from before the start can be read only after 8 kB of new WAL", {{"error", filled.error()}});
 }
 
-// Who reads one has it open; archive_command opens it by its name, later. Its .done stays: a checkpoint that has listed
-// the segment would have it archived again.
+// Removes the oldest fetched segments. This is safe for readers, which have the file open. The segment that is being
+// archived is retained, because archive_command opens it by name later. The .done files also remain, because otherwise
+// a checkpoint that has already listed a segment would have it archived again.
 void OldWal::drop_segments() {
   for (auto segno = fetched_.begin(); fetched_.size() >= kSegmentsKept;) {
     if (*segno == archive_segno()) ++segno;
@@ -61,13 +62,13 @@ void OldWal::drop_segments() {
 }
 
 Status OldWal::add_segment(uint64_t segno) {
-  std::erase(fetched_, segno);  // a checkpoint has removed it
+  std::erase(fetched_, segno);  // If it is listed, a checkpoint has removed the file.
   drop_segments();
   HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
   if (available < options_.keep_free_bytes + pg::kWalSegmentSize)
     return fail(ErrorCode::kNoSpace, fmt::format("only {} MB are free: make room on the compute's disk", available >> 20));
   HELIUM_ASSIGN(const Bytes wal, options_.fetch(pg::wal_segment_start(segno), pg::wal_segment_start(segno + 1)));
-  // Or a checkpoint would have it archived once more.
+  // Without a .done file, a checkpoint would have the segment archived again.
   if (!is_there(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
   const std::filesystem::path partial = options_.pg_wal / "fetched.tmp";
   HELIUM_ASSIGN(const Fd file, open_file(partial, O_CREAT | O_WRONLY, 0600));
@@ -94,7 +95,7 @@ Status OldWal::bring(uint64_t segno) {
   return {};
 }
 
-// ---- the archive
+// ---- Archiving
 
 Status OldWal::resume_archive(uint64_t from, uint64_t upto) {
   for (uint64_t segno = from; segno < upto; ++segno) HELIUM_TRY(open_file(status_path(segno, ".ready"), O_CREAT | O_WRONLY, 0600));
@@ -109,10 +110,11 @@ uint64_t OldWal::archive_segno() const {
   return *with_archiver_ + (is_there(status_path(*with_archiver_, ".ready")) ? 0 : 1);
 }
 
-// ---- requests
+// ---- Requests
 
 void OldWal::ask(vfs::WalRequest request) {
-  // A segment may end in the head of a record that the quorum never gets: the next compute would write something else there.
+  // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
+  // and the next compute would write different WAL there.
   if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.answer(EAGAIN);
   const std::lock_guard lock(mutex_);
   if (request.to_archive) with_archiver_ = request.segno;
@@ -128,7 +130,7 @@ void OldWal::run(const std::stop_token& stop) {
     requests_.pop_front();
     lock.unlock();
     const Status brought = bring(request.segno);
-    // The reader gets an error of PostgreSQL's, which cannot say why.
+    // Log the cause here, because the reader only gets a generic PostgreSQL error.
     if (!brought && std::exchange(complained_of_, request.segno) != request.segno)
       log::info("cannot fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", brought.error()}});
     request.answer(errno_for_reader(brought));

@@ -1,9 +1,12 @@
-// OldWal: puts what lies before a compute's start into pg_wal when a process wants to read it (docs/kept_state.md).
+// OldWal fetches WAL from before a compute's start LSN into pg_wal when a process wants to read it
+// (docs/kept_state.md).
 //
-// Earlier segments come whole, by a rename, and the latest few stay. The start's own segment is filled in place. The start's
-// own page must be whole before PostgreSQL reads it into its buffers, out of which it writes and sends it.
-// Errors: logged, and given to who waits as errno: ENOENT: that WAL is gone; EAGAIN: it is not committed yet; ENOSPC; EIO.
-// Threads: it has one, which fetches; ask() and archive_segno() from any, and they never wait for it.
+// Earlier segments are fetched whole and renamed into place, and the most recently fetched few are retained. The
+// segment that contains the start LSN is filled in place. The page that contains the start LSN must be complete before
+// PostgreSQL reads it into its WAL buffers, because PostgreSQL later writes and sends that page from the buffers.
+// Errors: they are logged, and the waiting process receives an errno. That is ENOENT if the WAL has expired, EAGAIN if
+// it is not committed yet, ENOSPC or EIO.
+// Threads: it fetches on its own thread. Any thread may call ask() and archive_segno(), which never wait for a fetch.
 
 #pragma once
 
@@ -29,26 +32,26 @@ class OldWal {
   struct Options {
     std::filesystem::path pg_wal;
     Lsn start_lsn;
-    std::function<Result<Bytes>(Lsn from, Lsn upto)> fetch;  // errors as fetch_wal
+    std::function<Result<Bytes>(Lsn from, Lsn upto)> fetch;  // Returns the same errors as fetch_wal().
     std::function<Lsn()> commit_lsn;
     uint64_t keep_free_bytes = uint64_t{64} << 20;
   };
   explicit OldWal(Options options);
 
-  // --- before PostgreSQL runs
+  // --- Call the next three methods before PostgreSQL starts.
   void fill_first_page();
   Status bring(uint64_t segno);
-  // The archiver is to begin at `from`; PostgreSQL itself tells it of `upto` and later ones.
+  // Marks the segments [from, upto) as ready for archiving. PostgreSQL itself marks `upto` and later segments.
   Status resume_archive(uint64_t from, uint64_t upto);
 
   void ask(vfs::WalRequest request);
-  // The first segment that is not archived. After resume_archive().
+  // Returns the first segment that is not archived yet. Call it after resume_archive().
   uint64_t archive_segno() const;
-  void stop();  // when a fetch returns; who waits gets no answer
+  void stop();  // Waits for a running fetch. Queued requests get no response.
 
  private:
   void run(const std::stop_token& stop);
-  bool lacks(uint64_t segno) const;  // under mutex_
+  bool lacks(uint64_t segno) const;  // Requires mutex_.
   Status fill_start_segment(Lsn from);
   Status add_segment(uint64_t segno);
   void drop_segments();
@@ -59,15 +62,15 @@ class OldWal {
   const uint64_t start_segno_;
   const Lsn first_page_lsn_;
   bool has_first_page_ = false;
-  std::deque<uint64_t> fetched_;  // oldest first
+  std::deque<uint64_t> fetched_;  // Fetched segments, oldest first.
   std::optional<uint64_t> complained_of_;
 
-  mutable std::mutex mutex_;  // guards what follows
+  mutable std::mutex mutex_;  // Guards the following fields.
   std::condition_variable_any asked_;
   std::deque<vfs::WalRequest> requests_;
   bool has_start_segment_ = false;
   uint64_t archive_from_ = 0;
-  std::optional<uint64_t> with_archiver_;  // the last one that it asked for; it takes them in order
+  std::optional<uint64_t> with_archiver_;  // The last segment that the archiver requested. It archives in order.
   std::jthread thread_;
 };
 

@@ -1,5 +1,6 @@
-// Goal: old WAL comes when it is asked for, within bounds of disk and patience; the archiver gets committed segments alone.
-// Method: a folder, and a function in the place of safekeepers; those that answer nothing are plain listeners.
+// Goal: old WAL is fetched on request, within limits on disk space and time. The archiver gets only committed segments.
+// Method: a temporary directory, and a function that replaces the safekeepers. Unresponsive safekeepers are plain
+// listening sockets.
 
 #include "compute/old_wal.h"
 
@@ -86,7 +87,7 @@ TEST_F(OldWalTest, ASafekeeperHearsOfALongFetchWhileItLasts) {
   const std::jthread safekeeper([&] {
     walclient::PgSocket reader(tcp_accept(listener).value());
     ASSERT_TRUE(reader.receive_startup(std::chrono::seconds(60)) && reader.send(wire::MessageWriter().ready_for_query().view()));
-    for (const Lsn at : {Lsn(8), Lsn(12)}) {  // behind the query, and behind a sign of life
+    for (const Lsn at : {Lsn(8), Lsn(12)}) {  // Send after the query, and again after a keepalive.
       ASSERT_TRUE(reader.receive(std::chrono::seconds(20)).value_or(std::nullopt));
       ASSERT_TRUE(reader.send_copy_data({wire::encode_wal_data_header(at, Lsn(16), 0), as_bytes("some")}));
     }

@@ -32,7 +32,8 @@ struct OpenTransactions {
     friend bool operator==(const Lock&, const Lock&) = default;
   };
 
-  uint32_t next_xid = 0;  // of the checkpoint; all ids here precede it, and replay itself tracks the later ones
+  // The checkpoint's next xid. All ids here precede it, and replay itself tracks the later ones.
+  uint32_t next_xid = 0;
   std::map<uint32_t, std::vector<uint32_t>> subxids;  // by top-level transaction; sorted as plain numbers
   std::vector<Lock> locks;
 
@@ -52,7 +53,7 @@ class OpenTransactionScan {
   Status observe(const pg::DecodedRecord& record);
   // Takes the content of a file in pg_twophase.
   Status add_prepared(ByteView state);
-  // Returns nothing if the WAL alone tells PostgreSQL all that it needs.
+  // Returns nothing if PostgreSQL can learn all that it needs from the WAL.
   std::optional<OpenTransactions> finish(const pg::Checkpoint& checkpoint, const SubtransReader& read_subtrans) const;
 
  private:

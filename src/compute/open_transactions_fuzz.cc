@@ -1,4 +1,5 @@
-// Any bytes are safe to read as the state of a prepared transaction, in each of the three layouts.
+// Checks that arbitrary bytes can safely be parsed as the state of a prepared transaction, in each of the three
+// layouts.
 
 #include <cstddef>
 #include <cstdint>

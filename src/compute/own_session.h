@@ -1,6 +1,7 @@
-// OwnSession: the one session by which the agent looks at its PostgreSQL. What goes through it is no activity, however often the
-// control plane or a stranger at the proxy asks. It is opened when it is needed, and anew after an error.
-// Threads: any; they take turns.
+// OwnSession is the single session through which the agent queries its PostgreSQL. Its queries do not count as
+// activity, however often the control plane or an unauthenticated proxy client causes them. The session is opened on
+// demand, and reopened after an error.
+// Threads: thread-safe. Calls are serialized.
 
 #pragma once
 

@@ -20,10 +20,11 @@ constexpr milliseconds kConnectTimeout{2000};
 constexpr milliseconds kGreetingTimeout{2000};
 constexpr milliseconds kRetryDelayMin{20};
 constexpr milliseconds kRetryDelayMax{1000};
-constexpr size_t kReceiveBuffer = 64 * 1024;  // at first
+constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
 constexpr uint16_t kVersionWithoutProgress = 2;
 constexpr uint16_t kVersionWithoutHistory = 3;
-constexpr uint64_t kProgressRequestId = UINT64_MAX;  // one at a time, and none of the reads
+// Only one progress request is outstanding, and no read uses this id.
+constexpr uint64_t kProgressRequestId = UINT64_MAX;
 
 bool time_may_cure(ErrorCode code) {
   return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
@@ -96,7 +97,7 @@ wire::ProgressReply PageClient::progress() const {
   return socket_ && Clock::now() - progress_at_ < kProgressLife ? progress_ : wire::ProgressReply();
 }
 
-// ---- sending
+// ---- Sending
 
 void PageClient::ask_progress(wire::ProgressRequest request) {
   request.request_id = kProgressRequestId;
@@ -128,13 +129,13 @@ void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retr
   if (refused) done(fail(std::move(*refused)));
 }
 
-// Sends from the caller's thread when that does not block: it saves a switch of threads for each page.
+// Sends from the caller's thread if that does not block, which saves one thread switch per page.
 void PageClient::send_now_or_later(ByteView frame) {
   if (!sender_busy_ && unsent_.empty()) {
     const ssize_t sent = ::send(socket_->get(), frame.data(), frame.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
     if (sent > 0) frame = frame.subspan(static_cast<size_t>(sent));
     if (sent < 0 && errno != EAGAIN && errno != EINTR) {
-      shutdown_socket(*socket_);  // the reader notices and connects again; the frame is pending
+      shutdown_socket(*socket_);  // The reader thread reconnects, and the frame is resent from pending_.
       return;
     }
   }
@@ -181,9 +182,9 @@ void PageClient::run_sender() {
   }
 }
 
-// ---- receiving
+// ---- Receiving
 
-// The error is a definite refusal only if all have given one.
+// Tries each pageserver in turn. The returned error is a definite refusal only if every pageserver refused.
 Result<PageClient::Link> PageClient::connect_any() {
   std::unique_lock lock(mutex_);
   const std::vector<HostPort> pageservers = pageservers_;
@@ -264,7 +265,8 @@ void PageClient::run_reader() {
       const Status ended = read_answers(*socket);
       connected_ = false;
       {
-        // The sender may be in the middle of a frame on the old socket: only it knows when it is out.
+        // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
+        // not closed.
         shutdown_socket(*socket);
         std::unique_lock lock(mutex_);
         socket_.reset();
@@ -292,7 +294,7 @@ void PageClient::run_reader() {
   } while (wait_unless_stopping(backoff));
 }
 
-// Ends with the connection; the error says why.
+// Reads and dispatches responses until the connection ends, and returns the reason as an error.
 Status PageClient::read_answers(const Fd& socket) {
   Bytes buffer(kReceiveBuffer);
   wire::ReplyAssembler assembler;
@@ -348,7 +350,7 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
       return;
     }
     const auto it = pending_.find(wire::request_id_of(message));
-    if (it == pending_.end()) return;  // the answer to the first of two sendings
+    if (it == pending_.end()) return;  // A duplicate response to a request that was sent twice.
     if (error != nullptr && time_may_cure(error->error.code)) {
       it->second.why = error->error.message;
       return retry_later(it);

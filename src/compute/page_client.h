@@ -1,14 +1,20 @@
-// PageClient: one multiplexed connection to the pageserver, kept up for ever.
+// PageClient maintains one multiplexed connection to the pageserver, and reconnects indefinitely.
 //
-// Requests are answered in any order. When the connection is lost it is made again with a bounded backoff, and every
-// request without an answer is sent again: all of them are reads, so that doubling one does no harm. Errors that time
-// may cure (kUnavailable, kTimeout, kCanceled at the pageserver) are retried here and reach nobody.
-// While its tenant moves there are two pageservers to choose from: a read names its position, so either gives the same.
+// Responses may arrive in any order. When the connection is lost, the client reconnects with a bounded backoff and
+// resends every outstanding request. This is safe because all requests are reads. Retryable errors from the pageserver
+// (kUnavailable, kTimeout, kCanceled) are retried here and never reach the caller. While the tenant is moving, there
+// are two pageservers to choose from. Both return the same data, because each read names its LSN.
 //
-// Ownership: callbacks are kept until they are called, exactly once each; stop() answers what is left with kCanceled.
-// Errors that callers see: kFenced: a later term exists; kCanceled: stop(); before the first successful greeting also
-//   what the greeting was refused with (kNotFound: no such timeline); otherwise the pageserver's (kRedo, kCorrupt, …).
-// Threads: any may send; callbacks run on the reader's thread, must be quick, and may send. Two threads of its own.
+// Ownership: the client keeps each callback until it calls it, exactly once. stop() completes outstanding requests with
+// kCanceled.
+// Errors that callers see:
+// - kFenced if a later term exists.
+// - kCanceled after stop().
+// - Before the first successful handshake, the error that it was refused with, such as kNotFound for an unknown
+//   timeline.
+// - Otherwise the pageserver's error (kRedo, kCorrupt, …).
+// Threads: the client runs a reader and a sender thread. Any thread may send. Callbacks run on the reader thread, must
+// not block, and may send.
 // Protocol: wire/page_service.h.
 
 #pragma once
@@ -34,7 +40,7 @@
 
 namespace helium::compute {
 
-// Of a request that takes the place of one that failed.
+// Describes a request that retries a failed one.
 struct PageRetry {
   std::chrono::milliseconds delay{0};
   uint64_t first_id = 0;
@@ -44,24 +50,25 @@ struct PageRetry {
 class PageClient {
  public:
   struct Options {
-    std::vector<HostPort> pageservers;  // not empty; the first that takes the greeting serves
+    std::vector<HostPort> pageservers;  // Not empty. The first one that accepts the handshake is used.
     TenantTimelineId timeline;
     uint64_t term = 0;
     int pg_version = 15;
-    std::function<void()> on_fenced;  // once, from the reader's thread, before any callback sees kFenced
-    bool primary = true;              // false: a tool, which reads at exactly the LSN that it names, or not at all
-    TermHistory history{};            // with which the primary was elected
+    std::function<void()> on_fenced;  // Called once, on the reader thread, before any callback sees kFenced.
+    // False for other clients, such as tools. Their reads are served at exactly the requested LSN, or fail.
+    bool primary = true;
+    TermHistory history{};            // The term history with which the primary was elected.
     // Called instead of on_fenced if the pageserver holds WAL of another history. All requests then fail with kExists.
     std::function<void(const Error&)> on_history_conflict{};
   };
-  // The message's views are valid during the call.
+  // Receives the response to a request. Views in the message are valid only during the call.
   using Done = std::function<void(Result<const wire::ServerMessage*>)>;
 
   struct Metrics {
     uint64_t requests = 0;
     uint64_t answers = 0;
-    uint64_t connects = 0;   // successful greetings
-    uint64_t retries = 0;    // requests sent again after an error that time may cure
+    uint64_t connects = 0;   // Successful handshakes.
+    uint64_t retries = 0;    // Requests resent after a retryable error.
     uint64_t in_flight = 0;
   };
 
@@ -70,7 +77,7 @@ class PageClient {
   PageClient(const PageClient&) = delete;
   PageClient& operator=(const PageClient&) = delete;
 
-  // The request's id is set here. With a delay it leaves later.
+  // These methods assign the request id and send the request. A PageRetry with a delay postpones the sending.
   void send(wire::RelInfoRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::ListRelsRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::GetPagesRequest request, Done done, const PageRetry& retry = {}) {
@@ -80,7 +87,7 @@ class PageClient {
   void send(wire::BootstrapRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
   void send(wire::BootstrapFilesRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
 
-  // What `Done` was given, as the reply of that type.
+  // Extracts a reply of the given type from the argument of a `Done` callback.
   template <typename Reply>
   static Result<Reply> reply_of(const Result<const wire::ServerMessage*>& message) {
     if (!message) return fail(message.error());
@@ -88,23 +95,26 @@ class PageClient {
     return fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type");
   }
 
-  // Sends and waits for the reply of that type.
+  // Sends a request and waits for a reply of the given type.
   template <typename Reply, typename Request>
   Result<Reply> call(Request request) {
     return wait_for<Reply>([&](Done done) { send(std::move(request), std::move(done)); });
   }
 
-  // The connection stays if it leads to one of them; else what has no answer yet is asked anew there.
+  // Replaces the pageserver addresses. If the current connection is not to one of them, the client reconnects and
+  // resends the outstanding requests.
   void set_pageservers(std::vector<HostPort> pageservers);
-  HostPort pageserver() const;  // of the connection; without one, the first
+  HostPort pageserver() const;  // Returns the connected pageserver, or the first one if there is no connection.
 
-  // Does nothing while the last one has no answer, without a connection, or if the pageserver is of an earlier release.
+  // Requests the pageserver's progress. Does nothing if the previous request is outstanding, if there is no connection,
+  // or if the pageserver is too old to support it.
   void ask_progress(wire::ProgressRequest request);
-  // The last answer on the present connection; all 0 if there is none, or it is older than kProgressLife.
+  // Returns the last progress response on the current connection. All fields are 0 if there is none or if it is older
+  // than kProgressLife.
   wire::ProgressReply progress() const;
   static constexpr std::chrono::seconds kProgressLife{10};
 
-  // The oldest request that has no answer, and why.
+  // The oldest outstanding request, and the reason that it has no response yet.
   struct Unanswered {
     uint64_t id = 0;
     std::string why;
@@ -120,11 +130,11 @@ class PageClient {
   struct Pending {
     Bytes frame;
     Done done;
-    Clock::time_point retry_at{};  // not sent before
+    Clock::time_point retry_at{};  // The request is not sent before this time.
     std::chrono::milliseconds retry_delay{0};
     bool waits_for_retry = false;
     uint64_t first_id = 0;
-    std::string why;  // it is asked again
+    std::string why;  // Why the request is being retried.
   };
 
   template <typename Reply, typename Send>
@@ -136,7 +146,7 @@ class PageClient {
     post(request.request_id, wire::encode(request), std::move(done), retry);
   }
   void post(uint64_t id, Bytes frame, Done done, const PageRetry& retry);
-  void send_now_or_later(ByteView frame);  // mutex_ held
+  void send_now_or_later(ByteView frame);  // Requires mutex_.
 
   void run_reader();
   struct Link {
@@ -149,16 +159,16 @@ class PageClient {
   Status greet(const Fd& socket, uint16_t version);
   Status read_answers(const Fd& socket);
   void adopt(const Link& link);
-  void leave_if_unwanted();  // mutex_ held
+  void leave_if_unwanted();  // Requires mutex_.
   void dispatch(const wire::ServerMessage& message);
-  void retry_later(std::map<uint64_t, Pending>::iterator pending);  // mutex_ held
+  void retry_later(std::map<uint64_t, Pending>::iterator pending);  // Requires mutex_.
   bool is_final(const Error& error) const;
   void report_fenced(const Error& error);
   void fail_all(const Error& error);
   bool wait_unless_stopping(std::chrono::milliseconds time);
 
   void run_sender();
-  void queue_due_retries();  // mutex_ held
+  void queue_due_retries();  // Requires mutex_.
 
   const Options options_;
   std::atomic<uint64_t> next_id_{1};
@@ -171,13 +181,13 @@ class PageClient {
   std::condition_variable changed_;
   // Guarded by mutex_.
   bool stopping_ = false;
-  std::optional<Error> final_error_;  // fenced or stopped: later requests fail at once
+  std::optional<Error> final_error_;  // Set once fenced or stopped. Later requests fail at once.
   std::map<uint64_t, Pending> pending_;
-  Bytes unsent_;              // of the present connection
-  bool sender_busy_ = false;  // the sender is in send(): nobody else may write
+  Bytes unsent_;              // Bytes queued for the current connection.
+  bool sender_busy_ = false;  // The sender thread is writing to the socket, so no other thread may.
   std::shared_ptr<Fd> socket_;
   std::vector<HostPort> pageservers_ = options_.pageservers;
-  HostPort connected_to_;  // while there is socket_, as the next three
+  HostPort connected_to_;  // This field and the next three are valid while socket_ is set.
   bool may_ask_progress_ = false;
   wire::ProgressReply progress_;
   Clock::time_point progress_at_;

@@ -1,5 +1,5 @@
-// Goal: requests are answered whatever happens to the connection, and a fenced compute learns of it at once.
-// Method: a small page server on a free port of 127.0.0.1 that the test tells how to behave.
+// Goal: requests complete whatever happens to the connection, and a fenced compute is notified at once.
+// Method: a small fake pageserver on a free port of 127.0.0.1, whose behavior each test defines.
 
 #include "compute/page_client.h"
 
@@ -17,7 +17,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// Serves one connection after the other with `serve`, after the greeting.
+// Accepts one connection at a time, reads the Hello, and then calls `serve`.
 class FakePageserver {
  public:
   using Serve = std::function<void(const Fd& socket, int connection)>;
@@ -83,7 +83,7 @@ class FakePageserver {
 
 void greet(const Fd& socket) { FakePageserver::reply(socket, wire::HelloAck{15, Lsn(100)}); }
 
-// Page `blkno` is filled with its number.
+// Responds with pages that are each filled with their block number.
 void answer_pages(const Fd& socket, const wire::GetPagesRequest& request) {
   std::deque<Bytes> pages;
   wire::GetPagesReply reply{request.request_id, {}};
@@ -104,7 +104,7 @@ PageClient::Options options_for(const FakePageserver& server) {
 const pg::RelTag kRel{1663, 5, 16384, pg::Fork::kMain};
 
 TEST(PageClient, RequestsSurviveLostConnections) {
-  // The first three connections end with a request unanswered.
+  // The first three connections close with a request outstanding.
   FakePageserver server([](const Fd& socket, int connection) {
     greet(socket);
     while (auto message = FakePageserver::receive(socket)) {
@@ -127,7 +127,7 @@ TEST(PageClient, RequestsSurviveLostConnections) {
   EXPECT_GE(client.metrics().connects, 4u);
 }
 
-// Says `mark` as the size of everything, and as its position.
+// Returns a handler that reports `mark` as every relation's size and as its received LSN.
 FakePageserver::Serve answering_with(uint32_t mark) {
   return [mark](const Fd& socket, int) {
     greet(socket);
@@ -214,7 +214,7 @@ TEST(PageClient, AReplyInPartsIsPutTogether) {
       const uint64_t id = std::get<wire::BootstrapFilesRequest>(*message).request_id;
       wire::BootstrapFilesReply reply{id, {{"pg_twophase/000002DF", 0600, 0, 3000, Bytes(3000, std::byte{7})}}, {}};
       Bytes frames = *wire::frames_of_reply(wire::encode(reply), id, 2, 100);
-      if (connection == 1) frames.resize(frames.size() / 2);  // what came of it is forgotten
+      if (connection == 1) frames.resize(frames.size() / 2);  // The client must discard the partial reply.
       if (!send_all(socket, frames) || connection == 1) return;
     }
   });

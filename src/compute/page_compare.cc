@@ -17,8 +17,8 @@ constexpr size_t kGistOpaqueSize = 16;
 constexpr size_t kGistFlagsAt = 12;
 constexpr uint16_t kGistFollowRight = 1 << 3;
 
-// SP-GiST's metapage (block 0) holds a cache of pages with room that backends share as a hint, behind PostgreSQL's
-// magic number, and that no WAL describes. Source: PostgreSQL 15 spgist_private.h, SpGistMetaPageData.
+// SP-GiST's metapage (block 0) caches the numbers of pages with free space, after the magic number. Backends share this
+// cache as a hint, and it is not WAL-logged. Source: PostgreSQL 15 spgist_private.h, SpGistMetaPageData.
 constexpr size_t kSpgistHintsAt = 28;
 constexpr size_t kSpgistHintsSize = 8 * 8;
 
@@ -97,7 +97,7 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
         (pg::page_flags(local) & pg::kPdAllVisible) != (pg::page_flags(remote) & pg::kPdAllVisible)) {
       return PageDifference{"all_visible", static_cast<uint32_t>(pg::kPdFlagsAt)};
     }
-    // GIN keeps there when a page was deleted. Source: PostgreSQL 15 ginblock.h, GinPageSetDeleteXid.
+    // GIN stores a deleted page's delete xid in pd_prune_xid. Source: PostgreSQL 15 ginblock.h, GinPageSetDeleteXid.
     if (kind == PageKind::kGin && pg::page_prune_xid(local) != pg::page_prune_xid(remote)) {
       return PageDifference{"delete_xid", static_cast<uint32_t>(pg::kPdPruneXidAt)};
     }
@@ -127,7 +127,7 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
   return PageDifference{"page", *offset};
 }
 
-// Files are numbered by the counter that numbers databases: what a database was copied with has a number below its own.
+// Relfilenodes and database oids come from the same counter, so a copied relation has a lower number than its database.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote) {
   if (rel.dbnode < pg::kFirstNormalObjectId || rel.relnode >= rel.dbnode) return false;
   if (rel.forknum == pg::Fork::kVm) {
@@ -136,7 +136,7 @@ bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local
     return true;
   }
   if (kind != PageKind::kBrin || !redo::is_brin_revmap_page(local) || !redo::is_brin_revmap_page(remote)) return false;
-  constexpr size_t kEntrySize = 6;  // a TID
+  constexpr size_t kEntrySize = 6;  // The size of a TID.
   for (size_t at = pg::kPageHeaderSize; at + kEntrySize <= pg::kBlockSize - redo::kBrinSpecialSize; at += kEntrySize) {
     const ByteView theirs = remote.subspan(at, kEntrySize);
     const bool is_empty = std::ranges::all_of(theirs, [](std::byte byte) { return byte == std::byte{0}; });
@@ -153,7 +153,7 @@ std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote
 
 std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint32_t blkno, ByteView local, ByteView stored) {
   if (!redo::compare_pages(local, stored)) return "";
-  // Pages of maps and SLRUs leave only as they came, and change without an LSN.
+  // Map and SLRU pages are evicted only if they were not modified locally, and they can change without a new LSN.
   const auto* rel = std::get_if<pg::RelTag>(&file);
   if (rel == nullptr || rel->forknum == pg::Fork::kVm || rel->forknum == pg::Fork::kFsm) return {};
   const bool became_visible = pg::page_flags(stored) & ~pg::page_flags(local) & pg::kPdAllVisible;

@@ -1,5 +1,5 @@
-// Goal: hint bits are no difference; what storage must have right is one, even where PostgreSQL's masks would hide it.
-// Method: handmade pages, spoiled in one place each.
+// Goal: hint bits are ignored, but data that must be correct in storage is compared even where PostgreSQL masks it.
+// Method: handmade pages, each corrupted in one place.
 
 #include "compute/page_compare.h"
 

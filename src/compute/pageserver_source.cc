@@ -46,7 +46,7 @@ void PageserverSource::ask_pages(const vfs::BlockFile& file, std::vector<uint32_
   fetch({file, std::move(blknos), not_modified_since, priority, std::move(done), {}});
 }
 
-// A pageserver takes committed WAL only.
+// The pageserver ingests only committed WAL, so an LSN that it has received is committed.
 bool PageserverSource::serves(Lsn lsn) {
   if (!options_.writes_are_stored()) return false;
   lsn = options_.in_storage(lsn);

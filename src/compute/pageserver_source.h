@@ -1,10 +1,10 @@
-// PageserverSource: the cache's way to the pageserver (vfs::PageSource).
+// PageserverSource implements vfs::PageSource, so that the cache can read from the pageserver.
 //
-// Every read names two LSNs. read_lsn is this compute's own highest shipped position, never "the newest", which could
-// be a successor's page. not_modified_since is what the cache knows about the blocks, but never below the position X
-// that the compute started at: a pageserver that has just restarted may have fallen behind X again.
+// Every read names two LSNs. read_lsn is the highest position that this compute has shipped. It is never "the latest",
+// which could return a page written by a later compute. not_modified_since comes from the cache's knowledge of the
+// blocks, but is never below the compute's start LSN X, because a pageserver that has just restarted may lag X again.
 //
-// Ownership: the clients outlive it. Errors: as vfs::PageSource. Threads: any.
+// Ownership: the clients must outlive it. Errors: see vfs::PageSource. Threads: any.
 
 #pragma once
 
@@ -23,11 +23,12 @@ class PageserverSource : public vfs::PageSource {
  public:
   struct Options {
     PageClient* client = nullptr;
-    Lsn start_lsn;                     // X
-    std::function<Lsn()> shipped_lsn;  // own highest position; may be below X
-    std::function<Lsn(Lsn)> in_storage = std::identity();  // these two as WalRole has them
+    Lsn start_lsn;                     // The start LSN X.
+    std::function<Lsn()> shipped_lsn;  // This compute's highest shipped position. It may be below X.
+    std::function<Lsn(Lsn)> in_storage = std::identity();  // For this function and the next, see WalRole.
     std::function<bool()> writes_are_stored = [] { return true; };
-    PageClient* ahead_client = nullptr;  // for what nobody waits for yet, while it is connected
+    // If connected, it carries the prefetch requests that no process is waiting for yet.
+    PageClient* ahead_client = nullptr;
   };
   struct Metrics {
     uint64_t pages_fetched = 0;
@@ -43,7 +44,7 @@ class PageserverSource : public vfs::PageSource {
   bool serves(Lsn lsn) override;
 
   Metrics metrics() const;
-  PageClient::Metrics client_metrics() const;  // of both connections
+  PageClient::Metrics client_metrics() const;  // Returns the sum over both connections.
 
  private:
   wire::ReadAt read_at(Lsn not_modified_since) const;

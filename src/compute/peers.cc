@@ -15,7 +15,7 @@ using nlohmann::json;
 
 constexpr Timeout kPeerPatience{2000};
 
-// Empty without an answer.
+// Sends a GET request. Returns an empty object if there is no valid response.
 json ask_peer(const HostPort& api, const std::string& path, const auth::Pass& pass) {
   json answer = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerPatience)).value_or(""), nullptr, false);
   return answer.is_object() ? answer : json::object();

@@ -1,8 +1,10 @@
-// Peers: whom a read-only compute talks to, and what it has heard of the timeline's WAL. It outlasts lives: safekeepers are
-// replaced, tenants and primaries move while a compute runs.
+// Peers holds the addresses of the servers that a read-only compute talks to, and what they have reported about the
+// timeline's WAL. It outlives individual runs, because safekeepers can be replaced and tenants and primaries can move
+// while a compute is running.
 //
-// Safekeepers say themselves who the members are; of pageservers and primaries the control plane tells.
-// Errors: none; who does not answer is passed over. Threads: any. Who asks blocks, for two seconds at most for each peer.
+// The safekeepers report their own membership. The control plane provides the addresses of pageservers and primaries.
+// Errors: none. A peer that does not respond is skipped.
+// Threads: thread-safe. The ask_* methods block for up to two seconds per peer.
 
 #pragma once
 
@@ -31,12 +33,13 @@ class Peers {
     uint64_t term = 0;
   };
   void set_primary_apis(std::vector<HostPort> apis);
-  std::optional<Primary> ask_for_primary() const;  // of those that run on our timeline, the one with the latest term
+  // Returns the running primary of this timeline that has the highest term.
+  std::optional<Primary> ask_for_primary() const;
 
-  // A primary uses the next three to ask its standbys for their hot standby feedback.
+  // A primary uses the next three methods to request hot standby feedback from its standbys.
   struct Feedback {
     uint64_t xmin = 0;  // epoch << 32 | xid; 0 if the standby does not run or sends no feedback
-    uint64_t term = 0;  // of the primary that last confirmed the feedback
+    uint64_t term = 0;  // The term of the primary that last confirmed the feedback.
   };
   void set_standby_apis(std::vector<HostPort> apis);
   std::vector<HostPort> standby_apis() const;
@@ -48,9 +51,9 @@ class Peers {
     Lsn commit_lsn;
   };
   struct WalService {
-    std::vector<Safekeeper> answering;  // when they were asked last; who had most comes first
+    std::vector<Safekeeper> answering;  // Those that responded to the last poll, highest commit_lsn first.
     Lsn start_lsn;                      // where the timeline's own WAL begins
-    Lsn commit_lsn;                     // the highest that was ever heard of
+    Lsn commit_lsn;                     // The highest value reported so far.
   };
   void ask_safekeepers();
   void note_commit(Lsn commit_lsn);
@@ -59,13 +62,13 @@ class Peers {
   // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
   // with the longest history seen so far. `source` names that server in the error.
   void note_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
-  // Returns kExists, for good, once two responses had different committed WAL (docs/restored_state.md).
+  // Returns kExists, permanently, once two responses have shown different committed WAL (docs/restored_state.md).
   Status check_histories_agree() const;
 
  private:
   const TenantTimelineId timeline_;
 
-  mutable std::mutex mutex_;  // guards what follows; never held while somebody is asked
+  mutable std::mutex mutex_;  // Guards the following fields. It is never held during a request.
   std::vector<HostPort> pageserver_apis_, primary_apis_, standby_apis_;
   std::vector<SafekeeperAddress> members_;
   uint32_t generation_;

@@ -13,7 +13,7 @@ namespace helium::compute {
 namespace {
 
 constexpr std::chrono::seconds kLoginPatience{10};
-constexpr size_t kResultBytesMax = 64 << 20;  // tenants choose how many rows a catalog has
+constexpr size_t kResultBytesMax = 64 << 20;  // Limited because tenants control how many rows a catalog has.
 
 }  // namespace
 
@@ -21,7 +21,7 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
   const auto log_in = [&]() -> Result<PgConnection> {
     HELIUM_ASSIGN(const Fd folder, open_file("sock", O_PATH | O_DIRECTORY));
     HELIUM_ASSIGN(Fd socket, connect_in(folder, fmt::format(".s.PGSQL.{}", address.port)));
-    ::fcntl(socket.get(), F_SETFL, 0);  // blocking
+    ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
     PgConnection connection(std::move(socket));
     HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
     HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version_file));
@@ -37,18 +37,19 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
   return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database, connection.error().message));
 }
 
-// Or PostgreSQL would count the session as abandoned.
+// Sends a Terminate message, so that PostgreSQL does not count the session as abandoned.
 PgConnection::~PgConnection() {
   if (socket_) (void)send_now(socket_->fd(), {wire::MessageWriter().begin('X').end().view()});
 }
 
 Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
-  (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());  // if it fails, the answer says why
+  // If sending fails, reading the response reports why.
+  (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());
   Result<Rows> rows = answer(std::nullopt);
   return rows ? std::move(rows) : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
 }
 
-// All up to ReadyForQuery.
+// Reads all messages up to ReadyForQuery.
 Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience) {
   Result<Rows> last = Rows();
   Rows rows;

@@ -1,7 +1,9 @@
-// PgConnection: a client connection of compute_ctl to its own PostgreSQL, by the Unix socket in the endpoint's folder.
-// Simple queries, trusted; not libpq, whose 25 libraries would be linked at each start.
-// The session has pg/admin_session.h's settings and no encoding conversion. A result over 64 MB ends it with an error.
-// Owns the connection. Errors: kUnavailable: no connection; kInternal: the statement failed, with PostgreSQL's text.
+// PgConnection is a client connection from compute_ctl to its own PostgreSQL, through the Unix socket in the endpoint's
+// directory. It supports only simple queries and trust authentication. It does not use libpq, whose 25 libraries would
+// have to be linked at each start.
+// The session has the settings from pg/admin_session.h and no encoding conversion. A result over 64 MB ends it with an
+// error.
+// Errors: kUnavailable if it cannot connect. kInternal, with PostgreSQL's message, if a statement fails.
 // Threads: one at a time.
 
 #pragma once
@@ -21,7 +23,7 @@ class PgConnection {
   PgConnection(PgConnection&&) = default;
   PgConnection& operator=(PgConnection&&) = default;
   ~PgConnection();
-  // Of the last statement, as text; NULL is "".
+  // The rows of the last statement, as text. NULL is returned as "".
   using Rows = std::vector<std::vector<std::string>>;
   Result<Rows> query(const std::string& sql);
 

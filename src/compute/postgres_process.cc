@@ -32,7 +32,8 @@ std::vector<char*> pointers(std::vector<std::string>& strings) {
   return result;
 }
 
-// In the child, between vfork and exec, in our own memory: only system calls, and nothing of ours is changed.
+// Runs in the child between vfork and exec. It shares the agent's memory, so it may only make system calls and must not
+// change the agent's state.
 [[noreturn]] void become_postgres(const PostgresCommand& command, char** argv, char** envp, pid_t agent) {
   const auto die = [](const char* what) {
     const char* reason = ::strerrordesc_np(errno);
@@ -42,7 +43,7 @@ std::vector<char*> pointers(std::vector<std::string>& strings) {
     ::_exit(127);
   };
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (::getppid() != agent) ::_exit(127);  // it died before the line above
+  if (::getppid() != agent) ::_exit(127);  // The agent died before the death signal was set.
   ::setsid();
   ::signal(SIGPIPE, SIG_DFL);
   sigset_t none;
@@ -55,8 +56,8 @@ std::vector<char*> pointers(std::vector<std::string>& strings) {
   for (const int fd : command.inherited_fds) ::fcntl(fd, F_SETFD, 0);
   ::fcntl(command.library_fd, F_SETFD, 0);
   ::fcntl(command.pgdata_fd, F_SETFD, 0);
-  // PostgreSQL up to 15 looks for its own program and comes back by name: folders above pgdata may be closed to it. It enters
-  // the data directory by itself.
+  // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would fail
+  // if it has no access to the parents of the current directory. It enters the data directory by itself.
   if (::chdir("/") != 0) die("leave for /");
   ::execve(argv[0], argv, envp);
   die(argv[0]);
@@ -66,7 +67,8 @@ std::vector<char*> pointers(std::vector<std::string>& strings) {
 std::optional<pid_t> parent_of(const char* pid_text) {
   const Result<std::string> stat = read_text_file(fmt::format("/proc/{}/stat", pid_text));
   if (!stat) return {};
-  // "pid (command) state ppid …": the command may hold anything, so from its last parenthesis on.
+  // The format is "pid (command) state ppid …". The command may contain any character, so parse from the last
+  // parenthesis.
   const size_t close = stat->rfind(')');
   if (close == std::string::npos || close + 4 >= stat->size()) return {};
   pid_t parent = 0;
@@ -83,7 +85,7 @@ std::vector<std::string> clean_environment() {
     const std::string_view text(*entry);
     const bool drop = text.starts_with("LD_") || text.starts_with("PG") || text.starts_with("HELIUM_") ||
                       text.starts_with("LC_") || text.starts_with("LANG") || text.starts_with("TZ=");
-    // The keys of the object store open every tenant's data.
+    // The object store keys give access to every tenant's data.
     const bool is_key = text.starts_with("AWS_ACCESS_KEY_ID=") || text.starts_with("AWS_SECRET_ACCESS_KEY=") ||
                         text.starts_with("AWS_SESSION_TOKEN=");
     if (!drop && !is_key) result.emplace_back(text);
@@ -101,7 +103,7 @@ Result<pid_t> spawn_postgres(const PostgresCommand& command) {
   std::vector<char*> argv = pointers(arguments);
   std::vector<char*> envp = pointers(environment);
 
-  // vfork: no page tables are copied, and none of our many threads pays for pages shared with a child.
+  // vfork copies no page tables, and causes no copy-on-write faults in the agent's many threads.
   const pid_t agent = ::getpid();
   const pid_t pid = ::vfork();
   if (pid < 0) return fail_errno("start a process for postgres", errno);

@@ -1,14 +1,14 @@
-// PostgresProcess: one running postmaster, spawned directly (no pg_ctl), with the file layer loaded into it.
+// Spawns the postmaster directly (without pg_ctl), with the file layer preloaded, and kills its processes.
 //
-// Loading and linking postgres takes as long as an election and a bootstrap together, so it is done beside them: the file layer
-// holds the process at a gate, before main() and before it has looked at any file.
-// The postmaster and all its children die with compute_ctl: the spawning thread is the one whose end sends the
-// parent-death signal, so spawn() belongs to the main thread. compute_ctl is a subreaper: what a postmaster leaves
-// behind becomes its child, and end_descendants() ends that too.
-// The data directory and the library are named by inherited descriptors (/proc/self/fd/N): parent folders may be
-// closed to PostgreSQL's user.
+// Loading and linking postgres takes as long as the election and the bootstrap together, so it runs concurrently with
+// them. The file layer blocks the process at a gate, before main() and before it accesses any file.
+// The postmaster and all its children die with compute_ctl. The parent-death signal is sent when the spawning thread
+// exits, so only the main thread may spawn. compute_ctl is a subreaper, so the postmaster's orphans become its
+// children, and end_descendants() kills them too.
+// The data directory and the library are passed as inherited descriptors (/proc/self/fd/N), because PostgreSQL's user
+// may have no access to their parent directories.
 //
-// Ownership: none of the process; the caller reaps. Errors: kIo. Threads: the main thread.
+// Ownership: the caller must reap the process. Errors: kIo. Threads: main thread only.
 
 #pragma once
 
@@ -25,7 +25,7 @@ namespace helium::compute {
 
 struct PostgresCommand {
   std::string program;                   // path of postgres
-  std::vector<std::string> arguments;    // behind -D
+  std::vector<std::string> arguments;    // The arguments after -D.
   std::vector<std::string> environment;  // "NAME=value", added to a cleaned copy of ours
   std::vector<int> inherited_fds;
   int library_fd = -1;                   // libhelium_vfs.so
@@ -34,15 +34,19 @@ struct PostgresCommand {
   friend bool operator==(const PostgresCommand&, const PostgresCommand&) = default;
 };
 
-// Starts it. Errors come from making the process only; a failed exec shows as exit status 127 and a line in the log.
+// Starts postgres. Returns an error only if the process cannot be created. A failed exec results in exit status 127 and
+// a line in the log.
 Result<pid_t> spawn_postgres(const PostgresCommand& command);
 
-// A process that waits at the gate. One that is never released stays until end_descendants().
+// A postgres process that is started early and waits at the gate. If it is never released, it remains until
+// end_descendants().
 class HeldPostgres {
  public:
-  // Once. It is a favour: if it cannot be done, release() makes up for it.
+  // Starts the process with the predicted command. Call it at most once. This is only an optimization: if it fails,
+  // release() spawns the process.
   void hold(const PostgresCommand& foreseen);
-  // As spawn_postgres(): by opening the gate, if the process is still there and was foreseen rightly; by a new one if not.
+  // Starts postgres like spawn_postgres(). Opens the gate if the held process is still alive and its command equals
+  // `command`. Otherwise spawns a new process.
   Result<pid_t> release(const PostgresCommand& command);
 
  private:
@@ -51,20 +55,21 @@ class HeldPostgres {
   pid_t pid_ = 0;
 };
 
-// What the environment of PostgreSQL is made from: ours, without what would change how it runs.
+// Returns the agent's environment without the variables that would change PostgreSQL's behavior or expose object store
+// keys.
 std::vector<std::string> clean_environment();
 
-// From the postmaster's lock file: "starting", "ready", "standby", "stopping"; "" if there is none yet.
-// Line 8 of the file, in the versions from 10 on. Source: PostgreSQL 15 pidfile.h.
+// Returns the status in the content of postmaster.pid: "starting", "ready", "standby", "stopping", or "" if there is
+// none yet. It is line 8 of the file since PostgreSQL 10. Source: PostgreSQL 15 pidfile.h.
 std::string postmaster_status(std::string_view lock_file);
 
-// Become the parent of orphaned descendants.
+// Makes this process the parent of its orphaned descendants.
 void become_subreaper();
 // Lists the child processes of a process.
 std::vector<pid_t> children_of(pid_t parent);
-// SIGKILL to every child process that we have, orphans included.
+// Sends SIGKILL to every child of this process, including adopted orphans.
 void kill_children();
-// Kills and reaps until no descendant is left, at most for `seconds`. False if some are.
+// Kills and reaps descendants until none is left. Returns false if some remain after `seconds`.
 bool end_descendants(int seconds);
 
 }  // namespace helium::compute

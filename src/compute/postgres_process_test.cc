@@ -1,4 +1,4 @@
-// Goal: the postmaster's lock file and our environment are read right, and descendants are ended.
+// Goal: postmaster.pid is parsed correctly, the environment is cleaned, and descendants are killed.
 
 #include "compute/postgres_process.h"
 

@@ -31,12 +31,13 @@ Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& st
   return fail(ErrorCode::kTimeout, "the primary does not answer");
 }
 
-// No agent knows a password. On the socket in the primary's folder none is asked for.
+// Agents know no password. So with authentication on, this connects to the Unix socket in the primary's directory,
+// which requires none.
 Result<Fd> reach_primary(const Peers::Primary& primary) {
   if (!auth::is_on()) return tcp_connect(primary.pg_address, kPrimaryPatience);
   HELIUM_ASSIGN(const Fd folder, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
   HELIUM_ASSIGN(Fd socket, connect_in(folder, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
-  ::fcntl(socket.get(), F_SETFL, 0);  // blocking
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
   return socket;
 }
 
@@ -51,7 +52,8 @@ Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::strin
   return socket;
 }
 
-// Until the turn is over, or a reply is asked for. True: the primary said something.
+// Receives and discards WAL until kLinkTurn has passed or the primary requests a reply. Returns true if any message
+// arrived.
 Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
   bool heard = false;
   for (const auto until = LinkClock::now() + kLinkTurn; LinkClock::now() < until;) {
@@ -94,7 +96,7 @@ Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
   if (!socket_) {
     const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
     if (!primary) return fail(ErrorCode::kUnavailable, "no primary runs");
-    // The owner of the database may have set other values, and this session is a superuser's.
+    // Override these settings, because the database's owner may have changed them and this session runs as a superuser.
     const auto connect = [&](const char* database) {
       return connect_primary(*primary, name_, {{"database", database}, {"search_path", "pg_catalog"}, {"role", "none"},
                                                {"statement_timeout", "0"}, {"bytea_output", "hex"}}, stop_);
@@ -151,12 +153,13 @@ bool holds_rows_back(ByteView feedback) { return feedback_xmin(feedback) != 0; }
 Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
                         const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
                         const std::function<void()>& on_applied) {
-  // A primary that stops waits for its standbys, so long at most.
+  // wal_sender_timeout limits how long a stopping primary waits for this connection.
   HELIUM_ASSIGN(PgSocket socket,
                 connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryPatience));
-  // Each status asks for a keepalive, and the walsender processes messages in order.
+  // Each status requests a keepalive, and the walsender processes messages in order. So the first keepalive confirms
+  // the feedback.
   bool is_applied = false;
   const auto on_keepalive = [&] {
     if (!std::exchange(is_applied, true)) on_applied();

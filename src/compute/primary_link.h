@@ -1,6 +1,7 @@
-// What a standby's agent asks of the primary's PostgreSQL. A standby works without either.
+// Requests that a standby's agent sends to the primary's PostgreSQL. A standby also works without them.
 //
-// Errors: the primary's own, and those of the connection; kCanceled at the stop. Threads: any; they block.
+// Errors: those of the primary and of the connection, and kCanceled after a stop request. Threads: any. The calls
+// block.
 
 #pragma once
 
@@ -38,7 +39,7 @@ class PrimarySubtrans {
 Bytes encode_feedback(uint64_t xmin);
 uint64_t feedback_xmin(ByteView feedback);
 
-// Whether a message of hot standby feedback names a transaction: with hot_standby_feedback off it does not.
+// Returns true if a hot standby feedback message names a transaction. It does not when hot_standby_feedback is off.
 bool holds_rows_back(ByteView feedback);
 
 struct FeedbackToSend {
@@ -46,9 +47,9 @@ struct FeedbackToSend {
   Lsn replayed_lsn;
 };
 
-// Passes the current feedback on, for as long as it holds rows back. PostgreSQL takes feedback only from a client
-// that streams its WAL, so that is received and dropped. No flush position is reported, so it never counts as a
-// synchronous standby.
+// Forwards the current feedback to the primary for as long as it names a transaction. PostgreSQL accepts feedback only
+// from a client that streams WAL, so the function receives WAL and discards it. It reports no flush position, so it
+// never counts as a synchronous standby.
 // Calls `on_applied` once, when the primary has processed the first message.
 Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
                         const std::function<FeedbackToSend()>& current, const std::stop_token& stop,

@@ -14,7 +14,7 @@
 namespace helium::compute {
 namespace {
 
-constexpr std::chrono::milliseconds kOldPrimaryGrace{250};  // an agent that works hears of the election sooner
+constexpr std::chrono::milliseconds kOldPrimaryGrace{250};  // A healthy agent learns of the election within this time.
 constexpr std::chrono::milliseconds kOldPrimaryKillTimeout{30'000};
 
 struct TermHolder {
@@ -31,7 +31,7 @@ struct flock lock_on_terms(short type, uint64_t begin, uint64_t end) {
   return lock;
 }
 
-// Returns the other processes that hold terms in [begin, end). The kernel names any one of them at a time.
+// Returns the other processes that hold terms in [begin, end). F_GETLK reports one arbitrary holder per call.
 std::vector<TermHolder> term_holders(int fd, uint64_t begin, uint64_t end) {
   struct flock lock = lock_on_terms(F_WRLCK, begin, end);
   if (begin >= end || ::fcntl(fd, F_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) return {};

@@ -15,12 +15,13 @@ namespace {
 
 using std::chrono::milliseconds;
 
-constexpr milliseconds kElectionPatience{5000};  // of one attempt
-constexpr milliseconds kAbandonedPatience{10000};  // a member that starts anew, or whoever wants the timeline, takes less
-constexpr milliseconds kWalWait{200};            // WAL that nobody syncs leaves after so long
+constexpr milliseconds kElectionPatience{5000};  // Timeout of one attempt.
+// Longer than a safekeeper's restart or another compute's election takes.
+constexpr milliseconds kAbandonedPatience{10000};
+constexpr milliseconds kWalWait{200};            // WAL that is written but not synced is shipped after this time.
 constexpr size_t kLargePieceBytes = 256 * 1024;
 constexpr milliseconds kLastFilesPatience{5000};
-constexpr size_t kLastFilesBytesPerMs = 4096;  // and so much longer for each of them
+constexpr size_t kLastFilesBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
 
 bool definite(ErrorCode code) {
   return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
@@ -32,15 +33,15 @@ PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage he
     : spec_(spec), events_(std::move(events)), feedback_(spec, peers), heritage_(std::move(heritage)) {
   if (const auto claims = auth::own_claims()) {
     heritage_.terms.owned = wire::TermRange::of_start(claims->number);
-    // A machine that was put back in time issues the same start number again. A random first term keeps the two starts
-    // apart in term histories, even if both begin at the same position.
+    // A machine that was restored to an earlier state issues the same start number again. A random first term
+    // distinguishes the two starts in term histories, even if both begin at the same position.
     heritage_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
   }
   if (!heritage_.wal_service.empty()) return;
   for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
 }
 
-// ---- start
+// ---- Start
 
 Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
   while (true) {
@@ -56,7 +57,7 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
       if (WalShipper* shipper = shipping_.load(std::memory_order_acquire)) shipper->on_commit(commit_lsn);
     };
     auto proposer = std::make_shared<walclient::WalProposer>(std::move(options));
-    std::shared_ptr<walclient::WalProposer> earlier;  // ends behind the lock
+    std::shared_ptr<walclient::WalProposer> earlier;  // Destroyed after the lock is released.
     {
       const std::lock_guard lock(mutex_);
       if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -67,7 +68,7 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
     Result<walclient::WalProposer::Elected> elected = proposer->elect(kElectionPatience);
     if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
     if (elected) return elected;
-    proposer->stop();  // or else it may win yet, and nobody would know
+    proposer->stop();  // Otherwise it could still win the election unnoticed.
     const ErrorCode code = elected.error().code;
     if (definite(code) || code == ErrorCode::kFenced) {
       return fail(std::move(elected).error().context("win a term at the safekeepers"));
@@ -108,7 +109,8 @@ Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
   std::ranges::stable_sort(members, std::greater(), [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
   std::vector<HostPort> addresses;
   for (const auto& member : members) addresses.push_back(member.address);
-  const std::chrono::seconds patience(upto - from < pg::kWalPageSize ? 2 : 10);  // a start can do without its first page
+  // The timeout is short for the first page, because a start can proceed without it.
+  const std::chrono::seconds patience(upto - from < pg::kWalPageSize ? 2 : 10);
   return fetch_wal(addresses, {spec_.timeline, from, upto, patience, [this] { return canceled() || fenced(); }});
 }
 
@@ -140,7 +142,8 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
           [this](Lsn start, ByteView wal) {
             throttle_->pace(wal.size(), *loop_);
             proposer_->append(start, wal);
-            if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));  // it travels while the next one is read
+            // Send this piece while the next one is being read.
+            if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));
           },
       .commit_lsn = [this] { return proposer_->commit_lsn(); },
       .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
@@ -152,7 +155,7 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
   return {};
 }
 
-// From PostgreSQL's write to the end of its sync, a commit is this thread's alone.
+// The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
 void PrimaryWal::ship() {
   vfs::WalWords& words = cache_->wal();
   loop_.emplace(*proposer_, words.bell());
@@ -188,7 +191,7 @@ void PrimaryWal::stop_shipping() {
   shipping_thread_.join();
 }
 
-// ---- state
+// ---- State
 
 Lsn PrimaryWal::shipped_lsn() const {
   const WalShipper* shipper = shipping_.load(std::memory_order_acquire);
@@ -206,7 +209,8 @@ std::vector<walclient::WalProposer::SafekeeperState> PrimaryWal::safekeepers() c
   return proposer_->safekeepers();
 }
 
-// Those that the election lacks; after it, of whom it is not known that they hold WAL up to `upto`.
+// Describes the safekeepers that are being waited for. Without `upto`, these are the ones with an error during the
+// election. With it, they are the ones not known to have WAL up to `upto`.
 std::string PrimaryWal::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
   std::string text;
   for (const auto& each : safekeepers()) {
@@ -246,10 +250,10 @@ void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
   }
 }
 
-// ---- end
+// ---- Stop
 
 void PrimaryWal::on_stopped() {
-  stop_shipping();  // whatever PostgreSQL synced has been shipped
+  stop_shipping();  // Everything that PostgreSQL synced has been shipped.
   const Lsn end_of_wal = shipper_->shipped_lsn();
   keeper_->stop();
   const std::vector<Bytes> messages = keeper_->last_messages(end_of_wal);
@@ -262,10 +266,10 @@ void PrimaryWal::on_stopped() {
   if (last->wal.empty()) return;
   const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
   proposer_->append(end_of_wal, last->wal);
-  // However long the commit takes: the next start sees whether it came about.
+  // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
   if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
   if (const Status committed = proposer_->wait_commit(last->end, patience); !committed) {
-    if (fenced()) return;  // whoever took the timeline over goes on from what was committed
+    if (fenced()) return;  // The compute that took over continues from what was committed.
     log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
     return;
   }
@@ -280,7 +284,7 @@ void PrimaryWal::cancel() {
     const std::lock_guard lock(mutex_);
     proposer = proposer_;
   }
-  if (proposer) proposer->stop();  // not under the lock: it waits for its threads
+  if (proposer) proposer->stop();  // Called without the lock, because stop() joins the proposer's threads.
 }
 
 void PrimaryWal::stop() {

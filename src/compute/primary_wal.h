@@ -1,8 +1,9 @@
-// PrimaryWal: the role of the compute that writes. It wins a term, starts at the agreed end of WAL (X), ships the synthetic
-// checkpoint as the first WAL of the term and then what PostgreSQL writes, and reads at what it has shipped.
+// PrimaryWal is the WAL role of a compute that writes. It wins a term and starts at the agreed end of WAL (X). It ships
+// the synthetic checkpoint as the term's first WAL, and then the WAL that PostgreSQL writes. Pages are read at the
+// position that it has shipped.
 //
-// Ownership: owns the proposer, the shipper, the throttle, OldWal and StateKeeper.
-// Errors, threads: as WalRole; the getters from any.
+// Ownership: it owns the proposer, the shipper, the throttle, OldWal and StateKeeper.
+// Errors and threads: see WalRole. Any thread may call the getters.
 
 #pragma once
 
@@ -24,12 +25,14 @@
 
 namespace helium::compute {
 
-// What a primary's life leaves to the next one.
+// The state that one run of a primary passes to the next run.
 struct Heritage {
-  std::vector<walclient::Safekeeper> wal_service;  // where the safekeepers are; empty: as the spec says
-  // A life after one that was elected never takes the timeline back from a compute that came meanwhile: claim() says kFenced.
+  std::vector<walclient::Safekeeper> wal_service;  // The safekeepers' addresses. If empty, those of the spec are used.
+  // The terms of earlier runs. Once a run was elected, a later run never takes the timeline back from a compute that
+  // took over in the meantime. claim() returns kFenced instead.
   walclient::EarlierTerms terms;
-  Lsn commit_lsn{};  // this agent has seen WAL committed up to here, so no later election may end before it
+  // This agent has seen WAL committed up to here, so no later election may choose an earlier end of WAL.
+  Lsn commit_lsn{};
 };
 
 class PrimaryWal final : public WalRole {
@@ -47,24 +50,25 @@ class PrimaryWal final : public WalRole {
   Lsn read_lsn() const override { return shipped_lsn(); }
   std::vector<StorageWait> waits() const override;
 
-  // Ends a life whose term is not followed any more, and nobody else's is.
+  // Ends the run if the safekeepers have stopped following its term, although no other compute won a later one.
   void look_after(std::chrono::steady_clock::time_point now) override;
   bool is_ready() override { return feedback_.is_ready(commit_lsn()) && keeper_->is_ready(); }
   void on_stop_asked() override { throttle_->lift(); }
-  // What no SQL could carry any more (statistics, the last state of slots, where sequences really are) goes into WAL behind
-  // the shutdown checkpoint. Waits a few seconds for the quorum; what fails is logged.
+  // Appends the state that can no longer be logged through SQL (statistics, the final state of slots, the actual values
+  // of sequences) to the WAL after the shutdown checkpoint. Waits a few seconds for the quorum. Failures are logged.
   void on_stopped() override;
   std::optional<vfs::CacheSeal> seal() const override { return seal_; }
-  // WAL that is not committed by then may or may not be.
+  // WAL that is not committed by this time may or may not become committed.
   void stop() override;
 
   Lsn shipped_lsn() const;
   Lsn commit_lsn() const;
   std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
-  // As the members told last; before that, as it was inherited.
+  // Returns the state for the next run, as the safekeepers last reported it. Before the election starts, this is the
+  // inherited state.
   Heritage heritage() const;
 
-  // Null before start() has succeeded.
+  // These two return null until start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
   walclient::WalProposer* proposer() const { return started_ ? proposer_.get() : nullptr; }
 
@@ -89,16 +93,16 @@ class PrimaryWal final : public WalRole {
   std::atomic<uint64_t> term_{0};
   std::atomic<uint64_t> start_lsn_{0};
 
-  // The thread that prepares.
+  // Used only by the thread that prepares the run.
   walclient::WalProposer::Elected elected_;
 
-  // The main thread.
+  // Used only by the main thread.
   std::optional<vfs::CacheSeal> seal_;
-  Lsn abandoned_at_;  // what was committed then
+  Lsn abandoned_at_;  // The commit LSN when the term was found abandoned.
   std::chrono::steady_clock::time_point abandoned_since_;
 
-  mutable std::mutex mutex_;  // guards the next two until the election is won
-  Heritage heritage_;         // before the present proposer
+  mutable std::mutex mutex_;  // Guards the next two fields until the election is won.
+  Heritage heritage_;         // The state from before the current proposer was created.
   std::shared_ptr<walclient::WalProposer> proposer_;
 
   vfs::CacheServer* cache_ = nullptr;
@@ -107,10 +111,10 @@ class PrimaryWal final : public WalRole {
   std::unique_ptr<StateKeeper> keeper_;
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
-  std::atomic<WalShipper*> shipping_{nullptr};  // for on_commit, which must not wait for mutex_
+  std::atomic<WalShipper*> shipping_{nullptr};  // Used by on_commit, which must not wait for mutex_.
   std::atomic<bool> shipping_ends_{false};
 
-  // The shipping thread.
+  // Used only by the shipping thread.
   std::optional<walclient::WalProposer::Loop> loop_;
   SpinPolicy spins_;
   std::chrono::steady_clock::time_point spins_decided_at_;

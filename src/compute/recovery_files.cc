@@ -13,7 +13,8 @@
 namespace helium::compute {
 namespace {
 
-// In place of the synthetic checkpoint: the page headers that PostgreSQL looks at in front of the first record.
+// Replaces the synthetic checkpoint's segments with the page headers that PostgreSQL validates before it reads the
+// first record.
 Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::BootstrapReply& bootstrap) {
   const uint64_t synthetic = pg::wal_segment_number(bootstrap.lsn);
   for (const uint64_t segno : {synthetic, synthetic + 1}) {
@@ -24,12 +25,14 @@ Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::B
                                                             static_cast<int>(bootstrap.pg_version)));
 }
 
-// Replay makes those that were prepared behind the checkpoint. Until then they would count against max_prepared_transactions; and
-// from 17 on PostgreSQL skips the record for the file's sake, and later takes its subtransactions for aborted.
+// Removes the two-phase files of transactions that were prepared after the checkpoint, since replay recreates them.
+// Until then they would count against max_prepared_transactions. Also, PostgreSQL 17 and later skip the PREPARE record
+// if the file exists, and then treat its subtransactions as aborted.
 Status remove_later_prepared(const std::filesystem::path& pg_twophase, const std::set<uint32_t>& xids) {
   std::error_code error;
   for (std::filesystem::directory_iterator it(pg_twophase, error), end; !error && it != end; it.increment(error)) {
-    const uint64_t xid = std::strtoull(it->path().filename().c_str(), nullptr, 16);  // with its epoch or without
+    // The name may or may not include the epoch.
+    const uint64_t xid = std::strtoull(it->path().filename().c_str(), nullptr, 16);
     if (!xids.contains(static_cast<uint32_t>(xid))) continue;
     if (::unlink(it->path().c_str()) != 0) return fail_errno("remove " + it->path().string(), errno);
   }
@@ -52,7 +55,8 @@ Status write_recovery_files(const std::filesystem::path& pgdata, const wire::Boo
   HELIUM_ASSIGN(const Fd file, open_file(control_path, O_WRONLY));
   HELIUM_TRY(pwrite_all(file, control.encode(), 0));
   HELIUM_TRY(open_file(pgdata / "standby.signal", O_CREAT | O_WRONLY, 0600));
-  // So that `pg_ctl promote` fails at once. PostgreSQL does not see it (vfs/preload/read_only.h).
+  // A directory with this name makes `pg_ctl promote` fail at once. It is hidden from PostgreSQL
+  // (vfs/preload/read_only.h).
   if (::mkdir((pgdata / "promote").c_str(), 0500) != 0) return fail_errno("create folder 'promote'", errno);
   return {};
 }

@@ -1,7 +1,8 @@
-// What makes the data directory of a read-only compute differ from a primary's: PostgreSQL begins in recovery, and stays there.
+// Adapts the data directory for a read-only compute, so that PostgreSQL starts in recovery and stays there.
 //
-// Errors: kIo, kNoSpace, kCorrupt (the control file). Threads: one.
-// Source: PostgreSQL 15 xlogrecovery.c (InitWalRecovery, CheckRecoveryConsistency), xlog.c (CheckRequiredParameterValues).
+// Errors: kIo, kNoSpace, kCorrupt for a damaged control file. Threads: not thread-safe.
+// Source: PostgreSQL 15 xlogrecovery.c (InitWalRecovery, CheckRecoveryConsistency), xlog.c
+// (CheckRequiredParameterValues).
 
 #pragma once
 
@@ -16,21 +17,23 @@
 namespace helium::compute {
 
 struct RecoveryStart {
-  // A checkpoint of the timeline's WAL that replay begins with. The pages are newer, as those of a base backup: they are
-  // consistent from the bootstrap's position on. Without one it is the synthetic checkpoint, which says that nothing runs.
+  // The checkpoint in the timeline's WAL at which replay begins. As with a base backup, the pages are newer than the
+  // checkpoint, and become consistent at the bootstrap LSN. Without such a checkpoint, replay begins at the synthetic
+  // one, which shows no running transactions.
   struct Checkpoint {
     Lsn record_start;
     pg::Checkpoint content;
   };
   std::optional<Checkpoint> checkpoint;
-  std::set<uint32_t> prepared_xids;  // by the records that are replayed
-  pg::ServerLimits limits{};  // of the primaries whose WAL is replayed
+  std::set<uint32_t> prepared_xids;  // Transactions that the replayed records prepare.
+  pg::ServerLimits limits{};  // The limits of the primaries whose WAL is replayed.
 };
 
-// Over what write_data_directory() has written.
+// Modifies the files that write_data_directory() has written.
 Status write_recovery_files(const std::filesystem::path& pgdata, const wire::BootstrapReply& bootstrap, const RecoveryStart& start);
 
-// After write_recovery_files(): makes replay begin with another checkpoint, and end its recovery at `consistent_lsn`.
+// Makes replay begin at another checkpoint and reach consistency at `consistent_lsn`. Call it after
+// write_recovery_files().
 Status begin_replay_with(const std::filesystem::path& pgdata, const RecoveryStart::Checkpoint& checkpoint,
                          Lsn consistent_lsn, int pg_version);
 

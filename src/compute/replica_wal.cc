@@ -16,8 +16,10 @@ namespace {
 
 constexpr Timeout kReplicaTurn{200};
 constexpr Timeout kSafekeepersAsked{500};
-constexpr std::chrono::seconds kLeaseBehind{60};            // requests that are on their way name earlier positions
-constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;  // with more, a checkpoint is asked for
+// The lease lags the read position, because requests in flight name earlier positions.
+constexpr std::chrono::seconds kLeaseBehind{60};
+// With more WAL than this to replay, a checkpoint is requested from the primary.
+constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;
 
 bool is_xlog_record(const pg::DecodedRecord& record, uint8_t op) {
   return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && record.op() == op;
@@ -30,7 +32,7 @@ bool may_remove_blocks(const pg::DecodedRecord& record, int pg_version) {
   return !end || !end->dropped_rels.empty();
 }
 
-// `limits`, raised to what the record asks of a standby.
+// Returns `limits`, raised to what this record requires of a standby.
 Result<pg::ServerLimits> limits_behind(const pg::DecodedRecord& record, const pg::ServerLimits& limits) {
   if (!is_xlog_record(record, redo::kXlogParameterChange)) return limits;
   HELIUM_ASSIGN(pg::ServerLimits raised, pg::decode_server_limits(record.main_data));
@@ -46,7 +48,7 @@ uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
 
 }  // namespace
 
-// ---- start
+// ---- Start
 
 void ReplicaWal::set_step(std::optional<StorageWait> step) {
   const std::lock_guard lock(mutex_);
@@ -65,10 +67,11 @@ Status ReplicaWal::claim() {
 }
 
 Result<wire::BootstrapReply> ReplicaWal::bootstrap_at_end(PageClient& client) {
-  // Safekeepers hear of a commit a moment after the client.
+  // Check the primary too, because safekeepers learn of a commit slightly later than the client.
   if (const auto primary = peers_.ask_for_primary()) peers_.note_commit(primary->commit_lsn);
   const Peers::WalService wal = peers_.wal_service();
-  // This waits until the pageserver is there. It keeps no position at the end of each record: the lease names the last one.
+  // This waits until the pageserver has reached the LSN. The pageserver cannot bootstrap at every record end, so the
+  // lease response names the last position at which it can.
   Result<wire::BootstrapReply> at_end =
       ask_for_bootstrap(client, spec_, wal.commit_lsn, wal.answering.empty() ? "" : to_string(wal.answering.front().wal));
   if (!at_end && at_end.error().code != ErrorCode::kInvalid) return at_end;
@@ -93,7 +96,8 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   recovery_.limits = control.limits();
   const Peers::WalService wal = peers_.wal_service();
   replay_from_lsn_ = std::max(pg::as_record_end(reply.checkpoint.redo), wal.start_lsn);
-  // No primary ever ran here. The first will begin with the very checkpoint that we make up.
+  // No primary has ever run on this timeline. The first one will start with the same synthetic checkpoint as this
+  // standby.
   if (reply.lsn == wal.start_lsn) return reply;
   if (Status found = find_checkpoint(reply.checkpoint.redo, wal.commit_lsn); !found) {
     return fail(found.error().code, fmt::format("read the WAL from the last checkpoint on, at {}: {}; a start of the branch's primary "
@@ -102,7 +106,8 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   return reply;
 }
 
-// And the limits of all primaries from there on, and the last removal.
+// Scans the WAL up to `upto` for the checkpoint with this redo position. Also collects the limits of all primaries in
+// that range and the last record that removes blocks.
 Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
   scan_.emplace(spec_.pg_version);
   const auto look = [&](const pg::WalRecordView& record) -> Status {
@@ -193,13 +198,14 @@ Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       feed_back();
     } while (rest_unless_stopped(stop, kReplicaTurn));
   });
-  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { progress(); }));  // which samples the lag
+  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { progress(); }));  // progress() samples the lag.
   return {};
 }
 
-// ---- following
+// ---- Following the WAL
 
-// PostgreSQL would pause for ever.
+// Rejects a record that PostgreSQL must not replay. For example, PostgreSQL would pause forever at a record that raises
+// a limit above its own setting.
 Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
   if (open_transactions_ && record.end_lsn > start_lsn()) {
@@ -213,7 +219,9 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   return {};
 }
 
-// Replay never waits for room, and what it writes beyond the pageserver's position cannot leave the cache: it would fill the disk.
+// Returns true if WAL at `lsn` is within `distance_bytes` of the pageserver's position. Replay never waits for free
+// space, and blocks that it writes beyond the pageserver's position cannot be evicted, so without this limit they would
+// fill the disk.
 bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
   const Lsn there = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
   pageserver_lsn_ = there.bytes();
@@ -234,7 +242,8 @@ void ReplicaWal::renew_lease() {
   const auto now = LsnTrail::Clock::now();
   read_trail_.note(now, read_lsn());
   if (lease_.renew(read_trail_.lsn_at(now - kLeaseBehind))) return;
-  // The lease has expired, or was lost with a pageserver's disk before its upload. The window may still reach far enough.
+  // The lease has expired, or was lost with a pageserver's disk before it was uploaded. The retained history may still
+  // include the current position.
   if (const Status renewed = lease_.renew(read_trail_.lsn_at(now)); !renewed) start_anew(renewed.error());
 }
 
@@ -259,16 +268,17 @@ void ReplicaWal::feed_back() {
   });
   if (passed) return;
   say(fmt::format("does not reach {}: {}", whom, passed.error().message));
-  if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));  // it logs each refusal
+  // Back off, because the primary logs each refusal.
+  if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
 }
 
-// ---- state
+// ---- State
 
 Lsn ReplicaWal::in_storage(Lsn local_lsn) const {
   return is_started_ && local_lsn <= synthetic_end_lsn_ ? start_lsn() : local_lsn;
 }
 
-// The walreceiver tells it sooner; the cache also while there is none.
+// The walreceiver reports the position sooner, but the cache also knows it while no walreceiver is running.
 Lsn ReplicaWal::replayed_lsn() const {
   return is_started_ ? in_storage(std::max(relay_->replayed_lsn(), cache_->replayed_lsn())) : Lsn();
 }

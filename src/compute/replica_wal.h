@@ -1,10 +1,11 @@
-// ReplicaWal: the role of a hot standby. It takes no term, and writes no WAL.
+// ReplicaWal is the WAL role of a hot standby. It takes no term and writes no WAL.
 //
-// Its pages begin at X, the end of what is committed when it starts. Replay begins earlier, at the last checkpoint, since only
-// that tells which transactions run and what they have locked; PostgreSQL opens when it has come to X, as after a base backup.
-// From there on pages are read at P, the replay position as it was told last. P may lag: replay reads each block that it
-// changes, so a block that was never here is the same at P and now. More: docs/read_only.md.
-// Ownership: spec and peers outlive it. Errors, threads: as WalRole; progress() from any.
+// Its pages start at X, the end of committed WAL at startup. Replay starts earlier, at the last checkpoint, because
+// only that WAL shows which transactions are running and what they have locked. PostgreSQL accepts connections when
+// replay reaches X, as after a base backup. From then on, pages are read at P, the last reported replay position. P may
+// safely lag, because replay reads every block that it changes. So a block that was never in the cache is the same at P
+// as it is now. See docs/read_only.md.
+// Ownership: `spec` and `peers` must outlive it. Errors and threads: see WalRole. Any thread may call progress().
 
 #pragma once
 
@@ -42,10 +43,11 @@ class ReplicaWal final : public WalRole {
   void stop() override { threads_.clear(); }
 
   struct Progress {
-    Lsn commit_lsn, received_lsn, replayed_lsn;  // each at least the next one
-    std::chrono::duration<double> lag{};         // for how long committed WAL has been known of that is not replayed
-    uint64_t safekeeper_id = 0;                  // that it follows; 0: none, and more may be committed than is known
-    std::string feedback;                        // "off", or where it goes, or why not
+    Lsn commit_lsn, received_lsn, replayed_lsn;  // commit_lsn >= received_lsn >= replayed_lsn
+    std::chrono::duration<double> lag{};         // Time since the oldest unreplayed WAL was known to be committed.
+    // The safekeeper being followed. If 0, there is none, and commit_lsn may be out of date.
+    uint64_t safekeeper_id = 0;
+    std::string feedback;                        // "off", or the feedback's destination, or why it cannot be sent.
     uint64_t feedback_xmin = 0, feedback_term = 0;  // as in Peers::Feedback
   };
   Progress progress() const;
@@ -72,27 +74,28 @@ class ReplicaWal final : public WalRole {
   std::atomic<bool> is_started_{false}, is_ready_{false}, is_held_back_{false};
   std::atomic<bool> has_tried_feedback_{false};
   std::atomic<uint64_t> feedback_term_{0};
-  std::atomic<uint64_t> pageserver_lsn_{0};  // the furthest that it was
+  std::atomic<uint64_t> pageserver_lsn_{0};  // The highest position that the pageserver has reported.
 
-  // The thread that prepares writes them before is_started_.
+  // The thread that prepares the run writes the following fields before it sets is_started_.
   RecoveryStart recovery_;
   uint64_t system_identifier_ = 0;
   Lsn replay_from_lsn_;
-  Lsn last_removal_lsn_;       // end of the last record up to X that drops or truncates
-  Lsn synthetic_end_lsn_;      // invalid with a real checkpoint
-  pg::ServerLimits limits_{};  // of our PostgreSQL
+  Lsn last_removal_lsn_;       // End of the last record up to X that drops or truncates a relation.
+  Lsn synthetic_end_lsn_;      // Invalid if replay begins at a real checkpoint.
+  pg::ServerLimits limits_{};  // The limits of this standby's PostgreSQL.
   std::optional<OpenTransactionScan> scan_;            // until start()
   Bytes first_record_;                                 // the record at the redo position, until start()
-  std::optional<OpenTransactions> open_transactions_;  // what the prologue told PostgreSQL
+  std::optional<OpenTransactions> open_transactions_;  // The transactions that the prologue reported to PostgreSQL.
   const vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<WalRelay> relay_;
 
-  pg::DecodedRecord decoded_;  // of who reads WAL: the thread that prepares, then the relay's
-  LsnTrail read_trail_;        // the lease's thread
+  // Decoding buffer, used first by the thread that prepares the run and then by the relay thread.
+  pg::DecodedRecord decoded_;
+  LsnTrail read_trail_;        // Used only by the lease thread.
 
-  mutable std::mutex mutex_;  // guards the next three
+  mutable std::mutex mutex_;  // Guards the next three fields.
   mutable LsnTrail commit_trail_;
-  std::optional<StorageWait> step_;  // of the start
+  std::optional<StorageWait> step_;  // What the start is currently waiting for.
   std::string feedback_ = "off";
 
   std::vector<std::jthread> threads_;

@@ -12,7 +12,7 @@ std::optional<Bytes> sequence_behind_its_log(ByteView page) {
   if (!tuple || tuple->log_count == 0) return {};
   const ByteView bytes = page.subspan(tuple->offset, tuple->length);
   Bytes behind(bytes.begin(), bytes.end());
-  store<int64_t>(behind.data() + (tuple->log_count_offset - tuple->offset), 0);  // so that the next nextval() logs
+  store<int64_t>(behind.data() + (tuple->log_count_offset - tuple->offset), 0);  // Makes the next nextval() write WAL.
   return behind;
 }
 
@@ -26,7 +26,7 @@ std::vector<SequenceState> read_sequences(vfs::CacheServer& cache) {
     if (!written) return;
     pg::RelTag init = *rel;
     init.forknum = pg::Fork::kInit;
-    if (cache.inspector().nblocks(init)) return;  // unlogged, and made in this life
+    if (cache.inspector().nblocks(init)) return;  // Skip an unlogged relation that was created in this run.
     const Result<Bytes> page = cache.inspector().read_block(file.what, 0);
     if (!page) return;
     if (std::optional<Bytes> tuple = sequence_behind_its_log(*page)) sequences.push_back({*rel, std::move(*tuple)});

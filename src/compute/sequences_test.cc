@@ -1,4 +1,4 @@
-// Goal: only a logged sequence that stands behind its log is read, with nothing logged ahead. Method: pages by hand.
+// Goal: only a logged sequence whose value lags WAL is read, and its log_cnt is reset. Method: pages built by hand.
 
 #include "compute/sequences.h"
 
@@ -11,7 +11,7 @@ namespace {
 
 constexpr size_t kSpecialAt = pg::kBlockSize - 8;
 constexpr size_t kTupleAt = kSpecialAt - 48;
-constexpr size_t kDataAt = 24;  // of the tuple
+constexpr size_t kDataAt = 24;  // Offset within the tuple.
 
 Bytes sequence_page(int64_t last_value, int64_t log_count) {
   Bytes page(pg::kBlockSize);
@@ -50,7 +50,7 @@ TEST(Sequences, OtherPagesAreNot) {
   EXPECT_FALSE(sequence_behind_its_log(page));
 }
 
-// Whatever an item says, nothing outside the page is read (the sanitizers look).
+// No item pointer may cause a read outside the page. The sanitizers check this.
 TEST(Sequences, DamagedItemsAreLeftOut) {
   for (uint32_t bit = 0; bit < 32; ++bit) {
     Bytes page = sequence_page(7, 26);

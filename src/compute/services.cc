@@ -13,13 +13,14 @@
 namespace helium::compute {
 namespace {
 
-// HELIUM_PREWARM=off, to measure what fetching the first catalogs ahead is worth.
+// HELIUM_PREWARM=off disables prefetching the first catalogs, so that its benefit can be measured.
 bool prewarm_wanted() {
   const char* value = std::getenv("HELIUM_PREWARM");
   return value == nullptr || std::string_view(value) != "off";
 }
 
-// HELIUM_ARENA_MB=4: a table of files and blocks that is soon full, to see that dropped ones make room in it.
+// Tests set HELIUM_ARENA_MB=4 to make the table of files and blocks fill up quickly, and check that dropped entries
+// free their space.
 uint64_t arena_bytes() {
   const char* value = std::getenv("HELIUM_ARENA_MB");
   return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
@@ -66,7 +67,7 @@ Status Services::connect(const WalRole& role, std::function<void()> on_fenced,
       .on_history_conflict = std::move(on_history_conflict),
   };
   client_ = std::make_shared<PageClient>(options);
-  options.on_fenced = nullptr;  // its errors reach nobody
+  options.on_fenced = nullptr;  // The prefetch connection does not report these errors.
   options.on_history_conflict = nullptr;
   ahead_client_ = std::make_shared<PageClient>(options);
   return {};
@@ -130,7 +131,8 @@ void Services::cancel() {
     client = client_;
     ahead_client = ahead_client_;
   }
-  if (client) client->stop();  // not under the lock: its threads may be on the way to kill_postgres()
+  // Called without the lock, because the client's threads may be about to call kill_postgres().
+  if (client) client->stop();
   if (ahead_client) ahead_client->stop();
 }
 

@@ -1,8 +1,9 @@
-// Services: what serves PostgreSQL's reads in one life: the cache, the connections to the pageserver, and the source between them.
+// Services owns the parts that serve PostgreSQL's reads during one run: the cache, the pageserver connections, and the
+// page source that links them.
 //
-// make_cache(), connect() and start() are called in this order; cache(), client() and source() are there behind theirs.
-// Ownership: owns the three. Errors: kCanceled after cancel(); those of the cache.
-// Threads: the three steps on one, stop() behind them; the rest from any.
+// Call make_cache(), connect() and start() in this order. They make cache(), client() and source() valid, respectively.
+// Errors: kCanceled after cancel(), and the cache's errors.
+// Threads: the three steps run on one thread, and stop() runs after them. Any thread may call the other methods.
 
 #pragma once
 
@@ -25,28 +26,29 @@ class Services {
  public:
   explicit Services(const EndpointSpec& spec) : spec_(spec) {}
 
-  Status make_cache();  // its folders are there, and empty
+  Status make_cache();  // The cache's directories must exist and be empty.
   // The callbacks are those of PageClient::Options.
   Status connect(const WalRole& role, std::function<void()> on_fenced, std::function<void(const Error&)> on_history_conflict);
-  Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);  // `role` outlives stop()
+  // `role` must stay valid until after stop().
+  Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);
 
   vfs::CacheServer& cache() const { return *cache_; }
   PageClient& client() const { return *client_; }
   PageserverSource& source() const { return *source_; }
-  std::vector<StorageWait> waits() const;  // after start()
+  std::vector<StorageWait> waits() const;  // Call it after start().
 
-  // As PageClient has them; at any time.
+  // Sets the pageserver addresses (see PageClient). It may be called at any time.
   void set_pageservers(const std::vector<HostPort>& pageservers);
   HostPort pageserver() const;
 
-  void kill_postgres();  // every process of it is as good as dead afterwards
-  void cancel();         // who waits for the pageserver gets kCanceled
-  void stop();           // after cancel()
+  void kill_postgres();  // Fences the cache and kills every PostgreSQL process.
+  void cancel();         // Fails outstanding pageserver requests with kCanceled.
+  void stop();           // Call it after cancel().
 
  private:
   const EndpointSpec& spec_;
 
-  mutable std::mutex mutex_;  // guards what follows while it is made
+  mutable std::mutex mutex_;  // Guards the following fields while they are being created.
   bool canceled_ = false;
   std::vector<HostPort> pageservers_ = spec_.pageservers;
   std::unique_ptr<vfs::CacheServer> cache_;

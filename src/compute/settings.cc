@@ -58,7 +58,8 @@ bool valid_name(std::string_view name) {
 constexpr int32_t kWalLevelReplica = 1;  // WalLevel
 constexpr int32_t kWalLevelLogical = 2;
 
-// In postgresql.conf before the user's: what initdb writes for this cluster, and what suits a compute.
+// Defaults that precede the user's settings in postgresql.conf. They are what initdb writes for this cluster, and what
+// suits a compute.
 constexpr std::pair<std::string_view, std::string_view> kDefaults[] = {
     {"max_connections", "100"},
     {"shared_buffers", "128MB"},
@@ -98,11 +99,11 @@ Status check_kept_setting(const pg::SystemSetting& kept) {
 
 namespace {
 
-// A number that the timeline needs to be at least so high.
+// A numeric setting for which the timeline requires a minimum.
 struct Floor {
   std::string name;
-  int64_t present = 0;  // the user's value, else PostgreSQL's own
-  bool kept = false;    // postgresql.auto.conf says it, which wins over postgresql.conf
+  int64_t present = 0;  // The user's value, or else PostgreSQL's default.
+  bool kept = false;    // The value is from postgresql.auto.conf, which overrides postgresql.conf.
   int64_t least = 0;
   const char* what = "";
 };
@@ -118,12 +119,12 @@ std::vector<Floor> floors_of(const SettingsInput& input) {
     floors.back() = {"max_replication_slots", 10, false, input.floors.replication_origins, "replication origins"};
   if (input.mode != EndpointMode::kStandby) return floors;
   constexpr pg::ServerLimits kUsual = {100, 8, 10, 0, 64};
-  floors.erase(floors.begin());  // the primary has room for all prepared transactions
+  floors.erase(floors.begin());  // The primary's limit already covers all prepared transactions.
   for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "at its primary"});
   return floors;
 }
 
-// What keeps a read-only endpoint in recovery, and a standby at its agent.
+// Returns the settings that keep a read-only endpoint in recovery, and make a standby stream from its agent.
 std::map<std::string, std::string> recovery_settings(const SettingsInput& input) {
   if (input.mode == EndpointMode::kPrimary) return {};
   std::map<std::string, std::string> settings = {
@@ -138,7 +139,7 @@ std::map<std::string, std::string> recovery_settings(const SettingsInput& input)
   return settings;
 }
 
-// Whether a list of names, as shared_preload_libraries is one, has this name.
+// Returns true if a comma-separated list, such as shared_preload_libraries, contains the name.
 bool has_name(std::string_view list, std::string_view name) {
   while (!list.empty()) {
     const size_t comma = list.find(',');
@@ -150,7 +151,7 @@ bool has_name(std::string_view list, std::string_view name) {
   return false;
 }
 
-// What the user's and the kept settings come to, as far as we must know it.
+// The effective values of those user and ALTER SYSTEM settings that the agent needs to know.
 struct Effective {
   std::vector<Floor> floors;
   std::string io_method = "worker";
@@ -165,7 +166,8 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
     if (!kept && (!number || *number < 0)) {
       return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a number", name, value));
     }
-    floor->present = number.value_or(0);  // PostgreSQL took a kept one in another spelling: the floor counts
+    // An ALTER SYSTEM value in a format that only PostgreSQL parses counts as 0, so the minimum applies.
+    floor->present = number.value_or(0);
     floor->kept = kept;
   } else if (name == "full_page_writes") {
     const std::optional<bool> on = parse_bool(value);
@@ -175,13 +177,13 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
     result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
     effective.wal_level_kept = kept;
   } else if (name == "archive_mode") {
-    result.archives = parse_bool(value).value_or(true);  // or "always"
+    result.archives = parse_bool(value).value_or(true);  // A value that is not a boolean is "always".
   } else if (name == "summarize_wal") {
     result.summarizes = parse_bool(value).value_or(false);
   } else if (name == "hot_standby_feedback") {
     result.sends_feedback = parse_bool(value).value_or(false);
   } else if (name == "io_method") {
-    effective.io_method = value;  // PostgreSQL says whether it knows it
+    effective.io_method = value;  // PostgreSQL validates the value.
   } else if (name == "shared_preload_libraries") {
     effective.preloaded = value;
   } else if (name == "cron.use_background_workers") {
@@ -203,7 +205,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   conf += fmt::format("max_wal_size = {}MB\n", input.max_wal_bytes >> 20);
   conf += "\n# Storage is a round trip away, and answers many reads at once\n"
           "effective_io_concurrency = 64\nmaintenance_io_concurrency = 64\n";
-  // An I/O worker has one read under way.
+  // Each I/O worker performs only one read at a time.
   if (input.pg_version >= 18)
     conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
   conf += "\n# The WAL of a load travels while more is made\nwal_writer_delay = 10ms\n";
@@ -252,7 +254,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     if (effective.wal_level_kept) force("wal_level", "logical");
     result.wal_level = kWalLevelLogical;
   }
-  // Its jobs connect to the port that stands in the catalog: on a branch that is the parent's.
+  // By default, pg_cron jobs connect to the port stored in the catalog, which on a branch is the parent's port.
   if (has_name(effective.preloaded, "pg_cron") && !effective.cron_workers_chosen) {
     conf += "\n# Jobs run here, whatever host and port stand in cron.job\ncron.use_background_workers = on\n";
   }
@@ -267,7 +269,7 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   force("wal_init_zero", "off");
   force("wal_recycle", "off");
   force("logging_collector", "off");
-  if (input.mode != EndpointMode::kPrimary) {  // only a primary can note how far these have come
+  if (input.mode != EndpointMode::kPrimary) {  // Only a primary can save the progress of archiving and summarizing.
     force("archive_mode", "off");
     if (input.pg_version >= 17) force("summarize_wal", "off");
   }

@@ -1,5 +1,6 @@
-// Goal: a user's settings reach PostgreSQL, what the file layer depends on cannot be changed, and refusals say why.
-// Method: make_settings and check_user_setting on single settings.
+// Goal: user settings reach PostgreSQL, the settings that the file layer depends on cannot be changed, and rejections
+// give a reason.
+// Method: the tests call make_settings() and check_user_setting() with single settings.
 
 #include "compute/settings.h"
 
@@ -72,7 +73,7 @@ TEST(Settings, FullPageWritesReachTheCheckpoint) {
   EXPECT_FALSE(make_settings(with({{"full_page_writes", "maybe"}})));
 }
 
-// A base backup carries postgresql.conf, postgresql.auto.conf and pg_hba.conf to a server that has no quorum below it.
+// A base backup copies postgresql.conf, postgresql.auto.conf and pg_hba.conf to a server that has no safekeepers.
 TEST(Settings, TheFilesAreSafeForAStockServer) {
   SettingsInput input = with({{"full_page_writes", "off"}, {"fsync", "on"}, {"work_mem", "7MB"}});
   input.kept = {{"random_page_cost", "1.5"}};
@@ -146,7 +147,7 @@ TEST(Settings, EachVersionGetsWhatItKnows) {
   EXPECT_FALSE(make_settings(input));
 }
 
-// Storage replays all built-in resource managers: their records need no images.
+// Storage replays all built-in resource managers, so their records need no page images.
 TEST(Settings, ConsistencyCheckingIsTheUsersAlone) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);
@@ -192,7 +193,7 @@ TEST(Settings, ReplicationSlotsRaiseTheirLimitAndTheWalLevel) {
   EXPECT_GT(conf.find("\nwal_level = 'logical'\n"), conf.rfind("wal_level = 'replica'"));
   EXPECT_NE(conf.find("\nwal_level = 'logical'\n"), std::string::npos);
   EXPECT_EQ(make_settings(input)->wal_level, 2);
-  // Up to 17, origins have as many places as slots.
+  // Up to PostgreSQL 17, max_replication_slots also limits the number of origins.
   input.floors.replication_origins = 5;
   EXPECT_NE(make_settings(input)->postgresql_conf.find("\nmax_replication_slots = 5\n"), std::string::npos);
   input.pg_version = 18;

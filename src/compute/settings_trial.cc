@@ -28,19 +28,22 @@ namespace helium::compute {
 namespace {
 
 constexpr const char* kTrialFolder = "settings_trial";
-constexpr int kTrialFolderFd = 3;  // in the child: folders above it may be closed to PostgreSQL's user
+// The child gets the directory as this descriptor, because PostgreSQL's user may have no access to its parents.
+constexpr int kTrialFolderFd = 3;
 constexpr size_t kTrialOutputMax = 64 * 1024;
 constexpr std::chrono::seconds kTrialPatience{60};
 constexpr int kTrialPollMilliseconds = 2;
 constexpr int kTrialEndSeconds = 10;
 
-// "FATAL:  could not load …" of "2026-11-22 14:48:51.669 GMT [23921] FATAL:  could not load …"
+// Strips the log line prefix. For example, "2026-11-22 14:48:51.669 GMT [23921] FATAL:  could not load …" becomes
+// "FATAL:  could not load …".
 std::string_view without_prefix(std::string_view line) {
   const size_t end = line.find("] ");
   return end == std::string_view::npos ? line : line.substr(end + 2);
 }
 
-// Why it refused, in PostgreSQL's words: what is fatal, or else what it says about the configuration.
+// Extracts from PostgreSQL's output why it did not start: the fatal messages, or else the messages about the
+// configuration.
 std::string complaints(const std::string& output) {
   std::string fatal, logged;
   const auto add = [](std::string& text, std::string_view line) {
@@ -75,14 +78,14 @@ struct Trial {
   std::string output;
 };
 
-// Killed, it would leave its shared memory behind.
+// Stops the server with SIGQUIT, because SIGKILL would leak its shared memory.
 void let_trial_end(pid_t pid) {
   ::kill(pid, SIGQUIT);
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(kTrialEndSeconds);
   while (::waitpid(pid, nullptr, WNOHANG) == 0 && std::chrono::steady_clock::now() < deadline) ::poll(nullptr, 0, 1);
 }
 
-// Until it ends, or says in its lock file that it starts up.
+// Waits until the server exits, or until its lock file shows that it is starting up.
 Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   Trial trial;
   const auto deadline = std::chrono::steady_clock::now() + kTrialPatience;
@@ -96,7 +99,8 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
     const pid_t ended = ::waitpid(pid, nullptr, WNOHANG);
     read_some();
     if (ended == pid) {
-      // Between two of our looks it has started up, and come as far as the trial's blank control file.
+      // Between two polls, the server may have started and failed at the trial's blank control file. That counts as
+      // success.
       trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
       return trial;
     }
@@ -115,7 +119,7 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   }
 }
 
-// In the child. What goes wrong goes to stderr, as PostgreSQL's own complaints do.
+// Runs in the child. It prints errors to stderr, as PostgreSQL does.
 [[noreturn]] void become_trial(char** argv, char** envp, const std::optional<RunAs>& user, int folder_fd, int to_agent,
                                pid_t agent) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -128,16 +132,16 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   ::dup2(nothing, STDIN_FILENO);
   ::dup2(nothing, STDOUT_FILENO);
   ::dup2(to_agent, STDERR_FILENO);
-  // Not by dup2 alone: the folder may have that number already, and then stays close-on-exec.
+  // dup2() would not clear close-on-exec if the descriptor already has the target number.
   if (folder_fd == kTrialFolderFd) ::fcntl(folder_fd, F_SETFD, 0);
   else ::dup2(folder_fd, kTrialFolderFd);
-  if (::chdir("/") != 0) ::_exit(127);  // ours may be closed to PostgreSQL's user
+  if (::chdir("/") != 0) ::_exit(127);  // PostgreSQL's user may have no access to the current directory.
   if (user) {
     if (const Status down = step_down(*user); !down) {
       ::dprintf(STDERR_FILENO, "FATAL:  %s\n", down.error().message.c_str());
       ::_exit(127);
     }
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // a change of user forgets it
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
   }
   ::execve(argv[0], argv, envp);
   ::dprintf(STDERR_FILENO, "FATAL:  cannot run '%s': %s\n", argv[0], ::strerrordesc_np(errno));
@@ -183,7 +187,7 @@ Status try_settings(const std::string& postgres_program, const SettingsInput& in
   HELIUM_ASSIGN(const Fd folder, open_file(kTrialFolder, O_RDONLY | O_DIRECTORY));
   std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", kTrialFolderFd)};
   arguments.insert(arguments.end(), settings.command_line.begin(), settings.command_line.end());
-  // Nobody connects to it; and its words come to us, in a shape that we know, whatever the endpoint's log looks like.
+  // Allow no connections, and send the log to stderr in a known format, whatever the endpoint's log settings are.
   for (const char* each : {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
     arguments.insert(arguments.end(), {"-c", each});
   }

@@ -1,12 +1,14 @@
-// try_settings: starts the real postgres with the endpoint's settings, in a scratch data directory, as far as it goes
-// without a cluster.
+// try_settings() tests the endpoint's settings by starting the real postgres in a scratch data directory that has no
+// database cluster.
 //
-// It reads its configuration, loads the libraries, has TLS ready and gets its shared memory; when it is about to look for
-// WAL, it is killed. Nobody can connect to it, and the endpoint's port stays free. So what makes a server refuse to start
-// is found before this compute takes the timeline over from one that runs. It takes about a hundred milliseconds.
-// As root it steps down (privileges.h). Files: settings_trial/ in the working directory, made and removed. Errors:
-// kInvalid: PostgreSQL's own words; kIo, kNoSpace, kTimeout. Threads: one caller at a time, while nobody else has children
-// (all of ours are ended); the caller's process is a subreaper (postgres_process.h) and has one thread.
+// PostgreSQL reads its configuration, loads libraries, sets up TLS and allocates shared memory. It is killed when it is
+// about to read WAL. No client can connect to it, and the endpoint's port stays free. This finds settings that prevent
+// a start before this compute takes the timeline over from a running one. It takes about 100 ms.
+// When run as root, the child drops its privileges (privileges.h). The directory settings_trial/ is created in the
+// working directory and removed afterwards.
+// Errors: kInvalid with PostgreSQL's own message, kIo, kNoSpace, kTimeout.
+// Threads: the calling process must be single-threaded and a subreaper (postgres_process.h). It must have no other
+// children, because all its children are killed.
 
 #pragma once
 

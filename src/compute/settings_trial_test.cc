@@ -1,5 +1,6 @@
-// Goal: what PostgreSQL refuses is told in its words before anything starts; what it takes passes. Method: stock
-// PostgreSQL, in a folder of its own.
+// Goal: settings that PostgreSQL rejects are reported with its own message before anything starts, and valid settings
+// pass.
+// Method: the tests run stock PostgreSQL in a temporary directory.
 
 #include "compute/settings_trial.h"
 
@@ -53,7 +54,7 @@ TEST_F(SettingsTrial, WhatPostgresTakesPasses) {
   EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
 }
 
-// Its lock file is never seen, as on a machine that is too busy to let us look.
+// The trial never sees the lock file, as can happen on a machine that is too busy to poll in time.
 TEST_F(SettingsTrial, APostgresThatIsQuickerThanOurLookPasses) {
   const std::filesystem::path program = folder_ / "postgres", unseen = folder_ / "unseen";
   std::filesystem::create_directory(unseen);
@@ -85,7 +86,7 @@ TEST_F(SettingsTrial, WhatAlterSystemSetIsTriedAsWell) {
   EXPECT_NE(tried.error().message.find("work_mem"), std::string::npos) << tried.error().message;
 }
 
-// All of these are good settings as far as the configuration file is concerned.
+// All of these settings pass the configuration file's own validation.
 TEST_F(SettingsTrial, WhatEndsTheStartBehindTheConfigurationIsFoundToo) {
   struct Case { const char *name, *value, *said; };
   for (const Case& each : {Case{"shared_preload_libraries", "nosuch", "\"nosuch\""}, Case{"ssl", "on", "certificate"},

@@ -13,7 +13,8 @@ namespace {
 
 constexpr std::string_view kSegmentsPrefix = "/dev/shm/helium-segments-";
 
-// None if it is another user's, locked, or was removed before we had it.
+// Opens and locks the directory. Returns an invalid descriptor if it belongs to another user, is already locked, or was
+// removed before the lock was taken.
 Fd lock_segments(const std::string& path) {
   Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   struct stat status {};
@@ -25,7 +26,7 @@ Fd lock_segments(const std::string& path) {
 }  // namespace
 
 SharedMemoryFolder::SharedMemoryFolder() {
-  for (int tries = 0; tries < 3 && !fd_; ++tries) {  // another agent may take it for an orphan before it is locked
+  for (int tries = 0; tries < 3 && !fd_; ++tries) {  // Another agent may remove it as an orphan before it is locked.
     path_ = std::string(kSegmentsPrefix) + "XXXXXX";
     if (::mkdtemp(path_.data()) != nullptr) fd_ = lock_segments(path_);
   }

@@ -1,10 +1,14 @@
-// SharedMemoryFolder: where one life's PostgreSQL has its dynamic shared memory, so that none of it outlasts a kill for long.
+// SharedMemoryFolder is the directory for the dynamic shared memory of one run's PostgreSQL. It lets the agent clean up
+// the segments of a PostgreSQL that was killed.
 //
-// PostgreSQL finds what a crash left in /dev/shm by way of its data directory, and ours is new at each start. So the file layer
-// puts the segments into /dev/shm/helium-segments-XXXXXX, whose descriptor is locked and inherited: a folder that nobody has locked
-// is of nobody who lives, in whatever namespace.
+// PostgreSQL finds leftover segments in /dev/shm through its data directory, but Helium creates a new data directory at
+// each start. So the file layer puts the segments into /dev/shm/helium-segments-XXXXXX. The agent locks a descriptor of
+// that directory, and PostgreSQL inherits it. An unlocked directory therefore belongs to no live process, in any
+// namespace.
 //
-// Ownership: it removes its folder. Errors: none: without a folder the segments lie where PostgreSQL puts them. Threads: one.
+// Ownership: the destructor removes the directory.
+// Errors: none. If the directory cannot be created, the segments stay in PostgreSQL's default location.
+// Threads: not thread-safe.
 
 #pragma once
 
@@ -21,11 +25,12 @@ class SharedMemoryFolder {
   SharedMemoryFolder(const SharedMemoryFolder&) = delete;
   SharedMemoryFolder& operator=(const SharedMemoryFolder&) = delete;
 
-  const Fd& fd() const { return fd_; }  // may be none
+  const Fd& fd() const { return fd_; }  // Invalid if the directory could not be created.
 
-  // Those of this user whose agent was killed too. From any thread.
+  // Removes this user's directories whose agent was also killed. Any thread may call it.
   static void remove_orphans();
-  // The same if /dev/shm is more than half full: they might keep PostgreSQL from starting.
+  // Calls remove_orphans() if /dev/shm is more than half full, because orphans might then keep PostgreSQL from
+  // starting.
   static void make_room();
 
  private:

@@ -1,8 +1,10 @@
-// SpinPolicy: whether the process that waits for a commit spins before it sleeps. Pure: the caller brings the counts.
+// SpinPolicy decides whether a process that waits for a commit spins before it sleeps. It does no I/O, and the caller
+// supplies the counters.
 //
-// A core that has gone to sleep wakes slowly and with cold caches, above all in a virtual machine. Spinning spares it that, and
-// costs who else wants the core. So it is done while commits are frequent, mostly end within the spin, and cores are idle.
-// Only delays are decided here. Figures: docs/decisions/0016-prompt-majority.md.
+// An idle core wakes up slowly and with cold caches, especially in a virtual machine. Spinning avoids that, but takes
+// CPU time from other processes. So spinning is enabled only while commits are frequent, most of them finish within the
+// spin, and cores are idle. The policy affects only latency. Measurements are in
+// docs/decisions/0016-prompt-majority.md.
 
 #pragma once
 
@@ -21,7 +23,8 @@ class SpinPolicy {
   static constexpr std::chrono::microseconds kSpin{500};
   static constexpr std::chrono::milliseconds kPeriod{200};
 
-  // Once a period, with the counts of this life so far: how long to spin during the next. An idle compute reads nothing.
+  // Returns how long to spin during the next period. Call it once per period with this run's cumulative counters.
+  // `read` is not called while the compute is idle.
   std::chrono::microseconds decide(const vfs::WalWords::Counts& counts, const std::function<std::optional<CoreTimes>()>& read) {
     const vfs::WalWords::Counts last = std::exchange(counts_, counts);
     const bool was_in_vain = 2 * (counts.spins_in_vain - last.spins_in_vain) > counts.spins - last.spins;
@@ -34,11 +37,13 @@ class SpinPolicy {
   }
 
  private:
-  static constexpr uint64_t kSyncsMin = 20;  // in a period
-  static constexpr int kRestPeriods = 25;    // after most spins were in vain
-  static constexpr int kCreditPeriods = 5;   // a spin hides the idle time that it uses: a period without shows it again
+  static constexpr uint64_t kSyncsMin = 20;  // Minimum number of syncs per period.
+  static constexpr int kRestPeriods = 25;    // Periods without spinning after most spins timed out.
+  // Periods that spinning continues without idle time. Spinning hides the idle time that it uses, and only a period
+  // without spinning reveals it again.
+  static constexpr int kCreditPeriods = 5;
 
-  // A quarter of their time, or one whole core.
+  // Returns true if the cores were idle for a quarter of their total time, or for the time of one whole core.
   static bool were_idle(const CoreTimes& before, const CoreTimes& now) {
     if (now.cores != before.cores || now.idle <= before.idle || now.all <= before.all) return false;
     return (now.idle - before.idle) * std::max<uint64_t>(4, now.cores) >= now.all - before.all;

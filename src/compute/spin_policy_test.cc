@@ -1,4 +1,5 @@
-// Goal: commits spin only where that takes nobody's time and spares a sleep. Method: periods and the kernel's files by hand.
+// Goal: commits spin only if that avoids a sleep and takes no CPU time from other processes.
+// Method: simulated periods, and handmade /proc and /sys files.
 
 #include "compute/spin_policy.h"
 
@@ -13,7 +14,7 @@ namespace {
 
 class Spins : public ::testing::Test {
  protected:
-  // One letter a period: 's' if the one behind it spins.
+  // Simulates `count` periods and returns one letter for each: 's' if the following period spins.
   std::string periods(int count, uint64_t syncs, uint64_t idle_percent, uint64_t in_vain = 0) {
     std::string seen;
     for (int i = 0; i < count; ++i) {

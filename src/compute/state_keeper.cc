@@ -21,13 +21,14 @@ constexpr std::chrono::seconds kHotBlocksInterval{600};
 constexpr size_t kMapsBytesPerTurn = size_t{4} << 20;
 constexpr size_t kLastMapsBytes = size_t{64} << 20;
 
-// HELIUM_STATE_SECONDS=1, for tests.
+// Tests shorten the interval with HELIUM_STATE_SECONDS.
 std::chrono::seconds saving_interval() {
   const char* value = std::getenv("HELIUM_STATE_SECONDS");
   return std::chrono::seconds(value != nullptr ? std::atoi(value) : 15 * 60);
 }
 
-// By the names that a start looks for. PostgreSQL 14's collector has them in pg_stat_tmp all the time.
+// Reads the statistics files, keyed by the paths at which PostgreSQL expects them at startup. PostgreSQL 14's collector
+// keeps them in pg_stat_tmp while it runs.
 FileChanges running_statistics(const std::filesystem::path& pgdata) {
   FileChanges files;
   const auto add = [&](const std::filesystem::path& file) {
@@ -123,7 +124,8 @@ FileChanges StateKeeper::news() const {
   return changes;
 }
 
-// While prewarm runs, the list that it works on is the better one.
+// Returns the list of hot blocks if it has changed. No list is saved during prewarm, because the list being prewarmed
+// is more complete.
 FileChanges StateKeeper::hot_blocks() const {
   if (!spec_.warmth.keeps || !ready_ || cache_.metrics().prewarm.state == vfs::PrewarmState::kRunning) return {};
   const auto hot = cache_.hot_blocks(spec_.timeline.timeline, pg::auxiliary_size_max(pg::AuxiliaryKind::kNote));
@@ -162,7 +164,8 @@ Status StateKeeper::save_maps(const std::stop_token& stop) {
 std::vector<Bytes> StateKeeper::last_messages(Lsn end_of_wal) {
   FileChanges changes;
   if (spec_.warmth.keeps) store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
-  // A start that failed may have been a try without some settings: what those keep must not go.
+  // A failed start may have been an attempt without some settings. The state that belongs to those settings must not be
+  // deleted.
   if (!has_served_) return messages_of(changes, files_.message_key());
   changes.merge(news());
   changes.merge(hot_blocks());

@@ -1,13 +1,16 @@
-// StateKeeper: puts into a primary's WAL what PostgreSQL neither logs nor promises to anybody (docs/kept_state.md):
+// StateKeeper writes to a primary's WAL the state that PostgreSQL neither logs nor guarantees to be durable
+// (docs/kept_state.md):
 //
-//   within a second       how far the archiver is, WAL summaries, that a branch's subscriptions are its own, that cloud_admin has
-//                         a password
-//   each ten minutes      which blocks are hot
-//   each quarter hour     statistics, free space maps
-//   at a clean stop       what is left of all these, and the token of the cache's seal
+//   within a second    the archiver's position, WAL summaries, a marker that a branch owns its subscriptions,
+//                      and a marker that cloud_admin has a password
+//   every 10 minutes   the list of hot blocks
+//   every 15 minutes   statistics and free space maps
+//   at a clean stop    the remaining changes to all of these, and the token of the cache's seal
 //
-// Ownership: what it is given outlives stop(). Errors: a turn that fails is logged, and the next one makes up for it.
-// Threads: it has one; start() before, and the rest from the main thread.
+// Ownership: the constructor's arguments must stay valid until after stop().
+// Errors: a failed attempt is logged, and the next one saves what it missed.
+// Threads: it runs its own thread. start() is called before that thread exists, and the other methods from the main
+// thread.
 
 #pragma once
 
@@ -27,13 +30,14 @@ class StateKeeper {
   StateKeeper(const EndpointSpec& spec, const LocalFiles& files, vfs::CacheServer& cache, OldWal& old_wal)
       : spec_(spec), files_(files), cache_(cache), old_wal_(old_wal) {}
 
-  // Before PostgreSQL runs: makes of what storage had what PostgreSQL looks for.
+  // Converts the state restored from storage into the files that PostgreSQL expects. Call it before PostgreSQL starts.
   Status start(PageClient& client, Lsn start_lsn);
-  // Again and again once PostgreSQL takes connections, until true: what must come before the first user is done, or given up.
+  // Returns true when the work that must precede the first client has finished or failed. Call it repeatedly once
+  // PostgreSQL accepts connections. The first call starts the thread.
   bool is_ready();
-  // After PostgreSQL has exited.
+  // Stops the thread. Call it after PostgreSQL has exited.
   void stop();
-  // After stop(): main data of logical messages.
+  // Returns the main data of the final logical messages. Call it after stop().
   std::vector<Bytes> last_messages(Lsn end_of_wal);
   uint64_t cache_token() const { return cache_token_; }
 
@@ -52,17 +56,18 @@ class StateKeeper {
   OldWal& old_wal_;
 
   bool holds_subscriptions_ = false;
-  bool inherits_subscriptions_ = false;  // as far as WAL says
-  bool told_password_ = files_.needs().admin_has_password;  // then no start needs a session to look
+  bool inherits_subscriptions_ = false;  // The WAL does not have the marker yet that the branch owns its subscriptions.
+  // The WAL has the password marker, so later starts need no session to check.
+  bool told_password_ = files_.needs().admin_has_password;
   bool has_password_ = told_password_;
   std::optional<Lsn> told_archive_lsn_;
   std::set<std::string> told_statistics_;
   WalSummaries summaries_{kPgdata};
   FreeSpaceMaps maps_;
   Bytes told_hot_blocks_ = files_.needs().hot_blocks;
-  const uint64_t cache_token_ = random_u64() | 1;  // 0: none
+  const uint64_t cache_token_ = random_u64() | 1;  // Never 0, which means no token.
 
-  bool has_served_ = false;  // PostgreSQL has taken connections
+  bool has_served_ = false;  // PostgreSQL has accepted connections.
   std::atomic<bool> ready_{false};
   std::jthread thread_;
 };

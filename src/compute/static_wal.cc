@@ -22,7 +22,7 @@ Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
     const Status renewed = lease_.renew(start_lsn());
     if (renewed) return;
     log::error("the lease is lost", {{"error", renewed.error()}});
-    events_.on_damaged();  // the next life is refused, and says why
+    events_.on_damaged();  // The next run fails to get a lease and reports why.
   });
   return {};
 }

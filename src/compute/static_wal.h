@@ -1,6 +1,6 @@
-// StaticWal: the role of a compute that shows the timeline as it was at one LSN, which it holds a lease on.
+// StaticWal is the WAL role of a compute that shows the timeline at one fixed LSN, on which it holds a lease.
 //
-// PostgreSQL is a standby to which no WAL ever comes. It needs no safekeeper. Errors, threads: as WalRole.
+// PostgreSQL runs as a standby that never receives WAL, so no safekeeper is needed. Errors and threads: see WalRole.
 
 #pragma once
 

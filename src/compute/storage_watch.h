@@ -1,8 +1,9 @@
-// StorageWatch: notices that storage is away, and that it is back, so that the log says so. Pure: no clock, no threads.
+// StorageWatch detects when storage becomes unavailable and when it is back, so that both can be logged. It uses no
+// clock and no threads.
 //
-// A compute waits for storage all the time, for a moment. A wait is worth a line when nothing has moved for kPatience;
-// it ends when something moves, or when nothing is waited for any more.
-// Ownership: values. Errors: none. Threads: one caller at a time.
+// A compute waits briefly for storage all the time. A wait is reported only after it has made no progress for
+// kPatience. It ends when there is progress, or when the compute is no longer waiting.
+// Threads: one caller at a time.
 
 #pragma once
 
@@ -14,15 +15,16 @@
 
 namespace helium::compute {
 
-// Something that is waited for at this moment.
+// Something that the compute is currently waiting for.
 struct StorageWait {
-  std::string what;       // "a commit": one of a few; tells waits apart
-  std::string whom;       // "safekeeper 1 at 127.0.0.1:5454: connection refused"
-  uint64_t progress = 0;  // changes when the wait is not stuck
+  std::string what;  // The kind of wait, such as "a commit". It is one of a few fixed strings and identifies the wait.
+  std::string whom;       // For example, "safekeeper 1 at 127.0.0.1:5454: connection refused".
+  uint64_t progress = 0;  // Changes whenever the wait makes progress.
   friend bool operator==(const StorageWait&, const StorageWait&) = default;
 };
 
-// "a commit (safekeeper 1 at 127.0.0.1:5454: connection refused); a page (…)"; "" for none.
+// Formats waits like "a commit (safekeeper 1 at 127.0.0.1:5454: connection refused); a page (…)". Returns "" if there
+// are none.
 std::string describe(const std::vector<StorageWait>& waits);
 
 class StorageWatch {
@@ -31,12 +33,12 @@ class StorageWatch {
   static constexpr std::chrono::milliseconds kPatience{1500};
 
   struct News {
-    bool is_over = false;  // else it has begun to be worth a line
+    bool is_over = false;  // True if the wait has ended, false if it has just exceeded kPatience.
     StorageWait wait;
     std::chrono::milliseconds lasted{0};
     friend bool operator==(const News&, const News&) = default;
   };
-  // What is to be said, given what is waited for now. To be asked about once a second.
+  // Takes the current waits and returns the changes to log. Call it about once a second.
   std::vector<News> observe(Clock::time_point now, const std::vector<StorageWait>& waits);
 
  private:
@@ -45,7 +47,7 @@ class StorageWatch {
     Clock::time_point since;
     bool was_told = false;
   };
-  std::map<std::string, Open> open_;  // by `what`
+  std::map<std::string, Open> open_;  // Keyed by `what`.
 };
 
 }  // namespace helium::compute

@@ -1,7 +1,8 @@
-// The subscriptions that a branch inherits: they would take its parent's slots at the publishers over, and a DROP would drop those.
-// So its first compute disables them and takes their slots' names away, while the file layer holds PostgreSQL's launcher back.
+// Disables the subscriptions that a branch inherits. Otherwise they would take over the parent's slots at the
+// publishers, and DROP SUBSCRIPTION would drop those slots. The branch's first compute disables them and clears their
+// slot names, while the file layer blocks PostgreSQL's logical replication launcher.
 //
-// Errors: those of the pageserver and of pg_connection.h; kIo. Threads: any.
+// Errors: those of the pageserver and of pg_connection.h, and kIo. Threads: any.
 
 #pragma once
 
@@ -12,10 +13,12 @@
 
 namespace helium::compute {
 
-// Before PostgreSQL runs. False: pg_subscription has no block at `lsn`, and nothing is held.
+// Blocks the launcher. Call it before PostgreSQL starts. Returns false, and blocks nothing, if pg_subscription has no
+// blocks at `lsn`.
 Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient& client, Lsn lsn);
 
-// Once it takes connections. After an error they are still held.
+// Disables the inherited subscriptions and unblocks the launcher. Call it once PostgreSQL accepts connections. After an
+// error the launcher stays blocked.
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres);
 
 }  // namespace helium::compute

@@ -32,8 +32,8 @@ struct RelFacts {
   std::string name;
   PageKind kind{};
   char persistence = 'p';
-  Direction direction = Direction::kUnknown;  // of a sequence
-  std::array<uint64_t, pg::kForkCount> bytes{};  // as PostgreSQL sees them
+  Direction direction = Direction::kUnknown;  // Set for sequences only.
+  std::array<uint64_t, pg::kForkCount> bytes{};  // Fork sizes as PostgreSQL reports them.
 };
 using Catalog = std::map<RelKey, RelFacts>;
 
@@ -52,11 +52,12 @@ std::string describe_sequence(ByteView page) {
   return fmt::format("last_value {} and log_cnt {}", tuple.last_value, tuple.log_count);
 }
 
-// A table or index of a user's access method that is a built-in one by another name has that one's pages.
+// A user-defined access method with the handler of a built-in one has that one's page format.
 constexpr const char* kAccessMethod =
     "(SELECT first.amname FROM pg_am first WHERE first.amhandler = am.amhandler ORDER BY first.oid LIMIT 1)";
 
-// All relations with files of their own, by database. Shared ones turn up in each database, under one key.
+// Lists all relations that have storage, in every database. Shared relations appear in each database, but under the
+// same key.
 Result<Catalog> read_catalog(const EndpointSpec& spec) {
   Catalog catalog;
   HELIUM_ASSIGN(PgConnection main, PgConnection::connect(spec.pg_address, "postgres"));
@@ -89,7 +90,7 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
   return catalog;
 }
 
-// One look at everything, or at what differed before.
+// One pass of the comparison.
 class Round {
  public:
   Round(ComputeLife& life, const Catalog& catalog, Lsn lsn, VerifyReport& report, VerifyProgress& progress)
@@ -120,7 +121,7 @@ class Round {
     return facts != catalog_.end() ? facts->second.direction : Direction::kUnknown;
   }
 
-  // Blocks behind storage's end must be empty pages that WAL never named.
+  // Checks that the blocks past the end of the fork in storage are empty pages that were never WAL-logged.
   void check_tail(const pg::RelTag& rel, const std::string& name, uint32_t remote, uint32_t local) {
     for (uint32_t blkno = remote; blkno < local; ++blkno) {
       const Result<Bytes> page = life_.cache()->inspector().read_block(rel, blkno);
@@ -163,7 +164,7 @@ class Round {
   Status compare_slru_sizes() {
     HELIUM_ASSIGN(const auto reply, life_.page_client()->call<wire::ListSlruReply>(
                                         wire::ListSlruRequest{0, {std::max(lsn_, life_.role().read_lsn()), lsn_}}));
-    std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // here, there
+    std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // Local size and pageserver size.
     for (const wire::SlruSize& size : reply.segments) sizes[size.segment].second = size.npages;
     life_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
       if (const auto* segment = std::get_if<pg::SlruSegment>(&file.what)) sizes[*segment].first = file.nblocks;
@@ -202,7 +203,7 @@ class Round {
     std::vector<uint32_t> blknos;
     life_.cache()->inspector().visit_blocks(file, [&](const vfs::CachedBlock& block) {
       const bool here = block.state == vfs::BlockState::kPresent || block.state == vfs::BlockState::kZero;
-      if (!here || block.blkno >= remote_nblocks) return;  // the tail was looked at with the sizes
+      if (!here || block.blkno >= remote_nblocks) return;  // compare_sizes() has checked the blocks past storage's end.
       if (!known && block.written) {
         report_.blocks_unclassified++;
         return;

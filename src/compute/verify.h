@@ -1,12 +1,15 @@
-// verify: compares what the compute has with what storage would give a new compute, page by page.
+// Compares the compute's data, page by page, with what storage would give a new compute.
 //
-// After a CHECKPOINT, so that the cache files hold PostgreSQL's state, and at the position shipped by then: every block
-// that is present in the cache with the pageserver's version, the size of every fork of every permanent relation (free
-// space maps are not kept by storage), SLRU pages and segment sizes. What differs is looked at again after another
-// checkpoint, a few times, since a running system changes pages meanwhile.
+// It first runs a CHECKPOINT, so that the cache files contain PostgreSQL's state. It then compares the following with
+// the pageserver, at the position shipped by that time:
+// - every block that is present in the cache
+// - the size of every fork of every permanent relation, except free space maps, which storage does not keep in sync
+// - SLRU pages and segment sizes
+// If anything differs, the comparison is repeated a few times after another checkpoint, because a running system
+// changes pages in the meantime.
 //
-// Ownership: the report is a plain value. Errors: kUnavailable: PostgreSQL or the pageserver cannot be asked.
-// Threads: any; slow (every cached page travels once).
+// Errors: kUnavailable if PostgreSQL or the pageserver cannot be reached.
+// Threads: any. It is slow, because it fetches every cached page.
 
 #pragma once
 
@@ -30,20 +33,20 @@ struct VerifyReport {
   };
   Lsn lsn;
   uint64_t rounds = 0;
-  uint64_t relations = 0;             // permanent ones, in all databases that take connections
+  uint64_t relations = 0;             // Permanent relations in all databases that accept connections.
   uint64_t fork_sizes_compared = 0;
   uint64_t blocks_compared = 0;
   std::array<uint64_t, pg::kForkCount> blocks_by_fork{};
   uint64_t slru_pages_compared = 0;
   uint64_t slru_segments_compared = 0;
-  uint64_t unlogged_tail_blocks = 0;  // empty pages behind storage's end of a fork
+  uint64_t unlogged_tail_blocks = 0;  // Empty pages past the end of a fork in storage.
   uint64_t copied_maps = 0;           // map pages that CREATE DATABASE logged without content
-  uint64_t blocks_unclassified = 0;   // written blocks of relations that no catalog names
-  uint64_t unlogged_relations = 0;    // local by nature, left out
+  uint64_t blocks_unclassified = 0;   // Written blocks of relations that are in no catalog.
+  uint64_t unlogged_relations = 0;    // Skipped, because they exist only locally.
   std::vector<Difference> differences;
 };
 
-// Of the round that is under way; others may look.
+// Progress of the current round. Other threads may read it.
 struct VerifyProgress {
   std::atomic<uint64_t> round{0};
   std::atomic<uint64_t> blocks_done{0};

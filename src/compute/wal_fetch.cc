@@ -10,7 +10,7 @@ namespace helium::compute {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr Timeout kTick{100};  // how soon a cancel is seen
+constexpr Timeout kTick{100};  // Interval between checks for cancellation.
 constexpr Timeout kFirstAttempt{250};
 
 Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
@@ -18,7 +18,7 @@ Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
   return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "the safekeeper gives no more");
 }
 
-// An attempt cannot be canceled, so the first ones are short.
+// A connection attempt cannot be canceled, so the first attempts have short timeouts.
 Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& safekeeper, Clock::time_point deadline) {
   for (Timeout attempt = kFirstAttempt;; attempt *= 2) {
     HELIUM_TRY(may_go_on(fetch, deadline));
@@ -28,7 +28,7 @@ Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& s
   }
 }
 
-// Appends as much as it gets.
+// Appends to `wal` as much as this safekeeper sends, also if it fails partway.
 Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal) {
   const auto at = [&] { return fetch.from + wal.size(); };
   Clock::time_point deadline = Clock::now() + fetch.patience;
@@ -41,13 +41,15 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
     if (!message || message->type != 'd') continue;
     HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
     const auto* data = std::get_if<wire::WalData>(&parsed);
-    if (data == nullptr) continue;  // keepalives do not count: it may lag behind `upto`
+    // Keepalives do not extend the deadline, because the safekeeper may not have WAL up to `upto`.
+    if (data == nullptr) continue;
     if (data->start != at())
       return fail(ErrorCode::kUnavailable, fmt::format("WAL at {} came, {} was expected", to_string(data->start), to_string(at())));
     const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
     wal.insert(wal.end(), more.begin(), more.end());
     deadline = Clock::now() + fetch.patience;
-    // A safekeeper gives a silent reader up, however well it reads. If it is gone, what it has sent still counts.
+    // A safekeeper disconnects a reader that sends no status, even if it is reading. A send error is ignored, because
+    // WAL that was already sent is still usable.
     if (at() < fetch.upto) (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
   }
   return {};
@@ -64,7 +66,7 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
     const Status fetched = fetch_from(safekeeper, fetch, wal);
     if (fetched) return wal;
     if (fetched.error().code == ErrorCode::kCanceled) return fail(fetched.error());
-    // It is gone only if all say so: an archiver would pass over it for good.
+    // Report kLsnTooOld only if every safekeeper does, because the archiver would skip the segment permanently.
     if (&safekeeper == &safekeepers.front() || error.code == ErrorCode::kLsnTooOld) error = fetched.error();
   }
   if (error.code != ErrorCode::kLsnTooOld) error.code = ErrorCode::kUnavailable;

@@ -1,7 +1,10 @@
-// Fetches committed WAL from safekeepers, as a standby does (START_REPLICATION PHYSICAL). What they have offloaded they fetch back.
+// Fetches a range of committed WAL from safekeepers, as a standby does (START_REPLICATION PHYSICAL). Safekeepers
+// download WAL that they have offloaded.
 //
-// Unit: LSNs; bytes as in segment files. Owns nothing. Errors: kLsnTooOld: it has expired, or lies before the timeline;
-// kUnavailable: none of them gave it all, with the last one's reason; kCanceled. Threads: any.
+// The bytes are returned as they are in segment files.
+// Errors: kLsnTooOld if the WAL has expired or precedes the timeline. kUnavailable, with a safekeeper's reason, if the
+// range could not be fetched completely. kCanceled.
+// Threads: any.
 
 #pragma once
 
@@ -21,11 +24,11 @@ struct WalFetch {
   TenantTimelineId timeline;
   Lsn from;
   Lsn upto;
-  std::chrono::seconds patience;   // a safekeeper that gives no WAL for so long is given up
-  std::function<bool()> canceled;  // asked several times a second, and between attempts to connect
+  std::chrono::seconds patience;   // A safekeeper that sends no WAL for this long is abandoned.
+  std::function<bool()> canceled;  // Polled several times a second, and between connection attempts.
 };
 
-// They are asked in their order; the next one goes on where one failed.
+// Tries the safekeepers in order. After a failure, the next one continues from the position reached.
 Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch& fetch);
 
 }  // namespace helium::compute

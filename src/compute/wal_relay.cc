@@ -16,9 +16,9 @@ namespace helium::compute {
 namespace {
 
 constexpr Timeout kReceiverPatience{10'000};
-// How often PostgreSQL is asked how far it is: while it has something to replay, and else.
+// Intervals for requesting PostgreSQL's position, while it has WAL to replay and while it has none.
 constexpr Timeout kAskedWhenBehind{20}, kAskedWhenIdle{1000};
-constexpr Timeout kRelayIdle{100};  // bounds how long a stop takes
+constexpr Timeout kRelayIdle{100};  // Limits how long a stop takes.
 
 }  // namespace
 
@@ -59,7 +59,7 @@ Status WalRelay::run(const std::stop_token& stop) {
   return going;
 }
 
-// Up to the START_REPLICATION, whose position is returned.
+// Handles the startup and the commands up to START_REPLICATION. Returns the requested LSN.
 Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
   HELIUM_TRY(receiver.receive_startup(kReceiverPatience));
   wire::MessageWriter welcome;
@@ -86,13 +86,14 @@ Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
   }
 }
 
-// A walreceiver that goes away is no error: PostgreSQL starts another one, which asks from the start of a segment.
+// A walreceiver that disconnects is not an error. PostgreSQL starts another one, which requests WAL from the start of a
+// segment.
 Status WalRelay::stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop) {
   if (!send_prologue(receiver, asked_lsn)) return {};
   CommittedWal source(spec_, peers_, std::clamp(asked_lsn, options_.from_lsn, decoder_.fed_lsn()));
   while (!stop.stop_requested() && hear(receiver) && ask_and_tell(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
-    // By whole records: one may be longer than that.
+    // The limit counts only complete records, because one record may be longer than kAheadBytes.
     const Lsn whole = decoder_.record_end_lsn();
     const bool wants_more = start < decoder_.fed_lsn() ||
                             (whole < std::max(replayed, options_.consistent_lsn) + kAheadBytes && options_.may_send(whole));

@@ -1,10 +1,12 @@
-// WalRelay: the walsender that a standby's PostgreSQL follows. It listens on a socket in the endpoint's folder, and passes
-// CommittedWal on. So PostgreSQL sees one stream whatever becomes of safekeepers, and the agent sees each record before it is
-// replayed, how far replay is, and the hot standby feedback.
+// WalRelay acts as the walsender for a standby's PostgreSQL. It listens on a socket in the endpoint's directory and
+// forwards WAL from CommittedWal. PostgreSQL therefore sees one continuous stream, whatever happens to the safekeepers.
+// The agent sees each record before it is replayed, as well as the replay position and the hot standby feedback.
 //
-// It sends kAheadBytes beyond the replay position at most: WAL that a paused standby has no use for stays at the safekeepers.
-// Ownership: spec and peers outlive it. Threads: run() on one, which calls back; state() from any.
-// Source: PostgreSQL 14 to 18 walreceiver.c: it writes WAL where each message says.
+// It sends at most kAheadBytes beyond the replay position, so WAL that a paused standby cannot use stays on the
+// safekeepers.
+// Ownership: `spec` and `peers` must outlive it. Threads: run() and the callbacks run on one thread. Any thread may
+// call state().
+// Source: PostgreSQL 14 to 18 walreceiver.c, which writes WAL at the position given in each message.
 
 #pragma once
 
@@ -22,23 +24,24 @@ class WalRelay {
 
   struct Options {
     uint64_t system_identifier = 0;
-    Lsn from_lsn;        // a record's end; PostgreSQL needs nothing before it
-    Lsn consistent_lsn;  // it may need all up to there before it replays anything
-    RecordVisitor on_record;  // once for each, before PostgreSQL has it; an error ends run()
-    std::function<bool(Lsn)> may_send;  // WAL from there on; asked again soon
-    ReplayPrologue prologue;  // replaces the WAL up to its end; may be empty
-    Bytes first_feedback;     // counts until PostgreSQL sends its own
+    Lsn from_lsn;        // The end of a record. PostgreSQL needs no WAL before it.
+    Lsn consistent_lsn;  // PostgreSQL may need all WAL up to here before it replays anything.
+    RecordVisitor on_record;  // Called once for each record, before it is sent. An error ends run().
+    std::function<bool(Lsn)> may_send;  // Returns whether WAL from this LSN on may be sent now. It is polled.
+    ReplayPrologue prologue;  // Replaces the WAL up to its end. It may be empty.
+    Bytes first_feedback;     // Used until PostgreSQL sends its own feedback.
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 
   Status listen();
-  // One walreceiver after the other, until the stop. Errors: this life cannot follow any further.
+  // Serves one walreceiver at a time until a stop is requested. An error means that this run cannot follow the WAL any
+  // further.
   Status run(const std::stop_token& stop);
 
   struct State {
-    Lsn received_lsn, replayed_lsn;  // as PostgreSQL said last
-    Bytes feedback;                  // its last hot standby feedback, the message as it came
-    uint64_t safekeeper_id = 0;      // 0: none, for `trouble`
+    Lsn received_lsn, replayed_lsn;  // As last reported by PostgreSQL.
+    Bytes feedback;                  // PostgreSQL's last hot standby feedback message, unmodified.
+    uint64_t safekeeper_id = 0;      // 0 if none is connected. `trouble` then has the reason.
     std::string trouble = "PostgreSQL has not asked for it";
   };
   State state() const;
@@ -60,7 +63,7 @@ class WalRelay {
   std::chrono::steady_clock::time_point asked_at_;
 
   mutable std::mutex mutex_;
-  State state_;  // guarded by it
+  State state_;  // Guarded by mutex_.
 };
 
 }  // namespace helium::compute

@@ -1,9 +1,11 @@
-// WalRole: what one life of a compute has to do with the timeline's WAL: where it starts, what it reads at, what it makes durable.
+// WalRole defines how one run of a compute uses the timeline's WAL: where it starts, at which LSN it reads pages, and
+// what it makes durable.
 //
-// ComputeLife calls claim(), bootstrap() and start() in this order, from the thread that prepares; the first that fails is the last.
-// Ownership: what is passed by reference outlives stop().
-// Errors: kCanceled after cancel(); kFenced, kNotFound, kInvalid: trying again does not help.
-// Threads: as said at each group.
+// ComputeLife calls claim(), bootstrap() and start() in this order from the thread that prepares the run, and stops at
+// the first error.
+// Ownership: arguments passed by reference must stay valid until after stop().
+// Errors: kCanceled after cancel(). kFenced, kNotFound and kInvalid are not retryable.
+// Threads: stated above each group of methods.
 
 #pragma once
 
@@ -22,52 +24,57 @@ namespace helium::compute {
 
 class WalRole {
  public:
-  // How a role ends its life; from any thread. PostgreSQL is as good as dead when they return.
+  // Callbacks through which a role ends its run. Any thread may call them. When on_fenced or on_damaged returns,
+  // PostgreSQL can do no further work.
   struct Events {
-    std::function<void(uint64_t newer_term)> on_fenced;  // for good
-    std::function<void()> on_damaged;                    // and a new life begins
-    std::function<bool()> is_fenced;                     // by whomever
+    std::function<void(uint64_t newer_term)> on_fenced;  // Ends the compute permanently.
+    std::function<void()> on_damaged;                    // Ends this run, and a new one starts.
+    std::function<bool()> is_fenced;                     // True if any component has reported fencing.
   };
 
   virtual ~WalRole() = default;
 
-  // --- the thread that prepares
-  // Gets the right to run on the timeline.
+  // --- Called from the thread that prepares the run
+  // Acquires the right to run on the timeline.
   virtual Status claim() = 0;
-  // The timeline where this life starts.
+  // Fetches the timeline's state at this run's start LSN.
   virtual Result<wire::BootstrapReply> bootstrap(PageClient& client) = 0;
-  // Where PostgreSQL's recovery begins; none: it writes.
+  // Returns where PostgreSQL's recovery begins, or nullopt for a primary.
   virtual std::optional<RecoveryStart> recovery() const { return std::nullopt; }
-  // The data directory is written and the cache answers; PostgreSQL comes next.
+  // Starts the role's work. The data directory is written and the cache is serving, but PostgreSQL has not started yet.
   virtual Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) = 0;
 
-  // --- any thread, at any time
-  virtual void cancel() = 0;  // those above return soon
+  // --- Callable from any thread at any time
+  virtual void cancel() = 0;  // Makes the methods above return soon.
   virtual uint64_t term() const { return 0; }
-  virtual TermHistory term_history() const { return {}; }  // with which a primary was elected; after claim()
+  // The history with which a primary was elected. Valid after claim().
+  virtual TermHistory term_history() const { return {}; }
   virtual Lsn start_lsn() const = 0;
-  virtual Lsn read_lsn() const = 0;  // what pages are read at; it never falls
-  // Storage's name for a position of PostgreSQL: a synthetic checkpoint that was not shipped does not count.
+  virtual Lsn read_lsn() const = 0;  // The LSN at which pages are read. It never decreases.
+  // Converts a PostgreSQL position to the matching position in storage. They differ if the local WAL has a synthetic
+  // checkpoint that was not shipped.
   virtual Lsn in_storage(Lsn local_lsn) const { return local_lsn; }
-  // False while PostgreSQL may write blocks that storage does not have any more: none of them may leave the cache then.
+  // Returns false while PostgreSQL may write blocks that storage no longer has. No written block may be evicted during
+  // that time.
   virtual bool writes_are_stored() const { return true; }
-  // For which answers it waits at this moment, pages apart.
+  // Returns the responses that the role is currently waiting for, other than pages.
   virtual std::vector<StorageWait> waits() const = 0;
 
-  // --- the main thread, after start()
-  virtual void look_after(std::chrono::steady_clock::time_point) {}  // about once a second
-  virtual bool is_ready() { return true; }  // asked from when PostgreSQL takes connections, until it is
+  // --- Called from the main thread, after start()
+  virtual void look_after(std::chrono::steady_clock::time_point) {}  // Called about once a second.
+  virtual bool is_ready() { return true; }  // Polled once PostgreSQL accepts connections, until it returns true.
   virtual void on_ready() {}
   virtual void on_stop_asked() {}
-  virtual void on_stopped() {}  // PostgreSQL has exited, as it was asked to
-  // Afterwards: the state of the timeline that the cache is known to be of.
+  virtual void on_stopped() {}  // Called after PostgreSQL has exited on request.
+  // Returns the timeline state that the cache is known to match. Valid after on_stopped().
   virtual std::optional<vfs::CacheSeal> seal() const { return std::nullopt; }
 
-  // --- the main thread, at any time after cancel()
-  virtual void stop() = 0;  // ends its threads
+  // --- Called from the main thread, at any time after cancel()
+  virtual void stop() = 0;  // Stops the role's threads.
 };
 
-// The timeline at exactly `lsn`. `wal_source`: a safekeeper that has WAL up to there, or empty.
+// Fetches the timeline's state at exactly `lsn`. `wal_source` is the address of a safekeeper that has WAL up to there,
+// or is empty.
 Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
 
 }  // namespace helium::compute

@@ -12,9 +12,10 @@ namespace helium::compute {
 namespace {
 
 constexpr size_t kReadSize = 1024 * 1024;
-constexpr uint32_t kRecordLengthMax = 1u << 30;  // XLogRecordMaxSize is below
+constexpr uint32_t kRecordLengthMax = 1u << 30;  // Greater than XLogRecordMaxSize.
 
-// A record that PostgreSQL never completes is seen that often before `patience` ends: its page is written again and again.
+// A record must also be unclear this many times before it counts as damaged. A damaged record reaches this count well
+// before the timeout, because its page is rewritten continually.
 constexpr uint64_t kUnclearRoundsMin = 100;
 
 // PostgreSQL's flush target lies in the last page that it wrote, so only there may a record be incomplete.
@@ -58,7 +59,8 @@ Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upt
   return NextRecord{end > written_upto ? Kind::kRunsOn : Kind::kWhole, record_start, end};
 }
 
-// Of a record that runs on behind the last page only the head can be judged.
+// Validates the header of a record that extends past the last written page. Nothing else of such a record can be
+// checked.
 Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, const Written& written) {
   if (record.end > written.insert_upto) {
     return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {}: its length leads to {}, PostgreSQL is at {}",
@@ -75,7 +77,8 @@ Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, 
   return std::nullopt;
 }
 
-// Behind the insert position there are mostly zeros, which next_record() tells more cheaply than the decoder.
+// Stops at the insert position. What follows it is mostly zeros, which next_record() detects more cheaply than the
+// decoder.
 WalShipper::Parsed WalShipper::parse(ByteView bytes, Lsn insert_upto) {
   decoder_.rewind();
   decoder_.feed(bytes);
@@ -92,7 +95,7 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
   if (written_upto <= from) return Stop{};
   HELIUM_ASSIGN(const NextRecord next, next_record(from, written_upto));
   Stop stop{false, next.start, std::nullopt};
-  // Nobody had a place there when PostgreSQL decided what to write.
+  // No record had been reserved at this position when PostgreSQL decided what to write.
   const bool nothing_promised = next.start >= written.insert_upto;
   if (next.kind == NextRecord::Kind::kNotWritten) return stop;
   if (next.kind == NextRecord::Kind::kNone) {
@@ -105,7 +108,8 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
     return stop;
   }
 
-  // A switch record runs on to its segment's end, which its length does not say: read again, as far as that takes.
+  // An XLOG_SWITCH record extends to the end of its segment, which its length field does not show. The second iteration
+  // reads that far.
   for (const Lsn upto : {next.end, std::min(written_upto, next.end + pg::kWalSegmentSize)}) {
     HELIUM_ASSIGN(const ByteView bytes, read(from, upto, written_upto));
     Parsed parsed = parse(bytes, written.insert_upto);
@@ -126,7 +130,7 @@ Result<WalShipper::Stop> WalShipper::ship_some(const Written& written) {
 }
 
 Status WalShipper::ship(const Written& written) {
-  read_from_ = read_upto_ = Lsn();  // the last page was written again
+  read_from_ = read_upto_ = Lsn();  // Discard the buffer, because the last page has been rewritten.
   Stop stop;
   do {
     HELIUM_ASSIGN(stop, ship_some(written));

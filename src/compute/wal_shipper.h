@@ -1,22 +1,24 @@
-// WalShipper: turns PostgreSQL's writes to pg_wal into quorum commits.
+// WalShipper turns PostgreSQL's writes to pg_wal into quorum commits.
 //
-// PostgreSQL writes WAL in whole 8 kB pages and rewrites the last one with more in it, so behind the last complete
-// record there may be half a record, zeros, or what a recycled segment held before. The shipper reads from the last
-// record end up to what was written, ships whole CRC-checked records only, and remembers for each write (its sequence
-// number) the record end that it reached. When the quorum has committed that position, everything that a fdatasync
-// behind that write may promise is safe: PostgreSQL completes all records up to its flush target before it writes.
+// PostgreSQL writes WAL in whole 8 kB pages, and rewrites the last page as it fills. The last complete record may
+// therefore be followed by a partial record, by zeros, or by the old content of a recycled segment. The shipper reads
+// from the last record end up to the end of the write, and ships only complete, CRC-checked records. For each write,
+// identified by its sequence number, it remembers the record end that it reached. Once the quorum has committed that
+// position, everything that an fdatasync after that write can promise is durable, because PostgreSQL completes all
+// records up to its flush target before it writes.
 //
-// The flush target itself is not to be seen from outside. What is known is PostgreSQL's insert position before the write,
-// which is not below it: a record that starts in front of that position has its place, and may be half copied (then it lies
-// behind the target), or damaged (then it may lie in front of it). Both look alike in the file, so such a write is *unclear*,
-// and its sync does not return: the process in it, which holds the lock of all WAL writes, writes the page again out of
-// PostgreSQL's buffers (vfs/preload/wal.cc), with that record complete within microseconds. What stays unclear is damage.
-// (If nothing of the record is in the buffers yet, that process names its start as the insert position instead.)
+// The flush target is not visible from outside PostgreSQL. The shipper knows only the insert position before the write,
+// which is not below the target. A record that starts before the insert position has been reserved. If it is invalid,
+// it is either partly copied, and then lies after the target, or damaged, and then may lie before the target. The two
+// cases look the same in the file, so such a write is called *unclear*, and its sync does not return. The syncing
+// process, which holds the WAL write lock, writes the page again from PostgreSQL's buffers (vfs/preload/wal.cc), where
+// a partly copied record is completed within microseconds. A record that stays unclear is damaged. If no part of the
+// record is in the buffers yet, that process reports the record's start as the insert position instead.
 //
-// Unit: LSNs are record ends; sequence numbers count writes. Ownership: callbacks must outlive it.
-// Errors: WAL that cannot be read or parsed although PostgreSQL must have completed it, or that stays unclear
-// for `patience`, fails ship(), which is not to be called again.
-// Threads: ship() from one, the rest from any.
+// Units: LSNs are record ends, and sequence numbers count writes. Ownership: the callbacks must outlive the shipper.
+// Errors: ship() fails if WAL that PostgreSQL must have completed cannot be read or parsed, or if a record stays
+// unclear for the timeout `patience`. Do not call ship() again after an error.
+// Threads: one thread calls ship(). Any thread may call the other methods.
 
 #pragma once
 
@@ -40,70 +42,72 @@ namespace helium::compute {
 class WalShipper {
  public:
   struct Written {
-    uint64_t seq = 0;    // writes so far
-    Lsn written_upto;    // end of the highest one
-    Lsn insert_upto;     // PostgreSQL's insert position before it, or later
+    uint64_t seq = 0;    // Number of writes so far.
+    Lsn written_upto;    // The highest end of any write.
+    Lsn insert_upto;     // PostgreSQL's insert position before the write, or a later one.
   };
   struct Options {
     std::filesystem::path wal_folder;
-    Lsn start;                                          // record end: WAL behind it is to be shipped
-    int pg_version = 0;                                 // of the timeline: other WAL is damage; 0: not known
-    std::function<void(Lsn start, ByteView)> append;    // to the proposer; may wait for room
-    std::function<Lsn()> commit_lsn;                    // of the proposer
-    std::function<void(uint64_t seq)> publish_flushed;  // quick
-    std::function<void(uint64_t seq)> publish_unclear;  // quick; this write is never published as flushed
-    std::chrono::milliseconds patience{30'000};         // with one record unclear: its writer may have been stopped
+    Lsn start;                                          // The end of a record. The WAL after it is shipped.
+    int pg_version = 0;  // The timeline's major version, or 0 if unknown. WAL of another version counts as damaged.
+    std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
+    std::function<Lsn()> commit_lsn;                    // Returns the proposer's commit LSN.
+    std::function<void(uint64_t seq)> publish_flushed;  // Must not block.
+    std::function<void(uint64_t seq)> publish_unclear;  // Must not block. This write is never published as flushed.
+    // How long one record may stay unclear. This is long because its writer may be suspended.
+    std::chrono::milliseconds patience{30'000};
   };
 
   explicit WalShipper(Options options);
   WalShipper(const WalShipper&) = delete;
   WalShipper& operator=(const WalShipper&) = delete;
 
-  // The proposer's commit_lsn advanced: releases the syncs that waited for it.
+  // Releases the syncs that were waiting for `commit_lsn`. Call it when the proposer's commit LSN advances.
   void on_commit(Lsn commit_lsn);
 
-  // The end of the last record handed to the proposer.
+  // Returns the end of the last record passed to the proposer.
   Lsn shipped_lsn() const { return Lsn(shipped_.load(std::memory_order_acquire)); }
 
-  // One round: ships what `written` makes complete and remembers its sequence number.
+  // Ships the records that `written` completes, and remembers the write's sequence number until they are committed.
   Status ship(const Written& written);
 
  private:
-  // What stands behind the last record that was shipped, as far as its length says.
+  // Describes what follows the last shipped record, judging only by its length field.
   struct NextRecord {
     enum class Kind { kNotWritten, kNone, kRunsOn, kWhole };
     Kind kind = Kind::kNotWritten;
     Lsn start;
-    Lsn end;               // kRunsOn, kWhole
+    Lsn end;               // Set for kRunsOn and kWhole.
   };
-  // From `from` on, at least up to `upto`. Valid until the next call.
+  // Returns the WAL from `from` up to at least `upto`. The bytes are valid until the next call.
   Result<ByteView> read(Lsn from, Lsn upto, Lsn written_upto);
   Result<NextRecord> next_record(Lsn from, Lsn written_upto);
   struct Parsed {
-    Lsn end;                     // of the last whole record
-    std::optional<Error> error;  // why the one behind it is none; nothing if bytes are missing
+    Lsn end;                     // End of the last complete record.
+    std::optional<Error> error;  // Why the next record is invalid. Empty if bytes are only missing.
   };
   Parsed parse(ByteView bytes, Lsn insert_upto);
-  // Why no more could be shipped. Without a doubt: nothing was there to ship, or what is there is still being written.
+  // Describes why no more WAL could be shipped. If `doubt` is empty, there was nothing to ship or the next record is
+  // still being written.
   struct Stop {
-    bool shipped = false;  // it was not a stop at all
+    bool shipped = false;  // True if records were shipped, so that the caller should continue.
     Lsn record_start;
     std::optional<Error> doubt;
   };
-  // Ships what is whole behind shipped_lsn().
+  // Ships complete records that follow shipped_lsn().
   Result<Stop> ship_some(const Written& written);
   Result<std::optional<Error>> doubt_header(const NextRecord& record, const Written& written);
-  // An unclear write: fails when that record has been unclear for too long.
+  // Publishes a write as unclear. Fails if the same record has been unclear for too long.
   Status wait_for_clarity(uint64_t seq, Stop stop);
   void remember(uint64_t seq, Lsn position);
   void release(Lsn commit_lsn);
 
   const Options options_;
-  // Confined to ship().
+  // Only ship() uses the following fields.
   LocalWal wal_;
   pg::WalStreamDecoder decoder_;
   Bytes buffer_;
-  Lsn read_from_, read_upto_;  // what this round has read into it
+  Lsn read_from_, read_upto_;  // The range that the current ship() call has read into buffer_.
   struct Unclear {
     Lsn record_start;
     uint64_t rounds = 0;
@@ -118,7 +122,7 @@ class WalShipper {
     Lsn position;
   };
   std::mutex mutex_;
-  std::deque<Waiting> waiting_;  // guarded by mutex_; ascending in both
+  std::deque<Waiting> waiting_;  // Guarded by mutex_. Ascending in both seq and position.
 };
 
 }  // namespace helium::compute

@@ -1,8 +1,8 @@
-// Goal: whatever PostgreSQL has written so far, exactly the whole records in it are shipped, once and in order, and a
-// sync returns only when the quorum has what it promises.
-// Method: a fake pg_wal folder is written the way PostgreSQL writes: whole pages, the last one again and again with more
-// in it, half records behind the flush target, garbage behind the last page. What the proposer got is compared with the
-// stream itself.
+// Goal: exactly the complete records that PostgreSQL has written are shipped, once and in order. A sync returns only
+// when the quorum has the WAL that the sync promises.
+// Method: the tests write a fake pg_wal directory as PostgreSQL does. They write whole pages and rewrite the last page
+// as it fills, with partial records after the flush target and garbage after the last page. The WAL that the proposer
+// receives is compared with the original stream.
 
 #include "compute/wal_shipper.h"
 
@@ -30,7 +30,7 @@ constexpr int kVersion = 15;
 // A stream of records, and where each ends.
 struct Stream {
   Lsn start;
-  Bytes bytes;            // from start
+  Bytes bytes;            // The WAL from `start` on.
   std::vector<Lsn> ends;  // ascending
 
   Lsn end() const { return start + bytes.size(); }
@@ -80,8 +80,9 @@ class WalShipperTest : public testing::Test {
     }
   }
 
-  // PostgreSQL writes up to `upto` (bytes of the stream behind it are not copied yet), as whole pages. It promises the
-  // records that end there, or more: up to `inserted`, where others may still be copying.
+  // Simulates a PostgreSQL write of whole pages up to `upto`. The stream's bytes after `upto` are not copied yet. The
+  // write promises the records that end by `upto`, or possibly all up to the insert position `inserted`, which other
+  // backends may still be copying.
   void write_pages(const Stream& stream, Lsn upto) { write_pages(stream, upto, stream.last_end_at(upto)); }
   void write_pages(const Stream& stream, Lsn upto, Lsn inserted) {
     const Lsn written = page_end(upto);
@@ -128,7 +129,7 @@ const std::vector<size_t> kSizes = {1, 30, 300, 8100, 100, 7, 20000, 8, 8, 254, 
 
 TEST_F(WalShipperTest, AtEveryCutExactlyTheWholeRecordsAreShipped) {
   const Stream stream = make_stream(kMidPage, kSizes);
-  // One shipper sees the stream grow by 8 bytes at a time: the last page is rewritten all the time.
+  // One shipper sees the stream grow by 8 bytes at a time, so the last page is rewritten constantly.
   WalShipper shipper = make_shipper(stream.start);
   for (Lsn upto = stream.start; upto <= stream.end(); upto = upto + 8) {
     write_pages(stream, upto);
@@ -154,11 +155,11 @@ TEST_F(WalShipperTest, AFreshShipperReadsAllAtOnceWhateverTheCut) {
 
 TEST_F(WalShipperTest, GarbageBehindTheLastWrittenPageIsNeverRead) {
   const Stream stream = make_stream(kMidPage, kSizes);
-  const Stream older = make_stream(kMidPage, std::vector<size_t>(40, 777));  // well-formed, at the same place
+  const Stream older = make_stream(kMidPage, std::vector<size_t>(40, 777));  // Valid WAL at the same position.
   for (const Lsn upto : stream.ends) {
     shipped_.clear();
     written_ = {};
-    write_at(older.start, older.bytes);  // what a recycled segment held
+    write_at(older.start, older.bytes);  // The old content of a recycled segment.
     write_pages(stream, upto);
     WalShipper shipper = make_shipper(stream.start);
     ASSERT_TRUE(shipper.ship(written_));
@@ -224,7 +225,7 @@ TEST_F(WalShipperTest, ASyncReturnsWhenTheQuorumHasTheRecordsOfItsWrite) {
   WalShipper shipper = make_shipper(stream.start);
   write_pages(stream, stream.ends[0]);  // seq 1
   ASSERT_TRUE(shipper.ship(written_));
-  write_pages(stream, Lsn(stream.ends[1].bytes() + 16));  // seq 2: a third record is half there
+  write_pages(stream, Lsn(stream.ends[1].bytes() + 16));  // seq 2, with part of a third record
   ASSERT_TRUE(shipper.ship(written_));
   EXPECT_EQ(flushed_, 0u);
   shipper.on_commit(Lsn(stream.ends[0].bytes() - 8));
@@ -258,7 +259,7 @@ TEST_F(WalShipperTest, DamageFarBehindTheLastPageIsAnErrorAndNotAWait) {
   expect_shipped(stream, stream.ends[0]);
 }
 
-// Whatever is wrong with a record that PostgreSQL may have promised, the sync behind it does not return.
+// If a record that PostgreSQL may have promised is damaged in any way, the following sync does not return.
 TEST_F(WalShipperTest, ADamagedRecordOfTheLastPageIsNeverAcknowledged) {
   const Stream stream = make_stream(kMidPage, {100, 300, 50});
   commit_lsn_ = stream.end();
@@ -272,7 +273,7 @@ TEST_F(WalShipperTest, ADamagedRecordOfTheLastPageIsNeverAcknowledged) {
     WalShipper shipper = make_shipper(stream.start);
     ASSERT_TRUE(shipper.ship(written_));
     if (shipper.shipped_lsn() == stream.end()) {
-      ASSERT_EQ(flushed_, 1u);  // padding, which belongs to no record
+      ASSERT_EQ(flushed_, 1u);  // The damaged byte was padding, which belongs to no record.
       continue;
     }
     EXPECT_EQ(unclear_, 1u) << "byte " << (at - stream.ends[0]);
@@ -300,13 +301,15 @@ TEST_F(WalShipperTest, AHalfCopiedRecordIsAcknowledgedWhenItsPageWasWrittenAgain
   const Stream stream = make_stream(kMidPage, {100, 300, 50});
   commit_lsn_ = stream.end();
   WalShipper shipper = make_shipper(stream.start);
-  for (uint64_t copied = 0; copied < 300; copied += 8) {  // of the second record, while the first was synced
+  // Bytes of the second record that were copied when the first was synced.
+  for (uint64_t copied = 0; copied < 300; copied += 8) {
     write_pages(stream, stream.ends[0] + copied, stream.ends[1]);
     ASSERT_TRUE(shipper.ship(written_));
     EXPECT_EQ(unclear_, written_.seq);
     EXPECT_EQ(flushed_, 0u);
   }
-  write_pages(stream, stream.ends[1] + 24, stream.ends[1]);  // the third one came later: no part of the promise
+  // The third record was reserved later, so the sync does not promise it.
+  write_pages(stream, stream.ends[1] + 24, stream.ends[1]);
   ASSERT_TRUE(shipper.ship(written_));
   EXPECT_EQ(flushed_, written_.seq);
   EXPECT_EQ(shipper.shipped_lsn(), stream.ends[1]);
@@ -323,7 +326,7 @@ TEST_F(WalShipperTest, ARecordThatRunsOnIsNotWaitedForUnlessItsHeadIsWrong) {
     EXPECT_EQ(flushed_, 1u);
     EXPECT_EQ(shipper.shipped_lsn(), stream.ends[0]);
   }
-  for (const uint64_t at : {0u, 2u, 3u, 8u, 13u}) {  // length, previous record
+  for (const uint64_t at : {0u, 2u, 3u, 8u, 13u}) {  // Offsets in xl_tot_len and xl_prev.
     shipped_.clear();
     written_ = {};
     flushed_ = unclear_ = 0;

@@ -29,7 +29,7 @@ Status take_time_off(const std::filesystem::path& path) {
   return {};
 }
 
-// The name is timeline, start and end, in hexadecimal digits.
+// The file name consists of the timeline, the start LSN and the end LSN, in hexadecimal.
 Lsn end_of_summary(const std::string& path) { return Lsn(std::strtoull(path.c_str() + path.rfind('.') - 16, nullptr, 16)); }
 
 Bytes empty_summary() {
@@ -48,17 +48,18 @@ Status WalSummaries::resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal) {
   for (const std::string& path : present()) {
     told_.insert(path);
     if (is_on) HELIUM_TRY(take_time_off(pgdata_ / path));
-    else ::unlink((pgdata_ / path).c_str());  // nobody would let it expire
+    else ::unlink((pgdata_ / path).c_str());  // With the summarizer off, the file would never expire.
   }
   if (is_on && !told_.empty()) {
-    // It never begins before the oldest segment that pg_wal lists.
+    // Fetch the segment to continue from, because the summarizer never starts before the oldest segment in pg_wal.
     const Status brought = old_wal.bring(pg::wal_segment_number(end_of_summary(*told_.rbegin())));
     if (brought) return {};
     log::warn("WAL summaries have a gap: the next backup must be a full one", {{"error", brought.error()}});
   }
-  // Without any it would begin at the head of a segment, which may lie before the timeline's first record.
+  // Write an empty summary. Without one, the summarizer would start at a segment boundary, which may precede the
+  // timeline's first record.
   const std::string path = fmt::format("{0}/00000001{1:016X}{1:016X}.summary", kSummaryFolder, checkpoint_lsn.bytes());
-  if (!is_on) told_.insert(path);  // it serves a reload in this life only
+  if (!is_on) told_.insert(path);  // Do not save it. It is needed only if a reload enables the summarizer in this run.
   HELIUM_ASSIGN(const Fd file, open_file(pgdata_ / path, O_CREAT | O_WRONLY, 0600));
   return pwrite_all(file, empty_summary(), 0);
 }
@@ -71,7 +72,7 @@ void WalSummaries::add_changes(FileChanges& changes) const {
     if (told_.contains(path)) continue;
     struct stat file {};
     Result<Bytes> content = read_file(pgdata_ / path);
-    if (!content || ::stat((pgdata_ / path).c_str(), &file) != 0) return;  // later ones would leave a gap
+    if (!content || ::stat((pgdata_ / path).c_str(), &file) != 0) return;  // Saving the later files would leave a gap.
     content->resize(content->size() + sizeof(int64_t));
     store<int64_t>(content->data() + content->size() - sizeof(int64_t), file.st_mtime);
     changes[path] = std::move(*content);

@@ -1,7 +1,8 @@
-// WalSummaries: the files of the WAL summarizer (from PostgreSQL 17 on) from one life to the next, so that an incremental backup
-// may span starts. They never change. In WAL each is followed by its time of modification (i64, seconds), by which it expires.
+// WalSummaries carries the files of the WAL summarizer (PostgreSQL 17 and later) from one run to the next, so that an
+// incremental backup can span restarts. The files are immutable. In WAL, each file's content is followed by its
+// modification time (i64, seconds), which PostgreSQL uses to expire it.
 //
-// Errors: kIo, kNoSpace; kCorrupt: a file lacks its time. Threads: one at a time.
+// Errors: kIo, kNoSpace, and kCorrupt if a file lacks its modification time. Threads: one at a time.
 // Source: PostgreSQL 17, 18 walsummarizer.c (GetOldestUnsummarizedLSN), walsummary.c, blkreftable.c.
 
 #pragma once
@@ -19,7 +20,8 @@ class WalSummaries {
  public:
   explicit WalSummaries(std::filesystem::path pgdata) : pgdata_(std::move(pgdata)) {}
 
-  // Before PostgreSQL runs: its summarizer will go on behind the files that storage had, or else at the start's checkpoint.
+  // Prepares the summarizer to continue after the files restored from storage, or else at the start checkpoint. Call it
+  // before PostgreSQL starts.
   Status resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal);
 
   void add_changes(FileChanges& changes) const;

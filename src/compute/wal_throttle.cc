@@ -10,7 +10,7 @@ namespace {
 constexpr std::chrono::milliseconds kAskWhileBehind{50};
 constexpr std::chrono::seconds kAskWhileIdle{1};
 constexpr std::chrono::seconds kIngestStandstill{3};
-constexpr std::chrono::seconds kPressureIsOver{5};  // a lag that hovers at its limit is one line of the log
+constexpr std::chrono::seconds kPressureIsOver{5};  // Keeps a lag that hovers around its limit from flooding the log.
 constexpr Seconds kShortestPause{0.001}, kLongestPause{0.02};
 
 }  // namespace
@@ -49,14 +49,15 @@ void WalThrottle::ask(Clock::time_point now, const Pressure& present) {
     received_lsn_ = present.positions[kReceivedLag];
     received_at_ = now;
   } else if (now - received_at_ >= kIngestStandstill) {
-    request.safekeeper = next_wal_source(request.commit_lsn);  // the broker may be down
+    request.safekeeper = next_wal_source(request.commit_lsn);  // Suggest a WAL source, because the broker may be down.
     received_at_ = now;
   }
   client_.ask_progress(std::move(request));
   asked_at_ = now;
 }
 
-// Each in turn: the pageserver may not reach all that we reach.
+// Returns the up-to-date safekeepers in rotation, because the pageserver may not reach every one that this agent
+// reaches.
 std::string WalThrottle::next_wal_source(Lsn commit_lsn) {
   auto able = proposer_.safekeepers();
   std::erase_if(able, [&](const auto& each) { return !each.connected || each.flush_lsn < commit_lsn; });

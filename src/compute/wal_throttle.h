@@ -1,7 +1,9 @@
-// WalThrottle: the host of backpressure.h. It asks the pageserver how far it is, makes the WAL shipper wait, and tells the log.
+// WalThrottle applies the policy in backpressure.h. It polls the pageserver's progress, delays the WAL shipper, and
+// logs when writers are slowed.
 //
-// Ownership: client and proposer outlive it. Errors: none; without an answer nothing is slowed.
-// Threads: none of its own; look() and pace() on the shipper's, the rest from any.
+// Ownership: `client` and `proposer` must outlive it. Errors: none. WAL is not slowed if the pageserver does not
+// respond.
+// Threads: it has no thread. look() and pace() run on the shipper's thread. Any thread may call the other methods.
 
 #pragma once
 
@@ -18,12 +20,12 @@ class WalThrottle {
   WalThrottle(const ByLag<LagLimit>& limits, PageClient& client, const walclient::WalProposer& proposer)
       : limits_(limits), client_(client), proposer_(proposer) {}
 
-  void look();  // several times a second, at least
-  void pace(uint64_t bytes, walclient::WalProposer::Loop& loop);  // turns it until so much WAL may leave
-  void lift() { is_lifted_ = true; }  // for good: the compute stops
+  void look();  // Polls the pageserver. Call it at least several times a second.
+  void pace(uint64_t bytes, walclient::WalProposer::Loop& loop);  // Runs `loop` until `bytes` of WAL may be sent.
+  void lift() { is_lifted_ = true; }  // Disables throttling permanently, because the compute is stopping.
 
   Pressure pressure() const;
-  Seconds waited() const { return Seconds(waited_seconds_.load()); }  // in all
+  Seconds waited() const { return Seconds(waited_seconds_.load()); }  // Total time that WAL was delayed.
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -37,13 +39,15 @@ class WalThrottle {
   std::atomic<bool> is_lifted_{false};
   std::atomic<double> waited_seconds_{0};
 
-  // The shipper's thread.
+  // Only the shipper's thread uses the following fields.
   WalDebt debt_;
   Clock::time_point paid_at_, looked_at_, asked_at_;
   Lsn received_lsn_;
-  Clock::time_point received_at_;  // when that moved, had no reason to, or was helped
+  // When received_lsn_ last advanced or had no lag, or when a safekeeper was last suggested to the pageserver.
+  Clock::time_point received_at_;
   size_t sources_named_ = 0;
-  std::optional<Clock::time_point> slowed_at_;  // last; while the log says so
+  // When writers were last slowed. Reset once the end of the slowdown is logged.
+  std::optional<Clock::time_point> slowed_at_;
 };
 
 }  // namespace helium::compute

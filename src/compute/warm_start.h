@@ -1,7 +1,8 @@
-// WarmStart: what one life takes over of an earlier one's cache, and what it leaves to the next (docs/warm_start.md).
+// WarmStart adopts the cache that an earlier run saved, and saves the cache for the next run (docs/warm_start.md).
 //
-// Errors: none; whatever goes wrong makes a start cold, and the log says why.
-// Threads: adopt() on the one that prepares; afterwards why_cold() from any, the rest from the main one.
+// Errors: none. Any failure results in a cold start, and the reason is logged.
+// Threads: adopt() runs on the thread that prepares the run. After that, any thread may call why_cold(), and the main
+// thread calls the other methods.
 
 #pragma once
 
@@ -17,15 +18,16 @@ class WarmStart {
  public:
   explicit WarmStart(const EndpointSpec& spec) : spec_(spec) {}
 
-  // pgdata is written, the cache is not started yet. What was kept is gone afterwards, adopted or not.
+  // Adopts the saved cache if it is still valid, and discards it otherwise. Call it after pgdata is written and before
+  // the cache is started.
   void adopt(Lsn start_lsn, const FileNeeds& notes, vfs::CacheServer& cache);
-  // PostgreSQL takes connections.
+  // Starts fetching the hot blocks, if prewarming applies. Call it once PostgreSQL accepts connections.
   void prewarm(const FileNeeds& notes, vfs::CacheServer& cache) const;
-  // PostgreSQL has shut down cleanly, its WAL is committed up to the seal, and the cache is stopped.
-  // Returns whether the cache was saved.
+  // Saves the cache, and returns whether that succeeded. Preconditions: PostgreSQL has shut down cleanly, its WAL is
+  // committed up to the seal, and the cache is stopped.
   bool keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const;
 
-  const std::string& why_cold() const { return why_cold_; }  // empty: it is warm
+  const std::string& why_cold() const { return why_cold_; }  // Empty after a warm start.
 
  private:
   Status try_to_adopt(const vfs::CacheSeal& now, vfs::CacheServer& cache) const;
