@@ -1,6 +1,6 @@
 add_component(vfs DEPS base io pg FUZZED path_map.cc cache_manifest.cc hot_blocks.cc)
 
-# The library that LD_PRELOAD puts into PostgreSQL: C-level needs only, no names but the calls it replaces.
+# The library that LD_PRELOAD loads into PostgreSQL. It depends only on libc, and exports only the calls that it replaces.
 add_library(helium_vfs SHARED preload/read_only.cc
   preload/real.cc preload/process.cc preload/place.cc preload/blocks.cc preload/files.cc preload/wal.cc
   preload/auxiliary.cc preload/system_settings.cc preload/room.cc preload/fd_place.cc preload/hooks.cc preload/other_ways.cc

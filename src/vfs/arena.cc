@@ -26,12 +26,12 @@ uint32_t hash(const EntryKey& key) {
   return static_cast<uint32_t>(h);
 }
 
-// The right to hand out and take back entries and units. Held for less than a microsecond, with signals held: a handler may
-// open files, and may leave for ever. Each step under it leaves the lists whole, so that whoever finds that the owner was
-// killed goes on: what that one had in hand stays unused.
+// Guards the allocation and freeing of entries and units. It is held for less than a microsecond, with signals blocked,
+// because a signal handler may open files or never return. Every step under the lock leaves the lists consistent, so a
+// process that finds the owner dead can continue. Whatever the dead owner was allocating or freeing stays unused.
 //
 // The mutex is robust: the kernel marks it when its owner dies, before that process becomes a zombie. So no waiter
-// depends on the owner being reaped, or has to judge a pid. Waiters poll, so a killed waiter cannot lose a wakeup.
+// depends on the owner being reaped, or has to check a pid. Waiters poll, so a killed waiter cannot lose a wakeup.
 class ArenaLock {
  public:
   explicit ArenaLock(pthread_mutex_t& mutex) : mutex_(mutex) {
@@ -79,7 +79,7 @@ uint64_t Arena::mapping_bytes(uint64_t bytes, uint32_t block_slots) {
 
 void Arena::format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wal_segment_bytes) {
   auto& header = *static_cast<ArenaHeader*>(base);
-  // An eighth of the space for entries, an eighth of those in buckets; the rest are block cells.
+  // Entries get an eighth of the space, with one hash bucket per eight entries. Block cells get the remainder.
   uint64_t entries = bytes / 8 / sizeof(Entry);
   if (entries > (1u << 26)) entries = 1u << 26;
   uint32_t buckets = 1024;
@@ -107,14 +107,14 @@ std::atomic<uint32_t>& Arena::head(const EntryKey& key) const {
   return at<std::atomic<uint32_t>>(header().heads_offset, hash(key) & (header().bucket_count - 1));
 }
 
-// --- names ---
+// --- Lookup by key ---
 
 EntryRef Arena::find(const EntryKey& key) const {
   const std::atomic<uint32_t>& removals = header().removals;
   for (;;) {
     const uint32_t before = removals.load(std::memory_order_acquire);
     uint32_t index = head(key).load(std::memory_order_acquire);
-    // An entry that leaves this chain may serve another name meanwhile, and lead into another chain.
+    // An entry that is unlinked from this chain may be reused meanwhile, and then leads into another chain.
     bool is_whole = true;
     while (index != 0 && is_whole) {
       const Entry& each = entry(index);
@@ -132,7 +132,7 @@ EntryRef Arena::find(const EntryKey& key) const {
 EntryRef Arena::find_or_add(const EntryKey& key) const {
   if (const EntryRef known = find(key); known && known.life % 2 == 0) return known;
   const ArenaLock lock(header().lock);
-  if (const EntryRef known = find(key)) return known;  // somebody was faster
+  if (const EntryRef known = find(key)) return known;  // Another process added it first.
   const uint32_t index = take_entry();
   if (index == 0) return {};
   Entry& mine = entry(index);
@@ -160,7 +160,7 @@ Arena::Named Arena::named(uint32_t index) const {
 uint32_t Arena::flags_of(const EntryKey& key) const {
   for (;;) {
     const EntryRef ref = find(key);
-    if (!ref || ref.life % 2 != 0) return 0;  // odd: it goes, or was just given this name
+    if (!ref || ref.life % 2 != 0) return 0;  // Odd means being removed, or not yet initialized.
     const uint32_t flags = entry(ref.index).flags.load(std::memory_order_acquire);
     if (entry(ref.index).life.load(std::memory_order_acquire) == ref.life) return flags;
   }
@@ -168,7 +168,7 @@ uint32_t Arena::flags_of(const EntryKey& key) const {
 
 bool Arena::is_database_known(const EntryKey& of) const {
   const EntryRef database = find(database_key(of.spcnode, of.dbnode));
-  if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;  // made here, or gone
+  if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;  // Created here, or dropped.
   return (entry(database.index).flags.load(std::memory_order_acquire) & (kFlagResolved | kFlagLocal)) != 0;
 }
 
@@ -188,7 +188,7 @@ void Arena::raise_size(EntryRef file, uint32_t bytes) const {
   }
 }
 
-// Not inlined, so that a debugger has a place at which to hold a process inside the lock.
+// Not inlined, so that a debugger can stop a process here while it holds the lock.
 [[gnu::noinline]] uint32_t Arena::take_entry() const {
   ArenaHeader& all = header();
   if (const uint32_t index = all.free_entry.load(); index != 0) {
@@ -204,7 +204,8 @@ void Arena::raise_size(EntryRef file, uint32_t bytes) const {
 
 void Arena::free(uint32_t index) const {
   Entry& gone = entry(index);
-  // Who came late may touch a chunk behind our back: it stays, untouched, for whom this entry or directory serves next.
+  // A process that still uses the removed file may allocate a chunk concurrently. That chunk stays attached, with all
+  // blocks untouched, for the next user of this entry or directory.
   free_chunk(gone.first_chunk);
   const uint32_t directory = gone.directory.load();
   for (uint32_t chunk = 1; directory != 0 && chunk < kChunksPerFile; ++chunk) free_chunk(directory_slot(directory, chunk));
@@ -213,21 +214,21 @@ void Arena::free(uint32_t index) const {
   ArenaHeader& all = header();
   if (directory != 0) {
     gone.directory.store(0);
-    directory_slot(directory, 0).store(all.free_directory.load());  // chunk 0 has its place in the entry
+    directory_slot(directory, 0).store(all.free_directory.load());  // Unused otherwise: chunk 0 is in the entry.
     all.free_directory.store(directory);
     all.units_free.fetch_add(kDirectoryUnits);
   }
   std::atomic<uint32_t>* link = &head(gone.key.load());
   while (link->load() != index && link->load() != 0) link = &entry(link->load()).next;
   if (link->load() == index) link->store(gone.next.load());
-  all.removals.fetch_add(1);  // before the entry leads elsewhere
+  all.removals.fetch_add(1);  // Must happen before `next` changes.
   gone.key.store({});
   gone.next.store(all.free_entry.load());
   all.free_entry.store(index);
   all.entries_free.fetch_add(1);
 }
 
-// --- cells ---
+// --- Cells ---
 
 uint32_t Arena::take_new_units(uint32_t count) const {
   const uint32_t unit = header().units_used.load();

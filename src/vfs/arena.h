@@ -1,28 +1,32 @@
-// The shared arena: one memfd, mapped by the agent and by every PostgreSQL process. Metadata only.
+// The arena is the memory that the agent and all PostgreSQL processes share (one memfd). It holds only metadata: which
+// files exist, their sizes, and the state of each block.
 //
 // Layout (docs/formats/compute_shared_memory.md has the table with offsets):
-//   header, 4 KiB     identity, end words, WAL words, doorbell, table of parts
-//   mail bitmap       one bit per process slot: it has posted a request
+//   header, 4 KiB     identity, fence, WAL words, request counter, offsets of the other parts
+//   mail bitmap       one bit per process slot, set when the process has posted a request
 //   process slots     64 bytes each: pid and mailbox
 //   hash heads        u32 per bucket: first entry of the chain
 //   entries           64 bytes each: files, relations, databases; entry 0 unused
 //   units             1 KiB each: chunks of 64 block cells, and chunk directories (8 units); unit 0 unused
-//   sample            what an errand has found (Sample)
+//   sample            the latest sample of PostgreSQL's transaction state (Sample)
 //   block slots       owners, heat and free bits of the slots of cache/blocks (block_slots.h)
-// Positions inside are indexes, never pointers: processes map the arena where they like.
+// The arena stores indexes instead of pointers, because each process may map it at a different address.
 //
-// What a removed file had serves others at once; nobody is waited for. Memory keeps its type (an entry, a cell, a
-// directory), so who comes late reads values of another file, and finds out by two numbers that never go back:
-//   an entry's life    a file is named by its entry and the life that the entry has meanwhile (EntryRef)
-//   a cell's word      has a generation, which goes on when the cell serves another file: no word comes twice
-// The rule: *look at the cell's word, then at the life, then swap the word.* If the life was still the file's, so was the
-// word; if the swap succeeds, nobody has taken the cell since, and who removes the file waits for us. arena_model_test.cc
-// explores the interleavings.
+// The memory of a removed file is reused at once, without waiting for processes that still use the file. Memory keeps
+// its type (entry, cell or directory), so such a process reads valid values of another file. It detects this by two
+// counters that only increase:
+// - An entry has an incarnation number (`life`). A file is identified by entry index and incarnation (EntryRef).
+// - A cell's word has a generation, which keeps increasing when the cell is reused, so no word value occurs twice.
 //
-// Ownership: an Arena views a mapping that it does not own; the arena lives as long as one life of a compute.
-// Errors: a full arena shows as index 0 (entry, chunk); the caller reports ENOSPC.
-// Threads: every field that changes is atomic; what hands out and takes back holds one short lock, with signals held. No
-//   allocation, no exception: used inside PostgreSQL.
+// To take a block, first read the cell's word, then check the incarnation, then compare-and-swap the word. If the
+// incarnation was still the file's, the word also belonged to the file. If the swap succeeds, no other process has
+// taken the cell since, and a removal of the file waits until the block is released. arena_model_test.cc explores the
+// interleavings.
+//
+// Ownership: An Arena is a view of a mapping that it does not own. The mapping lasts for one run of a compute.
+// Errors: Allocation in a full arena returns index 0 (entry or chunk), and the caller reports ENOSPC.
+// Threads: Every mutable field is atomic. Allocating and freeing hold one short lock, with signals blocked. The code
+// runs inside PostgreSQL, so it uses neither the heap nor exceptions.
 
 #pragma once
 
@@ -53,18 +57,19 @@ inline constexpr uint32_t kUnitSize = 1024;
 inline constexpr uint32_t kChunksPerFile = kSegmentBlocks / kChunkBlocks;  // 2048, so a directory is 8 KiB
 inline constexpr uint32_t kDirectoryUnits = kChunksPerFile * 4 / kUnitSize;
 
-// --- mailbox: one word = ticket << 16 | errno << 8 | MailState ---
+// --- Mailbox: one word = ticket << 16 | errno << 8 | MailState ---
 enum class MailState : uint8_t { kIdle = 0, kPosted = 1, kTaken = 2, kDone = 3 };
 enum class MailKind : uint32_t {
-  kResolve = 1,  // entry: a relation; make all of its forks known
-  kFetch = 2,    // entry: a file; make the packed BlockRange `blkno` present, its first block at least; EAGAIN: ask again
-  kList = 3,     // entry: a database; make all of its relations known
-  kRoom = 4,     // make room on the disk for a plain file to grow by `blkno` blocks; EAGAIN: soon
-  kTemporary = 5,  // let a temporary file grow by `blkno` blocks (temporary_files.h); EAGAIN: soon
-  kFetchForBackup = 6,  // like kFetch, but a block that storage does not have gives ENOENT and is not logged
-  kWalToRead = 8,     // segment `blkno` of WAL: wal_request.h
+  kResolve = 1,  // Look up all forks of the relation `entry`.
+  // Fetch the packed BlockRange `blkno` of the file `entry`, or at least its first block. EAGAIN means retry.
+  kFetch = 2,
+  kList = 3,     // Look up all relations of the database `entry`.
+  kRoom = 4,     // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
+  kTemporary = 5,  // Allow a temporary file to grow by `blkno` blocks (temporary_files.h). EAGAIN means retry soon.
+  kFetchForBackup = 6,  // Like kFetch, but a block that storage does not have gives ENOENT and is not logged.
+  kWalToRead = 8,     // Fetch WAL segment `blkno` (wal_request.h).
   kWalToArchive = 9,
-  kSlot = 16,    // free a slot for the Need `blkno`; EAGAIN: soon
+  kSlot = 16,    // Free a block slot. `blkno` holds the Need. EAGAIN means retry soon.
 };
 struct MailWord {
   uint32_t raw = 0;
@@ -77,14 +82,14 @@ struct MailWord {
 };
 
 struct alignas(64) ProcessSlot {
-  std::atomic<uint32_t> pid;   // 0: free
-  std::atomic<uint32_t> mail;  // MailWord; the futex its owner waits on
-  std::atomic<uint32_t> kind;  // MailKind; this and the next three belong to the request that is posted
+  std::atomic<uint32_t> pid;   // The owning process, or 0 if the slot is free.
+  std::atomic<uint32_t> mail;  // A MailWord. The owner waits on it as a futex.
+  std::atomic<uint32_t> kind;  // MailKind. This field, `entry`, `blkno` and `life` describe the posted request.
   std::atomic<uint32_t> entry;
   std::atomic<uint32_t> blkno;
-  std::atomic<uint32_t> life;  // of the entry
-  std::atomic<uint64_t> hits, misses;  // blocks read by all who ever had the slot; only its owner writes
-  std::atomic<uint64_t> start_ticks;   // of the owner (process_identity.h); 0 while the owner changes
+  std::atomic<uint32_t> life;  // Incarnation of `entry`.
+  std::atomic<uint64_t> hits, misses;  // Blocks read by all owners so far. Only the current owner writes them.
+  std::atomic<uint64_t> start_ticks;   // Owner's start time (process_identity.h), or 0 while the owner changes.
 
   ProcessIdentity owner() const { return {pid.load(), start_ticks.load()}; }
   // Frees the slot if `owner_pid` still has it.
@@ -96,7 +101,7 @@ struct alignas(64) ProcessSlot {
 };
 static_assert(sizeof(ProcessSlot) == 64);
 
-// --- entries ---
+// --- Entries ---
 enum class EntryKind : uint8_t { kNone = 0, kRelFile = 1, kSlruFile = 2, kRelation = 3, kDatabase = 4 };
 struct EntryKey {
   EntryKind kind{};
@@ -108,7 +113,8 @@ struct EntryKey {
   friend bool operator==(const EntryKey&, const EntryKey&) = default;
 };
 
-// A key that others may read while it changes: it is whole if the entry's life was the same before and after.
+// An EntryKey that may be read while it changes. A loaded key is consistent if the entry's incarnation was the same
+// before and after the load.
 class SharedKey {
  public:
   EntryKey load() const {
@@ -127,47 +133,50 @@ class SharedKey {
   std::atomic<uint32_t> words_[5];
 };
 
-// An entry while it stands for one file, relation or database.
+// Refers to one incarnation of an entry, and so to one particular file, relation or database.
 struct EntryRef {
-  uint32_t index = 0;  // 0: none
+  uint32_t index = 0;  // 0 means no entry.
   uint32_t life = 0;
   explicit operator bool() const { return index != 0; }
   friend auto operator<=>(const EntryRef&, const EntryRef&) = default;
 };
 
-inline constexpr uint32_t kFlagResolved = 1;   // relation: every fork is known; database: all relations are
-inline constexpr uint32_t kFlagLocal = 2;      // file: created here; database: made here, storage has nothing
-inline constexpr uint32_t kFlagUnlogged = 4;   // main fork that was made from the init fork
-inline constexpr uint32_t kFlagNamed = 8;      // file: its name is in the cache folder
-inline constexpr uint32_t kFlagStored = 16;    // local file: storage was seen to have blocks of it
+inline constexpr uint32_t kFlagResolved = 1;  // All forks of the relation, or all relations of the database, are known.
+inline constexpr uint32_t kFlagLocal = 2;      // The file or database was created here. Storage is not queried for it.
+inline constexpr uint32_t kFlagUnlogged = 4;   // The file is a main fork that was created from the init fork.
+inline constexpr uint32_t kFlagNamed = 8;      // The file's name exists in the cache directory.
+inline constexpr uint32_t kFlagStored = 16;    // Storage is known to have blocks of this locally created file.
 
-// In the place of a chunk's unit: all of its blocks are absent.
+// Stored instead of a unit index for a folded chunk: all its blocks are absent, and its cells were freed.
 inline constexpr uint32_t kFoldedChunk = UINT32_MAX;
 
 struct alignas(64) Entry {
-  SharedKey key;                        // constant during a life; of kind none: free
-  std::atomic<uint32_t> next;           // in the bucket
+  SharedKey key;                        // Constant during an incarnation. The kind is kNone if the entry is free.
+  std::atomic<uint32_t> next;           // Next entry in the hash bucket.
   std::atomic<uint32_t> flags;
-  std::atomic<uint32_t> lock;           // pid that changes the file's shape (create, truncate, remove); 0 free
-  std::atomic<uint32_t> life;           // odd: being removed, or free; an fd of an earlier life is stale
-  std::atomic<uint32_t> shape;          // odd while the file is being shortened or removed: readers wait
-  std::atomic<uint32_t> limit;          // leading blocks of this file that storage provides; only ever falls
-  std::atomic<uint32_t> first_chunk;    // unit of the chunk of blocks 0..63
-  std::atomic<uint32_t> directory;      // first unit of the directory: u32 per chunk, for all others
-  std::atomic<uint64_t> size;           // life << 32 | bytes: who comes late changes nothing
+  std::atomic<uint32_t> lock;           // Pid of the process that creates, truncates or removes the file, or 0.
+  // Incarnation number. It is odd while the entry is being removed or is free. A descriptor of an earlier incarnation
+  // is stale.
+  std::atomic<uint32_t> life;
+  std::atomic<uint32_t> shape;          // Odd while the file is being truncated or removed. Readers wait meanwhile.
+  std::atomic<uint32_t> limit;          // Number of leading blocks that storage provides. It only decreases.
+  std::atomic<uint32_t> first_chunk;    // Unit of the chunk for blocks 0..63.
+  std::atomic<uint32_t> directory;      // First unit of the directory, which has a u32 for each of the other chunks.
+  std::atomic<uint64_t> size;  // life << 32 | bytes, so that an update for an earlier incarnation has no effect.
 };
 static_assert(sizeof(Entry) == 64);
 
 struct BlockCell {
   std::atomic<uint64_t> word;   // BlockWord
-  std::atomic<uint32_t> slot;   // present: where its bytes are. Absent: the number of its eviction
-  std::atomic<uint32_t> stamp;  // written: the epoch of the last write (write_clock.h). Else its residue, 0: none
+  std::atomic<uint32_t> slot;   // The slot of a present block, or the eviction number of an absent one.
+  // For a written block, the epoch of the last write (write_clock.h). Otherwise its residue, or 0 if it has none.
+  std::atomic<uint32_t> stamp;
 };
 static_assert(sizeof(BlockCell) * kChunkBlocks == kUnitSize);
 
-// A block as it was at one moment.
+// A snapshot of a block's state.
 struct SeenBlock {
-  BlockCell* cell = nullptr;  // null: its chunk is untouched, or folded
+  BlockCell* cell = nullptr;  // Null if the block's chunk is untouched or folded.
   BlockWord word;
   uint32_t slot = 0;
   Side side{};
@@ -179,12 +188,13 @@ struct SeenBlock {
   }
 };
 
-// PostgreSQL's state at a moment after the epoch rose (write_clock.h). Whole while `epoch` is the header's.
+// PostgreSQL's state at some moment after the epoch was incremented (write_clock.h). The sample is consistent while
+// `epoch` equals the epoch in the header.
 struct Sample {
   std::atomic<uint32_t> epoch;
-  std::atomic<uint32_t> claimed;  // the epoch for which somebody writes here
+  std::atomic<uint32_t> claimed;  // The epoch for which a process has claimed the right to write the sample.
   std::atomic<uint64_t> lsn;
-  std::atomic<uint32_t> oldest_xid;  // 0: in recovery
+  std::atomic<uint32_t> oldest_xid;  // 0 during recovery.
   std::atomic<uint32_t> count;
   std::atomic<uint64_t> running[kProcessSlots];
 };
@@ -202,53 +212,55 @@ struct ArenaHeader {
   uint64_t sample_offset, block_slots_offset;
   uint64_t agent_start_ticks;  // see process_identity.h
 
-  alignas(64) std::atomic<uint32_t> fence;  // not zero: end yourself
-  std::atomic<uint32_t> interception;       // not zero: a postgres saw that its calls come to us
-  std::atomic<uint32_t> disk_full;          // not zero: the reserve for WAL is not whole, the cache does not grow
-  std::atomic<uint32_t> epoch;              // what writes are stamped with; a rise asks for a sample
-  std::atomic<uint32_t> errand_pids[2];     // WAL writer, background writer: SIGURG makes them look
-  std::atomic<uint32_t> flush_requested;    // not zero: a backend waits for the WAL writer to flush all WAL
+  alignas(64) std::atomic<uint32_t> fence;  // If nonzero, every process must terminate itself.
+  std::atomic<uint32_t> interception;  // Nonzero once a postgres process has verified that its calls are intercepted.
+  std::atomic<uint32_t> disk_full;  // Nonzero while the WAL reserve is incomplete. The cache does not grow then.
+  std::atomic<uint32_t> epoch;              // Writes are stamped with this value. An increment requests a new sample.
+  std::atomic<uint32_t> errand_pids[2];  // The WAL writer and the background writer. SIGURG makes them check for work.
+  std::atomic<uint32_t> flush_requested;    // Nonzero while a backend waits for the WAL writer to flush all WAL.
 
-  alignas(64) std::atomic<uint32_t> doorbell;  // raised with every post; futex of the agent's workers
+  alignas(64) std::atomic<uint32_t> doorbell;  // Incremented for each request. The agent's workers wait on it.
   std::atomic<uint32_t> workers_asleep;
-  std::atomic<uint32_t> slots_used;            // slots ever used, from the front
+  std::atomic<uint32_t> slots_used;            // Number of leading process slots that have ever been used.
 
-  alignas(64) std::atomic<uint64_t> wal_seq;   // writes to WAL
+  alignas(64) std::atomic<uint64_t> wal_seq;   // Number of writes to WAL.
   std::atomic<uint64_t> wal_written_upto;
-  std::atomic<uint32_t> wal_seq_waiters;       // not zero: the agent sleeps until its bell rings (wal_words.h)
+  std::atomic<uint32_t> wal_seq_waiters;       // Nonzero while the agent sleeps on its wakeup eventfd (wal_words.h).
   std::atomic<uint64_t> wal_insert_upto;       // PostgreSQL's insert position before the last write
-  std::atomic<uint64_t> wal_page_address;      // in PostgreSQL's buffers: the last page of the last write; 0: not known
+  // Address of the last written page in PostgreSQL's WAL buffers, or 0 if unknown.
+  std::atomic<uint64_t> wal_page_address;
   std::atomic<uint64_t> wal_page_lsn;
-  alignas(64) std::atomic<uint64_t> flushed_seq;  // futex (low half) of those in fdatasync
+  alignas(64) std::atomic<uint64_t> flushed_seq;  // Processes in fdatasync wait on the low half as a futex.
   std::atomic<uint64_t> wanted_seq;
   std::atomic<uint32_t> flushed_waiters;
   std::atomic<uint64_t> wal_syncs;
-  std::atomic<uint64_t> unclear_seq;       // the last write behind which a record is not complete that may have to be
-  std::atomic<uint32_t> spin_micros;       // so long a commit may spin before it sleeps
+  std::atomic<uint64_t> unclear_seq;       // The last write that left a record incomplete which the flush may need.
+  std::atomic<uint32_t> spin_micros;       // How long a commit may spin before it sleeps.
   std::atomic<uint64_t> wal_spins, wal_spins_in_vain;
 
-  alignas(64) std::atomic<uint32_t> entries_used;  // ever, from the front
+  alignas(64) std::atomic<uint32_t> entries_used;  // Number of leading entries that have ever been used.
   std::atomic<uint32_t> units_used;
-  std::atomic<uint32_t> removals;          // entries that left their chains: who searched one meanwhile searches again
-  std::atomic<uint32_t> free_entry, free_chunk, free_directory;  // the first ones
-  std::atomic<uint32_t> entries_free, units_free;                // how many
-  std::atomic<uint32_t> databases_known;   // not zero: every database that storage had at the start has an entry
+  std::atomic<uint32_t> removals;  // Counts entries unlinked from hash chains. A search restarts if this changes.
+  std::atomic<uint32_t> free_entry, free_chunk, free_directory;  // Heads of the free lists.
+  std::atomic<uint32_t> entries_free, units_free;                // Numbers of entries and units on the free lists.
+  std::atomic<uint32_t> databases_known;   // Nonzero once every database that storage had at startup has an entry.
 
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
-  // Advice on what will be read soon: entry << 32 | packed BlockRange, 0 empty. Lost when full.
-  // A range without blocks: the block with kMiddleMark at its start was read.
+  // A ring of prefetch hints. Each is entry << 32 | packed BlockRange, or 0 if empty. Hints are lost when the ring is
+  // full. An empty range reports that its first block, which had kMiddleMark, was read.
   static constexpr uint32_t kHints = 256;
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
 
-  // What auxiliary files are signed with (pg/auxiliary_file.h); written by the agent before the first process.
+  // The key that signs auxiliary files (pg/auxiliary_file.h). The agent writes it before PostgreSQL starts.
   alignas(64) std::byte auxiliary_key[32];
-  std::atomic<uint32_t> auxiliary_ready;  // not zero: the key is there
+  std::atomic<uint32_t> auxiliary_ready;  // Nonzero once auxiliary_key is set.
 
   alignas(64) OutboxWords outbox;
 
-  alignas(64) std::atomic<int64_t> temporary_credit;  // bytes that may be written to temporary files without asking
+  // Bytes that may be written to temporary files without a request to the agent.
+  alignas(64) std::atomic<int64_t> temporary_credit;
 
   // Held while entries and units are allocated or freed. The mutex is robust and shared between processes.
   alignas(64) pthread_mutex_t lock;
@@ -256,8 +268,9 @@ struct ArenaHeader {
 inline constexpr uint64_t kHeaderBytes = 4096;
 static_assert(sizeof(ArenaHeader) <= kHeaderBytes);
 
-// Agent and library must agree on every offset: one of another build would read states from the wrong place, and
-// holes as zeros. So the version is a fingerprint (FNV-1a) of the layout, and changes by itself.
+// Returns a hash (FNV-1a) of the layout, which serves as the arena's version and changes automatically with the layout.
+// The agent and the library must agree on every offset. Otherwise one of them would read block states from the wrong
+// place and return missing blocks as zeros.
 constexpr uint32_t arena_fingerprint() {
   const size_t facts[] = {
       kProcessSlots, kChunkBlocks, kUnitSize, kDirectoryUnits, sizeof(ArenaHeader), sizeof(ProcessSlot), sizeof(Entry),
@@ -286,7 +299,7 @@ class Arena {
   Arena() = default;
   explicit Arena(void* base) : base_(static_cast<char*>(base)) {}
 
-  // Fills in the header of a zeroed mapping of mapping_bytes(): `bytes` are for files and cells.
+  // Initializes the header of a zeroed mapping of size mapping_bytes(). `bytes` is the space for files and cells.
   static void format(void* base, uint64_t bytes, uint32_t block_slots, uint32_t wal_segment_bytes);
   static uint64_t mapping_bytes(uint64_t bytes, uint32_t block_slots);
 
@@ -296,60 +309,64 @@ class Arena {
   Entry& entry(uint32_t index) const { return at<Entry>(header().entries_offset, index); }
   Sample& sample() const { return at<Sample>(header().sample_offset, 0); }
   BlockSlots block_slots() const { return {base_ + header().block_slots_offset, header().block_slot_count}; }
-  // There is something to do for a worker of the agent.
+  // Notifies a worker of the agent that there is work.
   void ring_doorbell() const {
     header().doorbell.fetch_add(1);
     if (header().workers_asleep.load() != 0) futex_wake(header().doorbell, 1);
   }
 
-  // Of an odd life when the file is being removed, or was not there: look again. find_or_add: none only when the arena is full.
+  // Look up an entry by key. If the result has an odd incarnation, the entry is being removed or is not ready yet, and
+  // the caller must retry. find_or_add() returns no entry only when the arena is full.
   EntryRef find(const EntryKey& key) const;
   EntryRef find_or_add(const EntryKey& key) const;
-  // Whether the entry still stands for the same. Never for what was found while it was removed: its life stays until the entry
-  // serves another one, but not what it had.
+  // Returns whether the entry still has the incarnation in `ref`. Always returns false for an odd incarnation: a
+  // removed entry keeps that number until it is reused, but its contents are already gone.
   bool is_alive(EntryRef ref) const {
     return ref.life % 2 == 0 && entry(ref.index).life.load(std::memory_order_acquire) == ref.life;
   }
-  // What an entry stands for now; no ref: for nothing.
+  // The current incarnation and key of an entry. `ref` is empty if the entry is not in use.
   struct Named {
     EntryRef ref;
     EntryKey key;
   };
   Named named(uint32_t index) const;
-  uint32_t flags_of(const EntryKey& key) const;  // 0 if there is no such entry
-  // Whether all files of its database have entries, so that what has none does not exist. Entries of databases stay.
+  uint32_t flags_of(const EntryKey& key) const;  // Returns 0 if there is no such entry.
+  // Returns whether all files in the database of `of` have entries, so that a file without an entry does not exist.
+  // Entries of databases are never freed.
   bool is_database_known(const EntryKey& of) const;
-  // A fork of an unlogged relation, but not its init fork.
+  // Returns whether `file` is a fork of an unlogged relation other than its init fork.
   bool is_unlogged(EntryKey file) const;
 
-  // In bytes. A file that was removed has none, and gets none.
+  // Returns the file's size in bytes. A removed file has size 0, and its size can no longer be raised.
   uint32_t size(EntryRef file) const {
     const uint64_t both = entry(file.index).size.load(std::memory_order_acquire);
     return both >> 32 == file.life ? static_cast<uint32_t>(both) : 0;
   }
   void raise_size(EntryRef file, uint32_t bytes) const;
-  // Under the entry's lock, or before anybody knows the file.
+  // The caller must hold the entry's lock, unless no other process knows the file yet.
   void set_size(EntryRef file, uint32_t bytes) const { entry(file.index).size.store(uint64_t{file.life} << 32 | bytes); }
 
-  // Gives the entry to other names, and its chunks and directory to other files. Its life is odd, every cell was discarded
-  // since, and nobody else frees it.
+  // Frees an entry with its chunks and directory for reuse. The entry's incarnation must be odd, every cell must have
+  // been discarded since it became odd, and no other caller may free the same entry.
   void free(uint32_t index) const;
 
-  // The cell of a block; null if its chunk is untouched or folded. touch: null only when the arena is full, or
-  // blkno lies beyond a segment.
+  // Return the cell of a block. cell() returns null if the chunk is untouched or folded. touch_cell() allocates the
+  // chunk, and returns null only if the arena is full or blkno lies beyond a segment.
   BlockCell* cell(const Entry& entry, uint32_t blkno) const;
   BlockCell* touch_cell(Entry& entry, uint32_t blkno) const;
-  // The word was this block's, if the entry's life is the same afterwards. touch: with a cell, as touch_cell.
+  // Return a snapshot of a block. It belongs to the caller's file only if the entry's incarnation is unchanged
+  // afterwards. touch() also allocates the cell, like touch_cell().
   SeenBlock look(const Entry& entry, uint32_t blkno) const;
   SeenBlock touch(Entry& entry, uint32_t blkno) const;
-  // Under the entry's lock, both. fold: gives a chunk away, all of whose cells the caller holds; its blocks are absent.
-  // forget_folded: they are untouched instead. False: the chunk has cells.
+  // fold() frees a chunk and records that all its blocks are absent. The caller must hold all of its cells.
+  // forget_folded() makes the blocks of a folded chunk untouched, and returns false if the chunk has cells. Both
+  // require the entry's lock.
   void fold(Entry& entry, uint32_t chunk) const { free_chunk(*place(entry, chunk), kFoldedChunk); }
   bool forget_folded(Entry& entry, uint32_t chunk) const;
   BlockCell* chunk_cells(uint32_t unit) const { return &at<BlockCell>(header().units_offset, uint64_t{unit} * kChunkBlocks); }
 
   uint64_t bytes_used() const;
-  // How much of the scarcer of entries and units is used, in percent.
+  // Returns the percentage of entries or of units in use, whichever is higher.
   uint32_t percent_used() const;
 
  private:
@@ -359,10 +376,11 @@ class Arena {
   }
   std::atomic<uint32_t>& head(const EntryKey& key) const;
   std::atomic<uint32_t>& directory_slot(uint32_t unit, uint32_t chunk) const;
-  std::atomic<uint32_t>* place(const Entry& entry, uint32_t chunk) const;  // of a chunk's unit; null: there is none yet
+  // Where a chunk's unit index is stored, or null.
+  std::atomic<uint32_t>* place(const Entry& entry, uint32_t chunk) const;
   uint32_t unit_of(const Entry& entry, uint32_t blkno) const;
   BlockCell* add_cell(Entry& entry, uint32_t blkno) const;
-  // Under the lock.
+  // The take functions require the arena's lock.
   uint32_t take_entry() const;
   uint32_t take_new_units(uint32_t count) const;
   uint32_t take_chunk() const;
@@ -372,7 +390,8 @@ class Arena {
   char* base_ = nullptr;
 };
 
-// The agent's hold on a file's shape. False: somebody is changing it, or the file is gone.
+// Tries to lock a file against creation, truncation and removal on behalf of the agent, without waiting. Converts to
+// false if another process holds the lock or the file has been removed.
 class TriedShapeLock {
  public:
   TriedShapeLock(const Arena& arena, EntryRef file) : lock_(arena.entry(file.index).lock) {
@@ -418,7 +437,7 @@ inline SeenBlock Arena::look(const Entry& entry, uint32_t blkno) const {
       seen.cell = chunk_cells(unit) + blkno % kChunkBlocks;
       seen.word = {seen.cell->word.load()};
       seen.slot = seen.cell->slot.load();
-      // The chunk may have been folded, and serve other blocks by now.
+      // The chunk may have been folded and reused for other blocks meanwhile.
       if (unit_of(entry, blkno) != unit || seen.cell->word.load() != seen.word.raw) continue;
     }
     seen.side = side_of(blkno, entry.limit.load());
@@ -443,7 +462,7 @@ inline EntryKey relation_key(uint32_t spcnode, uint32_t dbnode, uint32_t relnode
   return {EntryKind::kRelation, 0, spcnode, dbnode, relnode, 0};
 }
 inline EntryKey database_key(uint32_t spcnode, uint32_t dbnode) { return {EntryKind::kDatabase, 0, spcnode, dbnode, 0, 0}; }
-// Block numbers of a fork count over its segments.
+// Returns the number of the file's first block within its fork. Block numbers continue across segments.
 inline uint32_t first_blkno(const EntryKey& file) { return file.kind == EntryKind::kSlruFile ? 0 : file.segno * kSegmentBlocks; }
 MappedPath path_of(const EntryKey& key);
 

@@ -1,8 +1,8 @@
-// Goal: what a removed file had in the arena serves other files at once, and whoever still works for the removed one does
-//   no harm: a read gives the bytes of its own file or an error, a fill finds its own file, and no block of another file
-//   changes its state. And a search for a name that is there all the time finds it.
-// Method: explicit-state searches, as in block_state_test.cc: each actor's steps are single atomic actions, in the order of
-//   the production code. Planted bugs must be found by the same searches.
+// Goal: The arena memory of a removed file can be reused at once, and a process that still uses the removed file does
+// no harm. A read returns the bytes of its own file or an error, a fill finds its own file, and no block of another
+// file changes its state. Also, a lookup always finds a key that exists throughout the lookup.
+// Method: Explicit-state searches, as in block_state_test.cc. Each step of an actor is one atomic action, and the steps
+// follow the production code. The same searches must find deliberately injected bugs.
 
 #include <gtest/gtest.h>
 
@@ -19,15 +19,15 @@ namespace {
 
 enum class ReuseBug {
   kNone,
-  kLifeNotLookedAt,     // behind the word; only before, when the call began
-  kSameLifeAgain,       // the entry serves another file with the life that it had
-  kWordsStartAnew,      // a chunk that was given back has words that were seen before
-  kHoldersNotWaitedFor, // a chunk is given back while somebody holds a block of it
-  kFillFindsCellAgain,  // by the entry, instead of taking the cell that was seen
+  kLifeNotLookedAt,     // The incarnation is checked only at the start of the call, not after reading the word.
+  kSameLifeAgain,       // The entry is reused with the same incarnation.
+  kWordsStartAnew,      // A freed chunk repeats earlier word values.
+  kHoldersNotWaitedFor, // A chunk is freed while one of its blocks is held.
+  kFillFindsCellAgain,  // A fill finds its cell through the entry again, instead of using the saved cell.
 };
 
-// One entry stands for file A at first, later for B; storage has both, one block each. There are two chunks of one cell each.
-// Between the two, file C may be made here, in another entry: it takes the chunk that A had.
+// One entry is used first for file A and later for file B. Storage has both files, with one block each. There are two
+// chunks of one cell each. Between A and B, file C may be created locally in another entry, and then reuses A's chunk.
 constexpr uint8_t kA = 0, kB = 1, kC = 2, kNobody = 3;
 constexpr uint8_t kHoleByte = 0xFE, kError = 0xFC;
 constexpr uint8_t kWrittenByte = 'w';
@@ -43,18 +43,18 @@ struct ReuseScenario {
 #pragma pack(push, 1)
 struct ReuseState {
   uint64_t word[2], word_of_c;
-  uint8_t free[2], free_count;      // chunks, the last one goes first
-  uint8_t chunk;                    // of the entry, 2: none
+  uint8_t free[2], free_count;      // Stack of free chunks.
+  uint8_t chunk;                    // The entry's chunk, or 2 for none.
   uint8_t life, shape, limit, name;
   bool exists[3];
-  uint8_t content[3];               // of the inode, with a name or without
+  uint8_t content[3];               // Contents of each inode, whether linked or not.
   bool known;                       // B may be opened
   uint8_t chunk_of_c;
   struct {
     uint8_t pc;
     uint64_t word;
   } changer;
-  struct Client {  // reader, writer, filler or evicter: what it saw
+  struct Client {  // Local variables of a reader, writer, filler or evictor.
     uint8_t pc, file, life, shape, limit, chunk;
     uint64_t word, held;
   } writer, readers[2], fillers[2], evicter;
@@ -109,16 +109,16 @@ class ReuseExplorer {
     return bug_ == ReuseBug::kLifeNotLookedAt || s.life == client.life;
   }
 
-  // --- under the arena's lock ---
+  // --- Steps under the arena's lock ---
   static uint8_t take_chunk(ReuseState& s) { return s.free[--s.free_count]; }
   static uint8_t touch(ReuseState& s) {
     if (s.chunk == 2) s.chunk = take_chunk(s);
     return s.chunk;
   }
 
-  // --- actors ---
+  // --- Actors ---
 
-  // unlink_blocks of A, then make_relation_known of B.
+  // Models unlink_blocks() of A, followed by make_relation_known() of B.
   void step_changer(ReuseState s) {
     auto& c = s.changer;
     switch (c.pc) {
@@ -145,7 +145,7 @@ class ReuseExplorer {
         c.pc = 8;
         break;
       case 8: s.name = kNobody, c.pc = scenario_.another_file ? 9 : 10; break;
-      case 9: {  // C is made and written
+      case 9: {  // C is created and written.
         s.chunk_of_c = take_chunk(s);
         const WriteStep step = begin_write({s.word[s.chunk_of_c]}, Side::kLocal, pg::PageClass::kLogged);
         s.word_of_c = s.word[s.chunk_of_c] = end_write(step.next).raw;
@@ -194,7 +194,7 @@ class ReuseExplorer {
     reads_of_b_ += r.file == kB && s.content[kB] == kStored[kB];
   }
 
-  // Of A by a descriptor from before, of B by a new one.
+  // Reads A through a descriptor opened before the removal, or B through a new descriptor.
   void step_reader(ReuseState s, int which) {
     Client& r = s.readers[which];
     const auto finish = [&](uint8_t value) {
@@ -224,7 +224,7 @@ class ReuseExplorer {
       case 6: r.pc = plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kRead ? 8 : 7; break;
       case 7:
         if (plan_read({r.word}, side_of(0, r.limit)) == ReadPlan::kZeros && s.shape == r.shape) finish(kHoleByte);
-        else r.pc = 1;  // somebody fetches it
+        else r.pc = 1;  // Retry while a filler fetches the block.
         break;
       case 8: r.held = s.content[r.file], r.pc = 9; break;
       case 9:
@@ -254,7 +254,7 @@ class ReuseExplorer {
         if (!fetchable({f.word}, side_of(0, f.limit)) || !is_alive(s, f)) f = {};
         else --s.fills_left, f.pc = 5;
         break;
-      case 5:  // the page comes at any later time
+      case 5:  // The page arrives at any later time.
         if (bug_ == ReuseBug::kFillFindsCellAgain) f.chunk = touch(s);
         if (s.word[f.chunk] == f.word) s.word[f.chunk] = f.held = begin_fill({f.word}).raw, f.pc = 6;
         else f = {};
@@ -340,12 +340,13 @@ TEST(ArenaModel, TheSearchFindsPlantedBugs) {
   }
 }
 
-// --- names ---
+// --- Lookup by key ---
 
 enum class ChainBug { kNone, kRemovalsIgnored, kLifeIgnored };
 
-// Names have two words, which are written and read one after the other. Entry 1 stands for XX, and 2 for KK, behind it in the
-// first chain; entry 3 for ZZ in the second one. Then XX goes, and its entry serves YY in the second chain.
+// A key has two words, which are written and read one after the other. The first chain has entry 1 (key XX) followed by
+// entry 2 (KK). The second chain has entry 3 (ZZ). Then XX is removed, and its entry is reused for YY in the second
+// chain.
 #pragma pack(push, 1)
 struct ChainState {
   uint8_t first[2], next[4], life[4];
@@ -359,7 +360,7 @@ struct ChainState {
 };
 #pragma pack(pop)
 
-// Arena::find of a name, at whatever moments. Says whether it can come back with an entry, and with nothing.
+// The possible results of Arena::find() over all interleavings: it may find an entry, find nothing, or both.
 struct Answers {
   bool found = false, nothing = false;
   friend bool operator==(const Answers&, const Answers&) = default;
@@ -382,7 +383,7 @@ Answers search_chains(const char* wanted, int chain, ChainBug bug) {
       case 2: ++s.removals; break;
       case 3: s.name[1][0] = 0; break;
       case 4: s.name[1][1] = 0; break;
-      case 5: s.next[1] = 0; break;  // in the list of free ones
+      case 5: s.next[1] = 0; break;  // The entry is now on the free list.
       case 6: s.name[1][0] = 'Y'; break;
       case 7: s.name[1][1] = 'Y'; break;
       case 8: ++s.life[1]; break;
@@ -410,7 +411,7 @@ Answers search_chains(const char* wanted, int chain, ChainBug bug) {
       case 5: {
         const bool is_it = std::memcmp(f.name, wanted, 2) == 0;
         const bool is_same = s.life[f.index] == f.life || bug == ChainBug::kLifeIgnored;
-        answers.found |= is_it && is_same && f.life % 2 == 0;  // odd: the caller looks again
+        answers.found |= is_it && is_same && f.life % 2 == 0;  // If it is odd, the caller retries.
         f.pc = is_same && !is_it ? 6 : 0;
         break;
       }

@@ -93,7 +93,7 @@ TEST_F(ArenaTest, HowFullItIsShowsBeforeItIsFull) {
   EXPECT_LE(arena_.percent_used(), 51u);
 }
 
-// Many processes meet the same new files and blocks at once: each gets the same one.
+// When several threads add the same files and blocks concurrently, they all get the same entries and cells.
 TEST_F(ArenaTest, RacingProcessesAgree) {
   constexpr int kThreads = 4;
   constexpr uint32_t kFiles = 300;
@@ -114,7 +114,7 @@ TEST_F(ArenaTest, RacingProcessesAgree) {
   for (const auto& other : seen) EXPECT_EQ(other, seen.front());
 }
 
-// What a removed file had: its life is odd and nobody holds a block any more.
+// Removes a file of which no block is held: makes its incarnation odd and frees its entry.
 void remove(const Arena& arena, EntryRef ref) {
   arena.entry(ref.index).life.fetch_add(1);
   arena.free(ref.index);
@@ -150,7 +150,8 @@ TEST_F(ArenaTest, WhatARemovedFileHadServesTheNextOne) {
   EXPECT_EQ(arena_.bytes_used(), used);
 }
 
-// Names that stay are found at every moment, whatever happens in their chains; what comes and goes is never two things.
+// Existing keys are always found while other entries in their chains are added and removed. A reused entry never stands
+// for two keys at once.
 TEST_F(ArenaTest, NamesThatStayAreFoundWhileOthersComeAndGo) {
   constexpr uint32_t kStay = 2000, kRounds = 20000;
   for (uint32_t i = 1; i <= kStay; ++i) arena_.find_or_add(file(i));
@@ -180,19 +181,19 @@ TEST_F(ArenaTest, NamesThatStayAreFoundWhileOthersComeAndGo) {
   EXPECT_LE(arena_.header().entries_used.load(), kStay + 1 + 2);
 }
 
-// Killed while it had the arena's lock.
+// A process dies while it holds the arena's lock.
 TEST_F(ArenaTest, TheLockOfADeadProcessIsTakenOver) {
   const pid_t child = fork();
   if (child == 0) _exit(pthread_mutex_lock(&arena_.header().lock));
   siginfo_t info{};
-  ASSERT_EQ(waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | WNOWAIT), 0);  // it stays a zombie
+  ASSERT_EQ(waitid(P_PID, static_cast<id_t>(child), &info, WEXITED | WNOWAIT), 0);  // The child stays a zombie.
   EXPECT_TRUE(arena_.find_or_add(file(1)));
   ASSERT_EQ(pthread_mutex_trylock(&arena_.header().lock), 0);
   pthread_mutex_unlock(&arena_.header().lock);
   waitpid(child, nullptr, 0);
 }
 
-// The table of docs/formats/compute_shared_memory.md.
+// These offsets must match the table in docs/formats/compute_shared_memory.md.
 static_assert(offsetof(ArenaHeader, agent_pid) == 12 && offsetof(ArenaHeader, units_offset) == 48);
 static_assert(offsetof(ArenaHeader, expect_parent) == 72 && offsetof(ArenaHeader, fence) == 128);
 static_assert(offsetof(ArenaHeader, disk_full) == 136);

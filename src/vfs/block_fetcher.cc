@@ -11,19 +11,21 @@
 namespace helium::vfs {
 namespace {
 
-constexpr uint32_t kFlightBlocks = 64;  // storage works on several flights at once, and the first is read meanwhile
+// Blocks per request. Storage works on several requests in parallel, while PostgreSQL reads the blocks of the first.
+constexpr uint32_t kFlightBlocks = 64;
 constexpr uint32_t kWindowBlocksMax = 512;
 constexpr uint32_t kAheadInFlightMax = 1024;
-constexpr uint32_t kAheadBlocksMax = 4096;  // in flight or unread
+constexpr uint32_t kAheadBlocksMax = 4096;  // Limit on prefetched blocks that are in flight or unread.
 constexpr size_t kStreamFilesMax = 4096;
-constexpr std::chrono::milliseconds kUnreadCounts{500};  // then nobody is expected any more
+// After this time, a prefetched block no longer counts as unread.
+constexpr std::chrono::milliseconds kUnreadCounts{500};
 constexpr std::chrono::milliseconds kCrampedPause{100};
 
 }  // namespace
 
-// --- bounds ---
+// --- Limits ---
 
-// What nobody waits for would find no slot, or take one that is needed.
+// Returns whether slots are so scarce that a prefetch would find none, or would take one that is needed.
 bool BlockFetcher::is_cramped() const { return arena_.header().disk_full.load() != 0 || Clock::now() < cramped_until_; }
 
 uint32_t BlockFetcher::ahead_max() const { return is_cramped() ? 0 : std::min(room_.budget() / 8, kAheadBlocksMax); }
@@ -41,10 +43,10 @@ uint32_t BlockFetcher::room_ahead() {
   return std::min(most - std::min(most, taken()), kAheadInFlightMax - ahead_in_flight_);
 }
 
-// Half of what is left: there is always some for another stream.
+// A window gets half of the remaining prefetch allowance, so that some is always left for another stream.
 uint32_t BlockFetcher::window_max() { return std::min(room_ahead() / 2, kWindowBlocksMax); }
 
-// --- asking ---
+// --- Requests ---
 
 ReadStreams& BlockFetcher::streams_of(const Arena::Named& file) {
   if (streams_.size() >= kStreamFilesMax) streams_.clear();
@@ -58,7 +60,7 @@ bool BlockFetcher::board(Flights& flights, const Arena::Named& file, uint32_t bl
     if (priority == Priority::kAhead || !other->second->is_overdue()) return false;
   const SeenBlock seen = arena_.touch(arena_.entry(file.ref.index), blkno);
   if (seen.cell == nullptr || seen.plan() != ReadPlan::kFetch) return false;
-  if (!arena_.is_alive(file.ref)) return false;  // behind the word: was it the file's?
+  if (!arena_.is_alive(file.ref)) return false;  // Checked after reading the word, to be sure that it was this file's.
   if (flights.empty() || flights.back()->priority != priority || flights.back()->tickets.size() == kFlightBlocks)
     flights.emplace_back(std::make_shared<Flight>())->priority = priority;
   flights.back()->tickets.push_back({file, blkno, seen});
@@ -85,7 +87,7 @@ void BlockFetcher::fetch(const Waiter& waiter, const Arena::Named& file, BlockRa
     for (uint32_t blkno = read.first + 1; blkno < read.end(); ++blkno) board(flights, file, blkno, Priority::kAwaited);
   } else if (!was_asked_for) {
     lock.unlock();
-    // Not absent any more, or somebody is at it: the process looks again.
+    // The block is no longer absent, or is being filled or evicted. The process checks it again.
     const bool is_full = arena_.touch_cell(arena_.entry(file.ref.index), read.first) == nullptr && arena_.is_alive(file.ref);
     return mail_.reply(waiter, is_full ? ENOSPC : 0);
   }
@@ -138,7 +140,7 @@ void BlockFetcher::send(const Flights& flights) {
   }
 }
 
-// --- answers ---
+// --- Responses ---
 
 std::vector<Fill> BlockFetcher::fills_of(const Flight& flight, std::span<const FetchedPage> pages) {
   const uint32_t base = first_blkno(flight.tickets.front().file.key);
@@ -176,7 +178,8 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   const BlockId id = block_id(ticket);
   const bool is_ahead = flight.priority == Priority::kAhead;
   const bool is_unchanged = ticket.seen.cell->word.load() == ticket.seen.word.raw;
-  // What fails for a block that is gone is nobody's error: who waits looks again, and may mean a later one in its place.
+  // A failure for a block that has been removed or changed is not an error. Its waiters check the block again, because
+  // they may be waiting for a newer block in the same position.
   const bool has_failed = !fill.outcome && arena_.is_alive(ticket.file.ref) && (is_unchanged || !fill.page.empty());
   if (is_ahead) --ahead_in_flight_;
   if (!fill.outcome) {
@@ -192,10 +195,10 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
   const auto latest = flights_.find(id);
   if (latest == flights_.end()) return;
   if (latest->second == &flight) flights_.erase(latest);
-  else if (fill.outcome != FillOutcome::kFilled) return;  // the later flight answers
+  else if (fill.outcome != FillOutcome::kFilled) return;  // The later request replies to the waiters.
   const auto [first, end] = waiters_.equal_range(id);
   const int error = !has_failed ? 0 : is_ahead ? EAGAIN : Mailboxes::errno_of(fill.outcome.error());
-  // A base backup holds no lock, so it may ask for a block that storage has dropped before PostgreSQL has.
+  // A base backup holds no lock, so it may request a block that storage has dropped before PostgreSQL has.
   const bool is_missing = error == EIO && fill.outcome.error().code == ErrorCode::kNotFound;
   const auto expects_it = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
   const bool is_unexpected = !std::all_of(first, end, expects_it);

@@ -1,9 +1,13 @@
-// BlockFetcher: brings blocks from storage into the cache, those that a process waits for and those that it will read soon.
+// BlockFetcher fetches blocks from storage into the cache. It serves blocks that a process waits for, and prefetches
+// blocks that are likely to be read soon.
 //
-// A block is asked for once, however many want it. What is fetched ahead is a favour: it is bounded, its errors are nobody's,
-// and when it is overdue, who waits for one of its blocks gets a request of their own. Rules: docs/cache.md, "Cold reads".
-// Ownership: what it is given outlives it; it must be idle when it ends.
-// Errors: become the waiter's errno, and are logged. Threads: any; nothing here waits for storage, and fills run on the source's.
+// Concurrent reads of one block share one request. Prefetching is best effort: its volume is bounded, and its errors do
+// not fail a read. If a prefetch is overdue, a process that waits for one of its blocks gets a separate request. See
+// docs/cache.md, "Cold reads".
+//
+// Ownership: The objects passed in must outlive the fetcher. It must be idle when it is destroyed.
+// Errors: An error is logged and becomes the waiter's errno.
+// Threads: Thread-safe. No method waits for storage. Fills run on the PageSource's threads.
 
 #pragma once
 
@@ -30,10 +34,10 @@ class BlockFetcher {
   void start(PageSource* source) { source_ = source; }
   bool is_idle() const { return owed_.load() == 0; }
 
-  // The waiter hears when the first of the blocks is worth another look.
+  // Fetches the blocks of `read`. Replies to the waiter when it should check the first block again.
   void fetch(const Waiter& waiter, const Arena::Named& file, BlockRange read);
   void take_hints(const Arena::Named& file, std::vector<BlockRange> hints);
-  // To be called once in kOverdue while it is not idle.
+  // Makes the waiters of overdue prefetches retry. Call it every kOverdue while the fetcher is not idle.
   void release_overdue();
 
   void add_metrics(CacheMetrics& metrics) const;
@@ -44,11 +48,11 @@ class BlockFetcher {
   static BlockId block_id(uint32_t entry, uint32_t blkno) { return uint64_t{entry} << 32 | blkno; }
   static BlockId block_id(const FillTicket& ticket) { return block_id(ticket.file.ref.index, ticket.blkno); }
 
-  struct Flight {  // one request to storage; constant once it has left
+  struct Flight {  // One request to storage. It is immutable once it has been sent.
     Priority priority{};
     Clock::time_point started = Clock::now();
     std::vector<FillTicket> tickets;
-    std::vector<uint32_t> middles;  // of windows
+    std::vector<uint32_t> middles;  // Middle blocks of readahead windows.
 
     bool is_overdue() const { return priority == Priority::kAhead && Clock::now() - started >= kOverdue; }
   };
@@ -60,13 +64,14 @@ class BlockFetcher {
   };
   using Replies = std::vector<std::pair<Waiter, int>>;
 
-  // Under mutex_.
+  // These methods require mutex_.
   bool is_cramped() const;
   uint32_t ahead_max() const;
   uint32_t room_ahead();
   uint32_t window_max();
   ReadStreams& streams_of(const Arena::Named& file);
-  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority);  // false: no need, or no cell
+  // Adds a block to `flights`. Returns false if the block need not be fetched or has no cell.
+  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority);
   void board_window(Flights& flights, const Arena::Named& file, BlockRange window);
   void settle(const Flight& flight, const Fill& fill, Replies& replies);
 
@@ -79,14 +84,14 @@ class BlockFetcher {
   const DiskRoom& room_;
   Mailboxes& mail_;
   PageSource* source_ = nullptr;
-  std::atomic<size_t> owed_ = 0;  // blocks that the source has yet to answer
+  std::atomic<size_t> owed_ = 0;  // Requested blocks that the source has not returned yet.
 
-  mutable std::mutex mutex_;                            // guards what follows
-  std::unordered_map<BlockId, const Flight*> flights_;  // the latest of each block
-  std::unordered_multimap<BlockId, Waiter> waiters_;    // of blocks in flights_
-  std::unordered_map<uint32_t, ReadStreams> streams_;   // by entry
+  mutable std::mutex mutex_;                            // Guards the members below.
+  std::unordered_map<BlockId, const Flight*> flights_;  // The latest request for each block.
+  std::unordered_multimap<BlockId, Waiter> waiters_;    // Processes that wait for blocks in flights_.
+  std::unordered_map<uint32_t, ReadStreams> streams_;   // Keyed by entry index.
   uint32_t ahead_in_flight_ = 0;
-  std::vector<Unread> unread_;  // fetched ahead; some may have been read since
+  std::vector<Unread> unread_;  // Prefetched blocks. Some may have been read since.
   Clock::time_point cramped_until_;
   uint64_t wanted_ = 0, ahead_ = 0, filled_ = 0, void_ = 0, errors_ = 0;
 };

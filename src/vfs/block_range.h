@@ -1,4 +1,4 @@
-// BlockRange: neighbouring blocks of one segment file. A plain value.
+// BlockRange is a range of consecutive blocks in one segment file.
 
 #pragma once
 
@@ -14,7 +14,7 @@ struct BlockRange {
 
   constexpr uint32_t end() const { return first + count; }
   constexpr uint32_t middle() const { return first + count / 2; }
-  // As mailboxes and hints have it.
+  // Returns the encoding that mailboxes and prefetch hints use.
   constexpr uint32_t packed() const { return count << 20 | first; }
   static constexpr BlockRange unpack(uint32_t word) { return {word & 0xFFFFF, word >> 20}; }
   friend constexpr bool operator==(BlockRange, BlockRange) = default;

@@ -21,7 +21,7 @@ void BlockSlots::assign(uint32_t slot, Owner owner, Heat first_heat) const {
   owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
 }
 
-// Who has lowered the count finds one.
+// Claims a free bit. The caller has decremented the free count, so there is always one to find.
 uint32_t BlockSlots::take_bit() const {
   for (uint32_t from = head().next.load(std::memory_order_relaxed);;) {
     if (from >= std::min(head().end.load(), capacity_)) from = 0;

@@ -1,28 +1,34 @@
-// The life of one cached block as a 64-bit word, and its legal steps as pure functions.
+// The state of one cached block is a 64-bit word. This file defines the word, and its legal transitions as pure
+// functions.
 //
 //   bits   field        meaning
 //   0..2   state        BlockState
-//   3..17  pins         processes that are writing the block in place (state present only)
-//   18     kept         what was written is not what WAL makes of the block: it never leaves
-//   19     written      PostgreSQL wrote the block since it was fetched
-//   20..63 generation   raised by every step after which earlier observations are void
+//   3..17  pins         number of processes that are writing the block in place (only in state present)
+//   18     kept         WAL replay would not reproduce the written page, so storage cannot replace it
+//   19     written      PostgreSQL has written the block since it was fetched
+//   20..63 generation   incremented by every transition that invalidates earlier observations
 //
-// Each function takes the word that was observed and returns the word to put there by compare-and-swap, or
-// nothing when the step is not allowed now. Who loses the swap looks again. A word of zero is *untouched*:
-// what that means is decided by the file's limit, the number of leading blocks that storage provides
-// (it only ever falls): below it the block is absent, at or above it a zero block.
+// Each function takes the observed word and returns the word to install by compare-and-swap, or nothing if the
+// transition is not allowed now. If the swap fails, the caller reads the word again. A word of zero means *untouched*.
+// Its meaning depends on the file's limit, which is the number of leading blocks that storage provides and which only
+// decreases. An untouched block below the limit is absent, and one at or above the limit is all zeros.
 //
-//   reader   present? read its slot; look again: still_valid(before, after), or the bytes are void
-//   writer   begin_write → write bytes → stamp → end_write
-//   filler   remembers the word when it asks storage; begin_fill(that very word) → check the limit again →
-//            write bytes → end_fill; so a fill is late, hence void, after any write, truncation or removal
-//   evictor  begin_evict → judge → end_evict → free the slot; or cancel_evict
-//   truncate raise the file's shape counter (odd: readers wait, and read again), lower the limit, discard() each
-//            touched block behind it and free its slot, lower the size, raise the counter again
+// The protocols are:
+// - Read: If the block is present, read its slot and then read the word again. Discard the bytes unless
+//   still_valid(before, after).
+// - Write: Call begin_write(), write the bytes, stamp the block, and call end_write().
+// - Fill: Save the word when the request is sent to storage. When the page arrives, call begin_fill() on exactly that
+//   word, check the limit again, write the bytes, and call end_fill(). So any write, truncation or removal in between
+//   cancels the fill.
+// - Evict: Call begin_evict() and decide whether the block may be evicted. Then either call end_evict() and free the
+//   slot, or call cancel_evict().
+// - Truncate: Increment the file's `shape` counter (while it is odd, readers wait and then retry), and lower the limit.
+//   Call discard() on each touched block after the new end and free its slot. Lower the size, and increment the counter
+//   again.
 //
-// A slot is freed only behind a step that raises the generation: who reads it late, finds out.
+// A slot is freed only after a transition that increments the generation, so a reader of a freed slot always notices.
 //
-// Threads: values. block_state_test.cc explores every interleaving of these actors. Rules: docs/file_layer.md.
+// block_state_test.cc explores every interleaving of these protocols. See also docs/file_layer.md.
 
 #pragma once
 
@@ -34,12 +40,12 @@
 namespace helium::vfs {
 
 enum class BlockState : uint8_t {
-  kUntouched = 0,  // see above
-  kAbsent = 1,     // evicted, storage has it
-  kFilling = 2,    // one process owns the block and writes its bytes; everybody else waits
-  kPresent = 3,    // the bytes in its slot are the block
-  kEvicting = 4,   // the agent judges whether it may leave
-  kZero = 5,       // all zeros, without a slot; never filled from storage
+  kUntouched = 0,  // Absent or zero, depending on the file's limit.
+  kAbsent = 1,     // Evicted. Storage has the block.
+  kFilling = 2,    // One process owns the block and writes its bytes. All others wait.
+  kPresent = 3,    // The block's slot holds its contents.
+  kEvicting = 4,   // The agent is deciding whether to evict the block.
+  kZero = 5,       // All zeros, without a slot. It is never filled from storage.
 };
 
 struct BlockWord {
@@ -64,15 +70,15 @@ struct BlockWord {
   friend constexpr bool operator==(BlockWord, BlockWord) = default;
 };
 
-// Where the block lies in its file, at the moment of asking.
+// The side of the file's limit on which a block lies at the time of the check.
 enum class Side : uint8_t { kStorageProvides, kLocal };  // blkno < limit, blkno >= limit
 constexpr Side side_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? Side::kStorageProvides : Side::kLocal; }
 
 enum class ReadPlan : uint8_t {
-  kRead,   // read its slot, then still_valid()
+  kRead,   // Read the slot, then check still_valid().
   kZeros,
-  kFetch,  // ask the agent, then look again
-  kWait,   // somebody owns the block for the time of one system call
+  kFetch,  // Request the block from the agent, then check again.
+  kWait,   // Another process owns the block for the duration of one system call.
 };
 constexpr ReadPlan plan_read(BlockWord word, Side side) {
   switch (word.state()) {
@@ -86,27 +92,29 @@ constexpr ReadPlan plan_read(BlockWord word, Side side) {
   return ReadPlan::kWait;
 }
 
-// Bytes read between two looks are the block's. A write in between is PostgreSQL's affair (it locks pages).
+// Returns whether bytes that were read between these two observations of the word belong to the block. It ignores
+// concurrent writes in place, which PostgreSQL's page locks take care of.
 constexpr bool still_valid(BlockWord before, BlockWord after) {
   return after.state() == BlockState::kPresent && before.generation() == after.generation();
 }
 
-// In front of the limit, a page without an LSN is what storage gave, with hints.
+// Returns whether a write of this page sets the kept bit. Below the limit, a page without an LSN is storage's page plus
+// hint bits, so it does not.
 constexpr bool is_kept(pg::PageClass page, Side side) {
   return page == pg::PageClass::kNeverLogged ? side == Side::kLocal : page != pg::PageClass::kLogged;
 }
 
 enum class WritePlan : uint8_t {
-  kInPlace,  // swap in `next`, write the bytes, end_write
-  kNewSlot,  // the same with a free slot in hand; nobody sees it before the bytes are there
-  kZeros,    // swap in `next`
+  kInPlace,  // Swap in `next`, write the bytes, and call end_write().
+  kNewSlot,  // Like kInPlace, but into a free slot, which stays invisible until it is written.
+  kZeros,    // Only swap in `next`.
   kWait,
 };
 struct WriteStep {
   WritePlan plan = WritePlan::kWait;
   BlockWord next;
 };
-// Of a whole block.
+// Plans the write of a whole block.
 constexpr WriteStep begin_write(BlockWord word, Side side, pg::PageClass page) {
   const BlockWord mine{word.unwritten().raw | BlockWord::kWrittenBit | (is_kept(page, side) ? BlockWord::kKeptBit : 0)};
   const ReadPlan now = plan_read(word, side);
@@ -115,18 +123,19 @@ constexpr WriteStep begin_write(BlockWord word, Side side, pg::PageClass page) {
   if (page == pg::PageClass::kZeros) return {WritePlan::kZeros, word.with(BlockState::kZero).next_generation()};
   return {WritePlan::kNewSlot, mine.with(BlockState::kFilling).next_generation()};
 }
-// `now` is the word at this moment.
+// Completes a write. `now` must be the current word.
 constexpr BlockWord end_write(BlockWord now) {
   return now.state() == BlockState::kFilling ? now.with(BlockState::kPresent) : BlockWord{now.raw - BlockWord::kPinOne};
 }
-// The bytes did not reach the new slot: the block is what it was `before`. Zeros never become absent.
+// Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
 constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
 
-// Whether storage should be asked for the block at all; the word is then the ticket for begin_fill.
+// Returns whether the block should be requested from storage. If so, `word` is the ticket for begin_fill().
 constexpr bool fetchable(BlockWord word, Side side) { return plan_read(word, side) == ReadPlan::kFetch; }
 constexpr BlockWord begin_fill(BlockWord ticket) { return ticket.with(BlockState::kFilling).next_generation(); }
 constexpr BlockWord end_fill(BlockWord filling) { return filling.with(BlockState::kPresent); }
-// The fill turned out late (the limit fell below the block: it is zero now) or its bytes could not be written.
+// Cancels a fill because the bytes could not be written, or because the limit fell below the block, which then becomes
+// zero.
 constexpr BlockWord abort_fill(BlockWord filling, Side side) {
   return filling.with(side == Side::kLocal ? BlockState::kZero : BlockState::kAbsent).next_generation();
 }
@@ -138,15 +147,16 @@ constexpr std::optional<BlockWord> begin_evict(BlockWord word) {
 constexpr BlockWord end_evict(BlockWord evicting) { return evicting.unwritten().with(BlockState::kAbsent).next_generation(); }
 constexpr BlockWord cancel_evict(BlockWord evicting) { return evicting.with(BlockState::kPresent); }
 
-// Truncation and removal: whatever comes at this place later starts as zeros. Nothing while somebody holds
-// the block: wait and look again. The caller has lowered the limit before.
+// Makes a block zero for a truncation or removal. Returns nothing while another process holds the block, in which case
+// the caller waits and retries. The caller must have lowered the limit first.
 constexpr std::optional<BlockWord> discard(BlockWord word) {
   if (word.state() == BlockState::kFilling || word.state() == BlockState::kEvicting || word.pins() != 0)
     return std::nullopt;
   return word.unwritten().with(BlockState::kZero).next_generation();
 }
 
-// The block's file is gone, and nobody holds the block: the word may serve another one, and never repeats.
+// Resets the word for reuse by another file, with a new generation so that no value repeats. The block's file must have
+// been removed, and no process may hold the block.
 constexpr BlockWord forget(BlockWord word) { return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation(); }
 
 }  // namespace helium::vfs

@@ -1,10 +1,11 @@
-// Goal: whatever the interleaving of PostgreSQL's reads, writes, truncations and extensions with
-//   the agent's fills and evictions, a read gives the block as some operation between the last one completed when
-//   the read began and the last one started when it ended left it; and no slot is lost, or has two owners.
-// Method: an explicit-state search. Each actor is a little program whose steps are single atomic actions (a load,
-//   a compare-and-swap, a system call), written as the production code does them, over the pure functions
-//   of block_state.h. Every reachable state is visited once. Planted bugs must be found by the same search.
-//   Files that are removed and made again: arena_model_test.cc.
+// Goal: For every interleaving of PostgreSQL's reads, writes, truncations and extensions with the agent's fills and
+// evictions, a read returns a valid version of the block. A version is valid if it is no older than the last operation
+// completed before the read began, and no newer than the last one started before the read ended. Also, no slot is
+// leaked or has two owners.
+// Method: An explicit-state search. Each actor is a small program whose steps are single atomic actions (a load, a
+// compare-and-swap, a system call). The steps follow the production code and use the pure functions of block_state.h.
+// Every reachable state is visited once. The same search must find deliberately injected bugs. arena_model_test.cc
+// covers files that are removed and created again.
 
 #include "vfs/block_state.h"
 
@@ -24,49 +25,50 @@ enum class Op : uint8_t { kWrite, kWriteZeros, kFailedWrite, kTruncate, kExtend 
 
 enum class Bug {
   kNone,
-  kNoLookAfterRead,        // the reader trusts what it read
-  kFillTakesAnyWord,       // the fill does not insist on the word it saw when it asked
+  kNoLookAfterRead,        // The reader does not check the word again after the read.
+  kFillTakesAnyWord,       // The fill does not require the word that it saw when it sent the request.
   kEvictIgnoresPins,
-  kTruncateLimitLast,      // the truncation lowers the limit after it has visited the blocks
-  kNoGenerations,          // the second look compares states only
-  kWriterShowsSlot,        // a write into an absent block makes it present at once
-  kTruncateIgnoresFill,    // the truncation does not wait for a block that is being filled
-  kAbsentIsZeroPage,       // reading an absent block gives zeros
-  kReaderIgnoresShape,     // a truncation that is under way goes unnoticed
-  kSlotFreedEarly,         // before the generation has risen
-  kJudgedBeforeEvicting,   // a write in place may come between
-  kFailedWriteIsAbsent,    // whatever the block was before
-  kZerosMayLeave,          // written over a present block
+  kTruncateLimitLast,      // The truncation lowers the limit only after it has discarded the blocks.
+  kNoGenerations,          // The reader's second check compares only the states.
+  kWriterShowsSlot,        // A write to an absent block makes it present immediately.
+  kTruncateIgnoresFill,    // The truncation does not wait for a block that is being filled.
+  kAbsentIsZeroPage,       // Reading an absent block returns zeros.
+  kReaderIgnoresShape,     // The reader ignores a truncation in progress.
+  kSlotFreedEarly,         // The slot is freed before the generation is incremented.
+  kJudgedBeforeEvicting,   // The evictor decides before begin_evict(), and so can miss a write in place.
+  kFailedWriteIsAbsent,    // A failed write makes the block absent, whatever its earlier state.
+  kZerosMayLeave,          // Zeros written over a present block can be evicted.
 };
 
 constexpr uint8_t kZeroPage = 0xFE;
-constexpr uint8_t kStranger = 0xFB;  // what is in a free slot: another block may have it at once
+constexpr uint8_t kStranger = 0xFB;  // Contents of a free slot, which another block may take at once.
 constexpr uint8_t kEof = 0xFD;
 constexpr int kSlots = 4;
 constexpr int kFillers = 2;
-constexpr size_t kStatesMax = 3'000'000;  // of one scenario
+constexpr size_t kStatesMax = 3'000'000;  // Per scenario.
 
 struct Scenario {
   std::string name;
-  bool storage_has_it;  // version 0 is on storage and the file has one block; else the file is empty
+  // If true, the file has one block, and storage has version 0 of it. Otherwise the file is empty.
+  bool storage_has_it;
   int fillers;
   int evictions;
-  std::vector<Op> ops;  // operation i (from 1) makes version i
+  std::vector<Op> ops;  // Operation i (counted from 1) creates version i.
 };
 
 #pragma pack(push, 1)  // no padding: states are compared as bytes
 struct State {
-  // shared memory and disk
+  // Shared memory and disk.
   uint64_t word;
-  uint8_t slot, stamp;  // the stamp is the version
+  uint8_t slot, stamp;  // The model uses the version as the stamp.
   uint8_t limit, shape, size;
-  bool chunk;  // the block's cell exists; a truncation skips those that do not
+  bool chunk;  // Whether the block's cell exists. A truncation skips blocks without a cell.
   bool is_taken[kSlots];
   uint8_t content[kSlots];
-  uint8_t stored;  // the oldest version that storage may give: what the evictor has made sure of
-  // ghosts
+  uint8_t stored;  // The oldest version that storage may return, as established by the evictor.
+  // Ghost variables, used only for checking.
   uint8_t started, completed;
-  // PostgreSQL writing: one process after another, as its locks make it
+  // PostgreSQL's locks serialize writes, so there is one writer.
   struct Writer {
     uint64_t word, held;
     uint8_t pc, op, limit, slot;
@@ -91,7 +93,7 @@ class Explorer {
  public:
   Explorer(Scenario scenario, Bug bug) : scenario_(std::move(scenario)), bug_(bug) {}
 
-  // Empty, or what went wrong first.
+  // Returns the first violation, or an empty string if there is none.
   std::string run() {
     State first;
     std::memset(&first, 0, sizeof first);
@@ -142,7 +144,7 @@ class Explorer {
   }
   static Side side(uint8_t limit) { return side_of(0, limit); }
 
-  // --- what version i looks like to a reader ---
+  // --- The value that a reader sees for each version ---
   bool looks_like(int version, uint8_t value) const {
     if (version == 0) return value == (scenario_.storage_has_it ? 0 : kEof);
     switch (scenario_.ops[static_cast<size_t>(version - 1)]) {
@@ -162,7 +164,7 @@ class Explorer {
          " was complete and " + std::to_string(s.started) + " begun");
   }
 
-  // --- actors ---
+  // --- Actors ---
   void step_writer(State s) {
     if (s.writer.op >= scenario_.ops.size()) return;
     const Op op = scenario_.ops[s.writer.op];
@@ -175,7 +177,7 @@ class Explorer {
     visit(s);
   }
 
-  // True: it is done.
+  // Returns true when the write has finished.
   bool step_write(State& s, Op op) {
     auto& w = s.writer;
     const bool is_new = BlockWord{w.word}.state() != BlockState::kPresent;
@@ -242,7 +244,7 @@ class Explorer {
       case 4: {
         const ReadPlan plan = plan_read({r.word}, side(s.limit));
         if (plan == ReadPlan::kZeros || (plan == ReadPlan::kFetch && bug_ == Bug::kAbsentIsZeroPage)) r.value = kZeroPage, r.pc = 7;
-        else if (plan != ReadPlan::kRead) again();  // somebody fetches it sooner or later
+        else if (plan != ReadPlan::kRead) again();  // A filler fetches the block eventually.
         break;
       }
       case 5: r.value = s.content[r.slot]; break;
@@ -260,11 +262,11 @@ class Explorer {
   void step_filler(State s, int which) {
     auto& f = s.filler[which];
     switch (f.pc++) {
-      case 0:  // asked for, or read ahead for nobody
+      case 0:  // A requested block or a prefetch.
         if (s.fills_left == 0) return;
         s.chunk = true, f.ticket = s.word;
         break;
-      case 1:  // the answer may come at any later time
+      case 1:  // The response may arrive at any later time.
         if (fetchable({f.ticket}, side(s.limit))) --s.fills_left, f.page = s.stored;
         else f = {};
         break;
@@ -297,7 +299,7 @@ class Explorer {
         else s.word = e.word = next->raw, --s.evictions_left;
         break;
       }
-      case 2: {  // storage may have what was stamped, or not
+      case 2: {  // Storage may or may not have the stamped version.
         State canceled = s;
         canceled.word = cancel_evict({e.word}).raw;
         canceled.evicter = {};
@@ -330,7 +332,7 @@ const std::vector<Scenario>& scenarios() {
       {"a write fails, and is made again", true, 1, 1, {kFailedWrite, kWrite}},
       {"new file: write, write", false, 1, 1, {kWrite, kWrite}},
       {"new file: extend, write, truncate", false, 1, 1, {kExtend, kWrite, kTruncate}},
-      // The large ones last: planted bugs are mostly found before.
+      // The large scenarios come last, because most injected bugs are found without them.
       {"two writes", true, 1, 2, {kWrite, kWrite}},
       {"one write, two fills", true, 2, 1, {kWrite}},
   };

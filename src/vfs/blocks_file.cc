@@ -41,7 +41,7 @@ Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
 
 Status BlocksFile::finish(uint32_t end, const Holes& holes) {
   if (ftruncate(fd_.get(), slot_bytes(end)) != 0) return fail_errno("shorten the cache's blocks", errno);
-  // Each may take a millisecond. One that is not made costs its room, no more.
+  // Punching a hole may take a millisecond. A skipped hole only wastes disk space.
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(5);
   for (const auto& [first, count] : holes)
     if (std::chrono::steady_clock::now() < deadline) punch(fd_.get(), first, count);
@@ -52,7 +52,7 @@ Status BlocksFile::create(int cache_dir_fd) {
   if (fd_) return {};
   fd_ = Fd(openat(cache_dir_fd, kBlocksFileName, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
   if (!fd_) return fail_errno("create the cache's blocks", errno);
-  // Where a file system copies on write, overwriting would need room.
+  // Disable copy-on-write, with which overwriting a slot would need new disk space.
   if (long flags = 0; ioctl(fd_.get(), FS_IOC_GETFLAGS, &flags) == 0) {
     flags |= FS_NOCOW_FL;
     ioctl(fd_.get(), FS_IOC_SETFLAGS, &flags);
@@ -69,7 +69,7 @@ uint32_t BlocksFile::grow(uint32_t slots) {
     const uint32_t count = std::min(most, slots - grown);
     if (count == 0) break;
     if (posix_fallocate(fd_.get(), slot_bytes(first), slot_bytes(count)) != 0) {
-      punch(fd_.get(), first, count);  // a part of it may be there
+      punch(fd_.get(), first, count);  // Part of the range may have been allocated.
       slots = grown + count / 2;
       continue;
     }
@@ -123,10 +123,11 @@ Status BlocksFile::write_run(uint32_t first_slot, std::span<const ByteView> page
   return fail_errno("write blocks of the cache", written < 0 ? errno : EIO);
 }
 
-// Errors belong to the whole file; behind its end there is nothing to wait for.
+// Write-back errors are reported for the whole file, so this checks a range after its end, where there is no I/O to
+// wait for.
 Status BlocksFile::check_write_back() const {
   if (sync_file_range(fd_.get(), slot_bytes(end()), 1, SYNC_FILE_RANGE_WAIT_BEFORE) == 0) return {};
-  if (errno != EIO && errno != ENOSPC && errno != EDQUOT) return {};  // it cannot be asked here
+  if (errno != EIO && errno != ENOSPC && errno != EDQUOT) return {};  // The check is not supported here.
   return fail_errno("write the cache's blocks to the disk", errno);
 }
 

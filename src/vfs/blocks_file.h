@@ -1,7 +1,10 @@
-// BlocksFile: cache/blocks, whose slots hold the bytes of all present blocks. A slot has its room on the disk before it is free
-// for the first time, so writing it never meets a full disk; to give room back, free slots become holes.
+// BlocksFile manages cache/blocks, the file whose slots hold the contents of all present blocks. Disk space for a slot
+// is allocated before the slot first becomes free, so writing a slot never fails on a full disk. To release disk space,
+// free slots are turned into holes.
 //
-// Unit: slots of 8 kB. Errors: kIo. Threads: grow() and shrink() from one at a time, the rest from any.
+// Unit: Slots of 8 kB.
+// Errors: kIo.
+// Threads: Calls of grow() and shrink() must be serialized. The other methods are thread-safe.
 
 #pragma once
 
@@ -20,23 +23,24 @@ namespace helium::vfs {
 class BlocksFile {
  public:
   explicit BlocksFile(BlockSlots slots) : slots_(slots) {}
-  using Holes = std::map<uint32_t, uint32_t>;  // first slot, how many
+  using Holes = std::map<uint32_t, uint32_t>;  // Maps the first slot of each hole to its length.
 
-  Status adopt(int cache_dir_fd, uint32_t end, Holes holes);  // a file that is there; none of its slots is free
-  Status create(int cache_dir_fd);                            // unless one was adopted
-  // The last call: gives all other room back, and makes the file durable.
+  Status adopt(int cache_dir_fd, uint32_t end, Holes holes);  // Opens an existing file. None of its slots is free.
+  Status create(int cache_dir_fd);                            // Creates the file, unless one was adopted.
+  // Truncates the file to `end`, punches `holes`, and syncs the file. It must be the last call.
   Status finish(uint32_t end, const Holes& holes);
 
-  uint32_t size() const { return size_.load(); }  // slots that have room
-  uint32_t end() const { return end_.load(); }    // and the holes between them
-  // By at most so many; both say by how many. shrink() leaves the free slots that blocks need to come and go.
+  uint32_t size() const { return size_.load(); }  // Number of slots that have disk space.
+  uint32_t end() const { return end_.load(); }    // Number of slots including holes.
+  // Add or remove up to `slots` slots, and return the actual number. shrink() leaves the free slots that reads and
+  // evictable blocks need.
   uint32_t grow(uint32_t slots);
   uint32_t shrink(uint32_t slots, uint32_t holes_max);
 
   Status read(uint32_t slot, MutableByteView page) const;
   Status write(uint32_t slot, ByteView page) const;
-  Status write_run(uint32_t first_slot, std::span<const ByteView> pages) const;  // at most IOV_MAX
-  // An error: the kernel could not write something back, and may give older bytes for it.
+  Status write_run(uint32_t first_slot, std::span<const ByteView> pages) const;  // At most IOV_MAX pages.
+  // Returns an error if the kernel failed to write back part of the file. Reads may then return outdated bytes.
   Status check_write_back() const;
 
  private:

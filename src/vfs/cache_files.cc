@@ -51,7 +51,7 @@ Status CacheFiles::make_name(const EntryKey& key) {
                         make_cache_folder(cache_dir_fd_, key.spcnode, key.dbnode, 0700) == 0 && create());
   };
   if (make()) return {};
-  if (is_disk_full(errno) && release_wal_reserve(cache_dir_fd_, kBlockSize)) {  // a folder needs a block
+  if (is_disk_full(errno) && release_wal_reserve(cache_dir_fd_, kBlockSize)) {  // A directory needs a disk block.
     arena_.header().disk_full.store(1);
     if (make()) return {};
   }
@@ -87,7 +87,7 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
     const SeenBlock seen = arena_.touch(entry, blkno);
     if (seen.cell == nullptr) return fail(ErrorCode::kNoSpace, "the shared arena is full");
     const WriteStep step = begin_write(seen.word, seen.side, pg::PageClass::kBesideItsLog);
-    // In place: an earlier attempt got so far.
+    // The write is in place if an earlier attempt has already given the block a slot.
     const auto slot = step.plan == WritePlan::kInPlace ? seen.slot : take_slot(Need::kUrgent, {file.index, blkno}, kCold);
     if (!slot) return fail(ErrorCode::kNoSpace, "the disk has no room for unlogged relation " + name_of(key));
     seen.cell->slot.store(*slot);
@@ -120,7 +120,7 @@ void CacheFiles::forget_relation(EntryRef relation) {
 Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSizes& sizes, ByteView init_pages) {
   const std::lock_guard lock(known_mutex_);
   if (!arena_.is_alive(named.ref)) return {};
-  if (arena_.is_database_known(named.key)) {  // what storage said may be gone since
+  if (arena_.is_database_known(named.key)) {  // The relation may have been dropped since storage responded.
     forget_relation(named.ref);
     return {};
   }
@@ -130,7 +130,7 @@ Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSize
   for (int fork = 0; fork < pg::kForkCount; ++fork) {
     const auto& nblocks = sizes[static_cast<size_t>(fork)];
     if (!nblocks) continue;
-    // Of an unlogged relation storage has only the init fork that means something.
+    // For an unlogged relation, only the init fork in storage is meaningful.
     if (init && fork != static_cast<int>(pg::Fork::kInit)) continue;
     uint32_t done = 0;
     for (uint32_t segno = 0; segno == 0 || done < *nblocks; ++segno) {
@@ -149,7 +149,7 @@ Lsn CacheFiles::not_modified_since(const FillTicket& ticket) const {
   return ticket.seen.word.state() == BlockState::kUntouched ? Lsn() : evictor_.horizon_lsn();
 }
 
-// From here on nobody truncates or removes this block: they wait for the word.
+// Once the block is claimed, a truncation or removal waits until the fill has ended.
 bool CacheFiles::claim(const FillTicket& ticket) {
   const BlockWord mine = begin_fill(ticket.seen.word);
   if (!ticket.seen.swap_in(mine)) return false;
@@ -186,11 +186,11 @@ void CacheFiles::write_claimed(std::span<Fill> run) {
 }
 
 void CacheFiles::fill_all(std::span<Fill> fills) {
-  // Slots first: no block is held while room is made.
+  // Take all slots first, so that no block is held while space is being freed.
   bool has_room = true;
   for (Fill& each : fills) {
     if (each.page.empty() || (!has_room && each.need != Need::kUrgent)) continue;
-    if (each.ticket->seen.cell->word.load() != each.ticket->seen.word.raw) continue;  // late already
+    if (each.ticket->seen.cell->word.load() != each.ticket->seen.word.raw) continue;  // The ticket is already stale.
     CHECK(each.page.size() == kBlockSize);
     const auto heat = static_cast<Heat>(evictor_.heat_of_return(each.ticket->seen) | each.marks);
     each.slot = take_slot(each.need, {each.ticket->file.ref.index, each.ticket->blkno}, heat);

@@ -1,4 +1,5 @@
-// How a relation gets its blocks of an adopted cache, at the moment when it becomes known: see cache_files.h.
+// The part of CacheFiles (cache_files.h) that gives a relation its blocks from the saved cache when the relation
+// becomes known.
 
 #include "vfs/cache_files.h"
 #include "vfs/file_names.h"
@@ -6,7 +7,8 @@
 namespace helium::vfs {
 namespace {
 
-// visit(file, blkno in it, slot, heat); there may be no such file.
+// Calls visit(file, blkno within the file, slot, heat) for each saved block. `file` is empty if the segment file does
+// not exist.
 template <typename Visit>
 void visit_kept_blocks(const Arena& arena, const KeptRelation& kept, Visit visit) {
   for (const KeptRun& run : kept.runs) {
@@ -21,7 +23,8 @@ void visit_kept_blocks(const Arena& arena, const KeptRelation& kept, Visit visit
 
 }  // namespace
 
-// Each is a fill whose bytes are there already: only where storage has a block.
+// Treats each saved block as a fill whose bytes are already in the slot. So a block is adopted only if it would
+// otherwise be fetched from storage.
 void CacheFiles::adopt_logged(const KeptRelation& kept) {
   visit_kept_blocks(arena_, kept, [&](EntryRef file, uint32_t blkno, uint32_t slot, Heat heat) {
     const SeenBlock seen = file && !kept.is_unlogged() ? arena_.touch(arena_.entry(file.index), blkno) : SeenBlock();
@@ -33,7 +36,7 @@ void CacheFiles::adopt_logged(const KeptRelation& kept) {
   });
 }
 
-// All or nothing: what may fail comes first.
+// Adopts all blocks or none, by running the steps that can fail first.
 Status CacheFiles::adopt_unlogged(const KeptRelation& kept) {
   for (size_t fork = 0; fork < kept.unlogged_sizes.size(); ++fork) {
     const std::optional<uint32_t> nblocks = kept.unlogged_sizes[fork];
@@ -69,7 +72,8 @@ Result<bool> CacheFiles::adopt(const EntryKey& relation, bool is_unlogged) {
     adopt_logged(kept);
     return {};
   });
-  // Storage has the logged ones. But an empty table must not stand beside its full index.
+  // After an error, a logged relation can be fetched from storage. An unlogged one must fail, because otherwise a table
+  // could be empty while its index is not.
   if (taken || !is_unlogged) return has_main;
   if (taken.error().code == ErrorCode::kCorrupt) taken.error().message += ": restart the endpoint, which empties unlogged tables";
   return fail(std::move(taken).error());

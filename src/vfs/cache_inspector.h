@@ -1,5 +1,7 @@
-// CacheInspector: what is in the cache, for verification and for what a clean stop keeps. It changes nothing, and fetches nothing.
-// Threads: any, while PostgreSQL runs too.
+// CacheInspector gives read-only access to the contents of the cache, for verification and for saving the cache at a
+// clean stop. It never fetches a block.
+//
+// Threads: Thread-safe, also while PostgreSQL runs.
 
 #pragma once
 
@@ -14,35 +16,37 @@
 namespace helium::vfs {
 
 struct CachedBlock {
-  uint32_t blkno = 0;        // within the fork, or the SLRU segment
+  uint32_t blkno = 0;        // Within the fork or the SLRU segment.
   BlockState state{};
-  bool written = false;      // by PostgreSQL since it was fetched
+  bool written = false;      // PostgreSQL has written the block since it was fetched.
 };
 
 // One segment file in the cache.
 struct CachedFile {
-  BlockFile what;            // SlruSegment, or the fork
-  uint32_t segno = 0;        // of a fork
-  uint32_t nblocks = 0;      // of this segment file, now
+  BlockFile what;            // The SLRU segment or relation fork.
+  uint32_t segno = 0;        // Segment number within a fork.
+  uint32_t nblocks = 0;      // Current size of this segment file.
   uint32_t first_blkno = 0;  // segno * 131072
-  bool local = false;        // created here; storage hears of it by WAL, or never (unlogged relations)
-  bool unlogged = false;     // a main fork made from an init fork that storage has
+  bool local = false;        // Created here. Storage learns of it through WAL, or never if it is unlogged.
+  bool unlogged = false;     // A main fork that was created from an init fork in storage.
 };
 
 class CacheInspector {
  public:
   CacheInspector(Arena arena, const BlocksFile& file) : arena_(arena), file_(file) {}
 
-  // Files that the cache knows and that exist now. `file` is valid during the call; visit_blocks() visits blocks
-  // that were touched (not kUntouched).
+  // visit_files() visits the known files that currently exist. `file` is valid only during the callback. visit_blocks()
+  // visits the blocks whose state is not kUntouched.
   void visit_files(const std::function<void(const CachedFile& file)>& visit) const;
   void visit_blocks(const BlockFile& what, const std::function<void(const CachedBlock&)>& visit) const;
-  // Whether the cache has learnt what storage has of this relation or segment (so that its files here are the truth).
+  // Returns whether the cache has looked up this relation or segment in storage, so that its local files are
+  // authoritative.
   bool is_known(const BlockFile& what) const;
-  // The fork's size as PostgreSQL sees it now, over all segments; nothing when it does not exist locally or is not known.
+  // Returns the fork's size over all segments, as PostgreSQL currently sees it. Returns nothing if the fork does not
+  // exist locally or is not known.
   std::optional<uint32_t> nblocks(const BlockFile& what) const;
-  // The bytes of a block that is present (or zero) here, atomically against fills and evictions (not against a
-  // PostgreSQL process that writes it at this moment). kNotFound: not here, nothing is fetched.
+  // Returns the contents of a present or zero block. The read is atomic with respect to fills and evictions, but not to
+  // a concurrent write by PostgreSQL. Returns kNotFound if the block is not in the cache.
   Result<Bytes> read_block(const BlockFile& what, uint32_t blkno) const;
 
  private:

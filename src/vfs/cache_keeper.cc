@@ -13,10 +13,10 @@ using std::chrono::milliseconds;
 constexpr milliseconds kHurried{10}, kStressed{20}, kBusy{100}, kIdle{1000};
 constexpr milliseconds kNotAtAll = std::chrono::hours(24);
 constexpr size_t kUnservedMax = 4096;
-constexpr int kPausePerCount = 100;  // times what counting took
+constexpr int kPausePerCount = 100;  // The pause between two counts, as a multiple of the time that a count took.
 constexpr int kPausePerFold = 10;
 
-// As pg_locks has it.
+// Formats a virtual transaction id as pg_locks does.
 std::string virtual_xid(uint64_t running) { return running == 0 ? "" : fmt::format("{}/{}", running >> 32, running & UINT32_MAX); }
 
 }  // namespace
@@ -46,14 +46,14 @@ void CacheKeeper::run() {
     evictor_.fold_if_due();
     if (now >= house_at_) keep_house(now);
     const milliseconds interval = sample_interval(now);
-    // Each costs a flush of WAL: in a hurry, too, few are on their way.
+    // Each sample costs a WAL flush, so the number of outstanding samples stays small even when writers are waiting.
     if (now - asked_at_ >= (clock_.unserved() < 2 ? interval : std::max(interval, kBusy))) ask_for_sample(now);
     const milliseconds pause = std::min(interval, clock_.unserved() == 0 ? kIdle : kBusy / 2);
     futex_wait(bell, rung, static_cast<uint32_t>(std::chrono::microseconds(pause).count()));
   }
 }
 
-// --- the write clock ---
+// --- The write clock ---
 
 milliseconds CacheKeeper::sample_interval(Clock::time_point now) {
   if (const uint64_t waits = room_.waits(); std::exchange(waits_, waits) != waits) waited_at_ = now;
@@ -82,7 +82,7 @@ void CacheKeeper::take_sample() {
   if (!is_asking_ || sample.epoch.load() != epoch_) return;
   is_asking_ = false;
   const std::vector<uint64_t> running(sample.running, sample.running + std::min(sample.count.load(), kProcessSlots));
-  // Replay that stands inside a record may be waiting for the very query that waits for room.
+  // If replay is stuck inside a record, it may be waiting for the very query that waits for cache space.
   const bool replay_stands = in_recovery_ && !running.empty() && sample.lsn.load() == replayed_lsn_.load();
   if (replay_stands && clock_.unserved() == 0) room_.expect_horizon(Clock::now());
   clock_.add_sample(epoch_, running, Lsn(sample.lsn.load()), sample.oldest_xid.load());
@@ -102,8 +102,9 @@ void CacheKeeper::advance(Clock::time_point now) {
   ++horizons_;
 }
 
-// Storage may have read at a later position than the horizon, which is all that a fetch insists on: so its yes counts from a sample
-// that was taken afterwards.
+// Checks whether storage has locally created files. Storage may respond from a later LSN than the horizon, while a
+// fetch only requires the horizon. So a positive response takes effect only once the horizon includes a sample taken
+// after it.
 void CacheKeeper::ask_for_files() {
   if (answers_.valid()) {
     if (answers_.wait_for(milliseconds(0)) != std::future_status::ready) return;
@@ -129,7 +130,7 @@ void CacheKeeper::ask_for_files() {
   });
 }
 
-// --- housekeeping ---
+// --- Periodic maintenance ---
 
 void CacheKeeper::keep_house(Clock::time_point now) {
   house_at_ = now + kIdle;
@@ -142,7 +143,8 @@ void CacheKeeper::keep_house(Clock::time_point now) {
     evictor_.count();
     count_at_ = began + kPausePerCount * (Clock::now() - began);
   }
-  if (now >= fold_at_ && arena_.percent_used() >= 90) {  // in a full one nothing comes, so nothing leaves, and it would never be due
+  // A full arena admits no blocks, so none are evicted and fold_if_due() would never trigger.
+  if (now >= fold_at_ && arena_.percent_used() >= 90) {
     const Clock::time_point began = Clock::now();
     evictor_.fold();
     fold_at_ = began + kPausePerFold * (Clock::now() - began);
@@ -169,7 +171,7 @@ void CacheKeeper::tell_log() {
   }
   if (!is_over && was_over_budget_) log::info("the cache is within its budget again", {{"budget_bytes", now.budget_bytes}});
   was_over_budget_ = is_over;
-  // A full one fails reads of what was never touched; a new start is an empty one.
+  // With a full arena, reads of untouched blocks fail. A restart empties the arena.
   if (const uint32_t percent = arena_.percent_used(); percent >= arena_warning_percent_) {
     arena_warning_percent_ = percent + 5;
     log::warn("the compute's table of files and blocks fills up: restart the endpoint before it is full",

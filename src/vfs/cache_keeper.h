@@ -1,8 +1,11 @@
-// CacheKeeper: the thread that makes room ahead of those who need it. It gets the write clock's samples, learns what storage
-// has, keeps slots free, folds chunks, and says when the cache is over its budget.
+// CacheKeeper is the eviction thread, which frees cache space before it is needed. It collects samples for the write
+// clock, tracks how much WAL storage has, keeps slots free, folds chunks, and logs when the cache exceeds its budget.
 //
-// But under stress it waits for nobody, and nobody waits for it for room that is to be had at once (DiskRoom).
-// Ownership: what it is given outlives it. Threads: start and stop from one, the rest from any.
+// Except in stress mode, the thread never waits for PostgreSQL or storage. Requests for space that can be freed
+// immediately do not wait for the thread, but use DiskRoom directly.
+//
+// Ownership: The objects passed in must outlive it.
+// Threads: Call start() and stop() from one thread. The other methods are thread-safe.
 
 #pragma once
 
@@ -21,9 +24,11 @@ namespace helium::vfs {
 class CacheKeeper {
  public:
   struct Options {
-    std::chrono::milliseconds patience;  // so long written blocks may wait for a horizon; then the cache grows
-    std::function<void()> stress;        // if set: samples come quickly, and this is called behind each
-    std::function<void()> on_damaged;    // the cache's bytes cannot be trusted
+    // How long written blocks may wait for the horizon to advance before the cache grows.
+    std::chrono::milliseconds patience;
+    // If set, samples are taken frequently, and this is called whenever the horizon advances.
+    std::function<void()> stress;
+    std::function<void()> on_damaged;    // Called when the cache's contents can no longer be trusted.
   };
   CacheKeeper(Arena arena, const BlocksFile& file, const Residues& residues, Evictor& evictor, DiskRoom& room, Options options)
       : arena_(arena), file_(file), residues_(residues), evictor_(evictor), room_(room), options_(std::move(options)) {}
@@ -57,13 +62,13 @@ class CacheKeeper {
   std::atomic<bool> stopping_ = false;
   std::atomic<uint64_t> replayed_lsn_ = 0, oldest_running_ = 0, samples_ = 0, horizons_ = 0;
 
-  // The thread's own.
+  // Only the eviction thread uses the members below.
   WriteClock clock_;
   uint32_t epoch_ = 0, logged_below_ = 0;
   bool is_asking_ = false, in_recovery_ = true, is_wanted_ = false, was_over_budget_ = false;
-  uint64_t waits_ = 0, evicted_ = 0;  // as last seen
-  std::future<std::vector<EntryRef>> answers_;  // which files storage has
-  std::vector<EntryRef> stored_files_;          // as it said in this epoch:
+  uint64_t waits_ = 0, evicted_ = 0;  // Counter values at the previous check.
+  std::future<std::vector<EntryRef>> answers_;  // The pending check of which files storage has.
+  std::vector<EntryRef> stored_files_;          // Files that storage reported to have during stored_epoch_.
   uint32_t stored_epoch_ = 0;
   uint32_t arena_warning_percent_ = 75;
   Clock::time_point asked_at_, waited_at_, house_at_, count_at_, fold_at_;

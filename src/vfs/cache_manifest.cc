@@ -11,7 +11,7 @@ constexpr std::string_view kManifestMagic = "HLMCACHE";
 constexpr uint32_t kManifestVersion = 1;
 constexpr size_t kPlaceBytes = 28, kSumBytes = 4;
 constexpr uint32_t kNoFork = UINT32_MAX;
-constexpr size_t kKeptForks = 3;  // all but the init fork
+constexpr size_t kKeptForks = 3;  // All forks except the init fork.
 
 auto damaged_manifest() { return fail(ErrorCode::kCorrupt, "the cache's manifest is damaged"); }
 

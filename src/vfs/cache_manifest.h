@@ -1,11 +1,13 @@
-// The manifest of a cache that a clean stop has kept: which blocks lie in which slots. docs/formats/cache_manifest.md.
+// The manifest of a cache that was saved at a clean stop. It records which blocks are in which slots. The format is
+// described in docs/formats/cache_manifest.md.
 //
 //   head     magic, version, seal, unloggedLSN, counts, holes, checksum
-//   index    28 bytes for each relation, ascending: its id, where its body is, checksum
+//   index    28 bytes for each relation, ascending: its id, the position of its body, checksum
 //   bodies   sizes of an unlogged relation's forks, runs of blocks, checksum
-// Each part is checked when it is read, so opening costs the same for any number of relations.
+// Each part is verified only when it is read, so the cost of opening does not depend on the number of relations.
 //
-// Units: blocks and slots. Errors: kCorrupt, kTooNew. Pure.
+// Units: Blocks and slots.
+// Errors: kCorrupt, kTooNew. The functions do no I/O.
 
 #pragma once
 
@@ -19,8 +21,8 @@
 
 namespace helium::vfs {
 
-// One state of one timeline. The token is random, and in the last WAL before `lsn`: storage that was rebuilt without its
-// newest WAL may come to the same position by another history.
+// Identifies one state of one timeline. The token is a random number that is also stored in the last WAL before `lsn`.
+// It is needed because storage that was rebuilt without its newest WAL may reach the same LSN by a different history.
 struct CacheSeal {
   TimelineId timeline;
   Lsn lsn;
@@ -34,11 +36,11 @@ struct RelationId {
   friend auto operator<=>(const RelationId&, const RelationId&) = default;
 };
 
-// Neighbours in neighbouring slots.
+// Consecutive blocks that are stored in consecutive slots.
 struct KeptRun {
   pg::Fork fork{};
   bool is_hot = false;
-  uint32_t blkno = 0;  // in the fork
+  uint32_t blkno = 0;  // First block, within the fork.
   uint32_t count = 0;
   uint32_t slot = 0;
   friend bool operator==(const KeptRun&, const KeptRun&) = default;
@@ -46,7 +48,7 @@ struct KeptRun {
 
 struct KeptRelation {
   RelationId id;
-  ForkSizes unlogged_sizes{};  // of other relations, storage says what there is
+  ForkSizes unlogged_sizes{};  // Set only for unlogged relations. Storage has the sizes of the others.
   std::vector<KeptRun> runs{};
 
   bool is_unlogged() const { return unlogged_sizes[0].has_value(); }
@@ -54,25 +56,25 @@ struct KeptRelation {
   friend bool operator==(const KeptRelation&, const KeptRelation&) = default;
 };
 
-// The file of blocks: each slot before `end` is in one run or in one hole.
+// The layout of the blocks file. Each slot before `end` belongs to exactly one run or one hole.
 struct SlotLayout {
   uint32_t end = 0;
-  std::map<uint32_t, uint32_t> holes{};  // first slot, how many
+  std::map<uint32_t, uint32_t> holes{};  // Maps the first slot of each hole to its length.
 };
 
-// `relations` ascend.
+// Encodes a manifest. `relations` must be sorted by id.
 Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotLayout& layout,
                             const std::vector<KeptRelation>& relations);
 
-// A view: the bytes outlive it.
+// A view of an encoded manifest. The bytes must outlive it.
 class CacheManifest {
  public:
   struct Head {
     CacheSeal seal;
-    Lsn unlogged_lsn;  // pg_control's counter, which unlogged GiST pages take their LSNs from
+    Lsn unlogged_lsn;  // pg_control's counter, from which unlogged GiST pages take their LSNs.
     uint32_t relations = 0;
     uint32_t unlogged_slots = 0;
-    uint32_t unlogged_end = 0;  // all of them lie before this one
+    uint32_t unlogged_end = 0;  // All slots of unlogged relations lie before this slot.
     SlotLayout layout;
   };
 

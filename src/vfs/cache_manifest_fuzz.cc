@@ -1,5 +1,6 @@
-// Any bytes are safe to read as a manifest or as hot blocks. To get behind the checksums, they also make the fields of a manifest:
-// what is read back is what was written, and names no slot outside the file.
+// Checks that arbitrary bytes are safe to parse as a manifest or as a list of hot blocks. To get past the checksums,
+// the bytes are also used as the fields of a manifest. That manifest must read back unchanged, and must not refer to a
+// slot outside the file.
 
 #include <cstdlib>
 

@@ -1,4 +1,4 @@
-// Goal: manifest and hot blocks stay readable, and no damage to a manifest is believed.
+// Goal: Existing manifests and lists of hot blocks stay readable, and any damage to a manifest is detected.
 
 #include "vfs/cache_manifest.h"
 

@@ -1,4 +1,4 @@
-// What the cache says of itself. A plain value.
+// The metrics and status that the cache reports, as plain values.
 
 #pragma once
 
@@ -15,60 +15,62 @@ namespace helium::vfs {
 enum class PrewarmState : uint8_t { kNone, kRunning, kDone, kFull };
 struct PrewarmProgress {
   PrewarmState state{};
-  uint64_t listed = 0;   // blocks
-  uint64_t done = 0;     // of those
-  uint64_t fetched = 0;  // of those; the others were here, or are gone
+  uint64_t listed = 0;   // Blocks on the prewarm list.
+  uint64_t done = 0;     // Listed blocks that have been processed.
+  uint64_t fetched = 0;  // Processed blocks that were fetched. The others were present or no longer exist.
 };
 
-enum class WaitKind : uint8_t { kPage, kRoom, kWal };  // a page, or another answer of the pageserver; old WAL
+// kPage is a wait for any response of the pageserver, kRoom for disk space, and kWal for old WAL.
+enum class WaitKind : uint8_t { kPage, kRoom, kWal };
 inline constexpr std::array<const char*, 3> kWaitKindNames = {"page", "room", "wal"};
 
 // A PostgreSQL process that waits for the agent.
 struct ProcessWait {
   uint32_t pid = 0;
   WaitKind kind{};
-  std::string what;  // "block 5 of base/5/16384"
+  std::string what;  // For example "block 5 of base/5/16384".
   std::chrono::steady_clock::time_point since;
   double seconds = 0;
 };
 
-// Counters since the start.
+// Counters are totals since the start of the compute.
 struct CacheMetrics {
-  uint64_t requests = 0;           // mailbox requests answered
-  uint64_t worker_turns = 0;       // iterations of the workers' loops; it rises twice a second unless they all hang
-  uint64_t rel_infos = 0;          // relations asked for
+  uint64_t requests = 0;           // Mailbox requests that were completed.
+  uint64_t worker_turns = 0;  // Iterations of the workers' loops. It increases twice a second unless they all hang.
+  uint64_t rel_infos = 0;          // Relations looked up in storage.
   uint64_t list_rels = 0;
-  uint64_t blocks_wanted = 0;      // blocks a process waited for
-  uint64_t blocks_readahead = 0;   // blocks fetched because somebody reads sequentially, or hinted
+  uint64_t blocks_wanted = 0;      // Blocks that a process waited for.
+  uint64_t blocks_readahead = 0;   // Blocks prefetched because of sequential reads or hints.
   uint64_t blocks_filled = 0;
-  uint64_t fills_void = 0;         // late fills dropped: the block was written, truncated or removed meanwhile
+  uint64_t fills_void = 0;         // Fills dropped because the block was written, truncated or removed meanwhile.
   uint64_t fetch_errors = 0;
-  uint64_t hits = 0;               // blocks that PostgreSQL read, and that were here
-  uint64_t misses = 0;             // and those that were fetched for it, also ahead
-  LatencyHistogram fetches;        // waits of processes for blocks, from taking the request to answering it
-  std::vector<ProcessWait> waits;  // now; the longest first
+  uint64_t hits = 0;               // Blocks that PostgreSQL read and that were already cached.
+  uint64_t misses = 0;             // Blocks that PostgreSQL read and that were fetched or prefetched for it.
+  LatencyHistogram fetches;        // Time that processes waited for blocks, from taking the request to the response.
+  std::vector<ProcessWait> waits;  // Current waits, longest first.
   uint64_t arena_bytes_used = 0;
   uint64_t wal_writes = 0;
 
   uint64_t budget_bytes = 0;
-  uint64_t size_bytes = 0;                  // on the disk
-  uint64_t present_bytes = 0;               // of that, blocks
-  std::array<uint64_t, 4> staying_bytes{};  // by kReasonsToStay (eviction.h), at the hand's last turn; as is the next
-  uint64_t unstored_bytes = 0;              // written, and storage is not known to have them yet
-  bool is_stalled = false;                  // and that takes too long
-  std::string oldest_virtual_xid;           // that ran at the last sample
+  uint64_t size_bytes = 0;                  // Disk space of the blocks file.
+  uint64_t present_bytes = 0;               // The part of size_bytes that holds blocks.
+  // Bytes that cannot be evicted, indexed like kReasonsToStay (eviction.h), as of the last eviction sweep.
+  std::array<uint64_t, 4> staying_bytes{};
+  uint64_t unstored_bytes = 0;  // Written bytes that storage is not yet known to have, as of the last sweep.
+  bool is_stalled = false;                  // Written blocks have waited too long for a sample or for storage.
+  std::string oldest_virtual_xid;           // The oldest transaction that was running at the last sample.
   uint64_t blocks_evicted = 0;
-  uint64_t blocks_evicted_unsettled = 0;    // of those
-  uint64_t blocks_carried = 0;              // of those: by a page message
+  uint64_t blocks_evicted_unsettled = 0;    // Evicted blocks that were not settled yet.
+  uint64_t blocks_carried = 0;              // Evicted blocks that reached storage in a page message.
   uint64_t residue_bytes = 0;
-  uint64_t room_waits = 0;                  // pauses, of up to 20 ms each
+  uint64_t room_waits = 0;                  // Pauses to wait for space, of up to 20 ms each.
   uint64_t samples = 0;
-  uint64_t horizons = 0;                    // how often storage had caught up with one
+  uint64_t horizons = 0;                    // How often storage caught up with a sample.
   uint64_t chunks_folded = 0;
   uint64_t stress_compared = 0;
   uint64_t stress_differences = 0;
 
-  uint64_t adopted_bytes = 0;  // at a warm start
+  uint64_t adopted_bytes = 0;  // Bytes taken over from a saved cache at a warm start.
   PrewarmProgress prewarm;
 };
 

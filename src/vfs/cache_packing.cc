@@ -14,7 +14,7 @@
 namespace helium::vfs {
 namespace {
 
-// What could leave the cache is what storage has.
+// Storage has a block if the block would be evictable once all writes are settled.
 bool is_as_stored(const EntryKey& file, BlockWord word) {
   Horizon all_settled;
   all_settled.logged_below = all_settled.settled_below = 1;
@@ -45,7 +45,7 @@ void add_runs(const Arena& arena, const Arena::Named& file, bool is_unlogged, st
 }  // namespace
 
 Result<std::vector<KeptRelation>> relations_to_keep(const Arena& arena, const CacheInspector& inspector, const KeptCache& adopted) {
-  // PostgreSQL cannot have changed or dropped what it has not asked for.
+  // PostgreSQL cannot have changed or dropped a relation that it has never accessed.
   HELIUM_ASSIGN(std::vector<KeptRelation> relations, adopted.rest());
   std::erase_if(relations, [&](const KeptRelation& each) { return inspector.is_known(each.id.fork(pg::Fork::kMain)); });
   std::map<RelationId, KeptRelation> known;
@@ -55,7 +55,7 @@ Result<std::vector<KeptRelation>> relations_to_keep(const Arena& arena, const Ca
     const RelationId id{file.key.dbnode, file.key.spcnode, file.key.relnode};
     const auto fork = static_cast<pg::Fork>(file.key.sub);
     const bool is_unlogged = arena.is_unlogged(file.key);
-    // Storage cuts a free space map to the size that it knows of the relation.
+    // Storage truncates a free space map to match the relation size that it knows.
     if (fork >= pg::Fork::kInit || (fork == pg::Fork::kFsm && !is_unlogged)) continue;
     KeptRelation& relation = known.try_emplace(id, KeptRelation{id}).first->second;
     if (is_unlogged) relation.unlogged_sizes[file.key.sub] = inspector.nblocks(id.fork(fork));

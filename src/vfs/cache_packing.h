@@ -1,6 +1,9 @@
-// What a clean stop keeps of a cache, and how that comes to take no more of the disk than its blocks (docs/warm_start.md).
+// Selects the blocks to save at a clean stop, and compacts the blocks file so that it takes no more disk space than
+// those blocks (docs/warm_start.md).
 //
-// Unit: slots. Errors: kCorrupt (of the adopted manifest), kIo, kNoSpace. Threads: any.
+// Unit: Slots.
+// Errors: kCorrupt (if the adopted manifest is damaged), kIo, kNoSpace.
+// Threads: Any thread may call these functions.
 
 #pragma once
 
@@ -9,15 +12,17 @@
 
 namespace helium::vfs {
 
-// Ascending: all of unlogged relations; of others the blocks that storage would give as they are. That is true once PostgreSQL
-// has shut down cleanly and the cache is stopped; before, it is a hint.
+// Returns the relations to save, sorted by id. Unlogged relations have all their blocks, and other relations have the
+// blocks that storage would return unchanged. The result is exact once PostgreSQL has shut down cleanly and the cache
+// has stopped. Before that, it is only a hint.
 Result<std::vector<KeptRelation>> relations_to_keep(const Arena& arena, const CacheInspector& inspector, const KeptCache& adopted);
 
-// Moves the last blocks into the first gaps, for as long as `move` does it; the other gaps are holes.
+// pack_slots() moves the last blocks of the file into the first gaps, for as long as `move` succeeds. The remaining
+// gaps become holes.
 using MoveSlots = std::function<bool(uint32_t from, uint32_t to, uint32_t count)>;
 SlotLayout pack_slots(std::vector<KeptRelation>& relations, const MoveSlots& move);
 
-// Makes a KeptFolder of a stopped cache, durably. The manifest comes last.
+// Durably saves a stopped cache in `folder`, for KeptFolder to open. The manifest is written last.
 Status write_kept_folder(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn,
                          std::vector<KeptRelation> relations, BlocksFile& blocks, int cache_dir_fd, uint32_t moves_max);
 

@@ -62,7 +62,8 @@ class Mapping {
   uint64_t bytes_ = 0;
 };
 
-// A folder's full name. Of the kernel, since folders above it may be closed to us: realpath() would fail there.
+// Returns a directory's absolute path as the kernel reports it. realpath() would fail if a parent directory is not
+// accessible to this process.
 std::string kernel_name(const std::string& folder) {
   const Fd opened(::open(folder.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!opened) return "";
@@ -135,7 +136,7 @@ class Server final : public CacheServer {
   const CacheInspector& inspector() const override { return inspector_; }
   Lsn replayed_lsn() const override { return keeper_.replayed_lsn(); }
 
-  // --- from one life to the next ---
+  // --- Saving the cache for the next run ---
 
   Status adopt(KeptFolder kept) override {
     if (options_.budget_bytes != 0) HELIUM_TRY(kept.cut(options_.budget_bytes / kBlockSize));
@@ -148,7 +149,7 @@ class Server final : public CacheServer {
 
   Status keep(const std::filesystem::path& folder, const CacheSeal& seal, Lsn unlogged_lsn) override {
     if (is_damaged_) return fail(ErrorCode::kIo, "the kernel could not write the cache's blocks");
-    release_wal_reserve(cache_dir_.get(), options_.wal_reserve_bytes);  // room for the manifest
+    release_wal_reserve(cache_dir_.get(), options_.wal_reserve_bytes);  // Frees space for the manifest.
     HELIUM_ASSIGN(auto relations, relations_to_keep(arena_, inspector_, kept_));
     return write_kept_folder(folder, seal, unlogged_lsn, std::move(relations), blocks_, cache_dir_.get(),
                              options_.packing_moves_max);
@@ -161,11 +162,11 @@ class Server final : public CacheServer {
   void prewarm(HotBlocks hot) override { prewarmer_.start(source_, std::move(hot)); }
   void fetch_whole(std::vector<RelationId> relations) override { prewarmer_.start_whole(source_, std::move(relations)); }
 
-  // --- the end ---
+  // --- Shutdown ---
 
   void fence() override {
     arena_.header().fence.store(1);
-    // Those who wait look at the fence when they wake.
+    // Waiting processes check the fence when they wake up.
     const uint32_t used = arena_.header().slots_used.load();
     for (uint32_t i = 0; i < used; ++i) futex_wake(arena_.slot(i).mail, 1);
     futex_wake(low_half(arena_.header().flushed_seq), INT_MAX);
@@ -259,7 +260,7 @@ Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
   if (access(options.pgdata_dir.c_str(), X_OK) != 0) return fail_errno("use data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!cache_dir) return fail_errno("open cache folder " + options.cache_dir, errno);
-  // As many slots as there can be cells.
+  // There is one slot for each cell that the arena can hold.
   const auto block_slots = static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
   HELIUM_ASSIGN(Mapping mapping, Mapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));
   return std::make_unique<Server>(std::move(options), std::move(mapping), std::move(cache_dir));

@@ -28,10 +28,10 @@ void CacheStress::drop(PageSource& source, const std::vector<Resident>& blocks) 
   const auto stored = wait_for_pages(source, block_file(key), blknos, evictor_.horizon_lsn());
   for (size_t i = 0; i < blocks.size(); ++i) {
     std::byte local[kBlockSize];
-    // What leaves was not written since it was judged: the horizon has not moved.
+    // A block that evict() accepts has not been written since may_leave(), because the horizon has not moved.
     if (!file_.read(blocks[i].seen.slot, local) || !evictor_.evict(blocks[i])) continue;
     const Result<Bytes>& page = stored.at(blknos[i]);
-    if (!page) continue;  // storage hears of a drop first; if it is none, the next read fails
+    if (!page) continue;  // Storage may learn of a drop first. If the file was not dropped, the next read fails.
     const std::optional<std::string> difference = compare_(block_file(key), blknos[i], local, *page);
     if (!difference) continue;
     ++compared_;

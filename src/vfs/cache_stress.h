@@ -1,6 +1,8 @@
-// CacheStress: a mode for tests in which every block that may leave does so at once, after it was fetched and compared.
+// CacheStress implements a test mode that evicts every evictable block immediately, and compares it with the page
+// fetched from storage.
 //
-// Errors: a difference is logged and counted. Threads: drop_all() from the keeper's, which waits for storage here.
+// Errors: A difference is logged and counted.
+// Threads: The eviction thread calls drop_all(), which waits for storage.
 
 #pragma once
 
@@ -21,7 +23,7 @@ class CacheStress {
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
-  void drop(PageSource& source, const std::vector<Resident>& blocks);  // of one file
+  void drop(PageSource& source, const std::vector<Resident>& blocks);  // The blocks belong to one file.
 
   const Arena arena_;
   const BlocksFile& file_;

@@ -1,7 +1,8 @@
-// Folding: a chunk all of whose blocks are absent gives its cells back to the arena. So memory follows what is in the cache, not
-// what has ever been there. Who has a cell of it in hand finds out by its word, or by Arena::look.
+// Folding frees the cells of a chunk whose blocks are all absent. It makes the arena's memory use depend on what is in
+// the cache now, instead of on everything that was ever cached. A process that still has a pointer to a freed cell
+// notices by the changed word, or through Arena::look().
 //
-// Threads: any of the agent's.
+// Threads: Any thread of the agent may call it.
 
 #pragma once
 
@@ -12,7 +13,7 @@
 
 namespace helium::vfs {
 
-// All that can be; says how many.
+// Folds all chunks that can be folded, and returns their number.
 uint32_t fold_chunks(const Arena& arena, const Residues& residues);
 
 }  // namespace helium::vfs

@@ -16,7 +16,7 @@ TEST_F(Preload, AnUnloggedRelationThatStorageHasJustDroppedHasNoFiles) {
   dropped_ = 200;
   gate_.close();
   p.send("cut base/5/200 0");
-  gate_.wait_for_somebody();  // the sizes are known, and the init fork's pages are requested
+  gate_.wait_for_somebody();  // The sizes are known, and the init fork's pages have been requested.
   for (const char* file : {"200", "200_init"}) fs::remove(root_ + "/remote/base/5/" + file);
   gate_.open();
   EXPECT_EQ(p.receive(), errno_answer(ENOENT));

@@ -12,8 +12,9 @@
 namespace helium::vfs {
 namespace {
 
-constexpr uint32_t kStepSlotsMax = 8192;  // by so much the cache grows or shrinks at a time: others wait meanwhile
-constexpr uint32_t kHolesAtLeisure = 64;  // each may take a millisecond
+// The cache grows or shrinks by at most this much at a time, because other callers wait meanwhile.
+constexpr uint32_t kStepSlotsMax = 8192;
+constexpr uint32_t kHolesAtLeisure = 64;  // Holes per non-urgent shrink. Each may take a millisecond.
 constexpr uint32_t kSlotsFromReserve = 4;
 
 uint32_t blocks_in(uint64_t bytes) { return static_cast<uint32_t>((bytes + kBlockSize - 1) / kBlockSize); }
@@ -40,7 +41,7 @@ uint64_t DiskRoom::cache_bytes() {
 
 Status DiskRoom::start(uint64_t budget_bytes) {
   const std::lock_guard lock(mutex_);
-  const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // as without an adopted cache
+  const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // Count an adopted cache as free space.
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)
@@ -55,7 +56,7 @@ Status DiskRoom::start(uint64_t budget_bytes) {
   return {};
 }
 
-// --- the reserve ---
+// --- The WAL reserve ---
 
 uint64_t DiskRoom::missing() {
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
@@ -66,7 +67,7 @@ void DiskRoom::settle() {
   std::atomic<uint32_t>& disk_full = arena_.header().disk_full;
   if (disk_full.load() == 0 || missing() != 0 || free_for_blocks() < free_again(reserve_bytes_)) return;
   disk_full.store(0);
-  // Who takes from the reserve raises the word afterwards: what was taken before we cleared it shows here.
+  // A process sets disk_full after it takes from the reserve. If the store above overwrote that, this check notices.
   if (wal_reserve_left(cache_dir_fd_) < reserve_bytes_) {
     disk_full.store(1);
     return;
@@ -82,7 +83,7 @@ Room DiskRoom::note_full() {
   return Room::kNone;
 }
 
-// --- the cache ---
+// --- The cache ---
 
 uint64_t DiskRoom::needed() const {
   const Census census = evictor_.census();
@@ -108,7 +109,7 @@ void DiskRoom::refill() {
   for (uint32_t size = UINT32_MAX; std::exchange(size, file_.size()) != file_.size(); grow())
     if (lacking_slots() == 0) return;
   if (lacking_slots() > 0) evictor_.evict(lacking_slots(), Evictor::Take::kCold);
-  if (lacking_slots() > 0) grow();  // the hand has counted what stays
+  if (lacking_slots() > 0) grow();  // The sweep has updated the count of blocks that cannot be evicted.
 }
 
 uint32_t DiskRoom::yield(uint64_t slots, Evictor::Take take) {
@@ -134,14 +135,15 @@ void DiskRoom::keep_slots_free() {
 Room DiskRoom::make_slot(Need need) {
   const std::lock_guard lock(mutex_);
   const uint64_t evicted = evictor_.evicted(), size = file_.size();
-  // Others take what becomes free at once: as long as some does, it is worth another try.
+  // Other processes take freed slots immediately, so a retry is worthwhile as long as any slot was freed or added.
   const auto is_there = [&] { return slots_.free() > slots_.left_by(need) || evictor_.evicted() > evicted || file_.size() > size; };
-  // Some blocks are always on their way to storage: what stays does not wait for their slots.
+  // Some blocks are always waiting to reach storage. A block that cannot be evicted does not wait for those slots.
   const uint32_t enough = slots_.left_by(need) + (need == Need::kStaying ? margin_for(budget_) : 0);
   const auto is_coming = [&] { return need != Need::kUrgent && slots_.free() + evictor_.census().soon > enough; };
   if (!is_there()) refill();
   if (is_there()) return Room::kThere;
-  // In a stall the room that is kept for what comes and goes may be all hot blocks, which cool only when they crowd each other.
+  // During a stall, the part of the cache for evictable blocks may hold only hot blocks. Those cool down only when
+  // there are too many of them, so they are evicted regardless of heat.
   if (is_coming() && !is_stalled()) return note_wait();
   evictor_.evict(margin_for(budget_), Evictor::Take::kAny);
   if (is_there()) return Room::kThere;
@@ -152,7 +154,7 @@ Room DiskRoom::make_slot(Need need) {
     file_.grow(static_cast<uint32_t>(std::min<uint64_t>(margin_for(budget_), fitting)));
   if (!is_there() && need == Need::kUrgent && wal_reserve_left(cache_dir_fd_) > left_at_last(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
-    arena_.header().disk_full.store(1);  // afterwards, like everybody who takes
+    arena_.header().disk_full.store(1);  // Set after taking from the reserve, as everywhere else.
     file_.grow(kSlotsFromReserve);
   }
   return is_there() ? Room::kThere : note_full();
@@ -161,11 +163,11 @@ Room DiskRoom::make_slot(Need need) {
 Room DiskRoom::make_room_to_grow(uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   const auto lacks = [&] {
-    // The reserve got all that was to be had, whatever a disk with quotas says.
+    // An incomplete reserve means that no space is left, even if a disk with quotas reports some.
     const uint64_t missing_now = missing();
     return beyond(missing_now + bytes, missing_now == 0 ? free_bytes() : 0);
   };
-  // Some more, so that not every block has to ask.
+  // Free a little extra, so that the file does not need a request for every block.
   if (const uint64_t first = lacks(); first != 0) yield(blocks_in(first + 2 * free_again(reserve_bytes_)), Evictor::Take::kAny);
   if (const uint64_t still = lacks(); still != 0) {
     const bool is_coming = slots_.free() + evictor_.census().soon > slots_.left_by(Need::kStaying) + blocks_in(still);
@@ -178,7 +180,7 @@ Room DiskRoom::make_room_to_grow(uint64_t bytes) {
 void DiskRoom::look() {
   const std::unique_lock lock(mutex_, std::try_to_lock);
   if (!lock.owns_lock()) return;
-  // Others may have filled the disk since the credit was granted.
+  // Other programs may have filled the disk since the credit was granted.
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.load() > static_cast<int64_t>(unreserved_bytes() / 8)) credit.store(0);
   // WAL is always written. On a disk that counts as full, frequent checkpoints keep it from using up the disk reserve.

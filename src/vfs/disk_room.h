@@ -1,22 +1,27 @@
-// DiskRoom: who gets the compute's disk. All that Helium puts there is decided here, in this order:
+// DiskRoom decides how the compute's disk space is shared. In order of priority:
 //
-//   WAL                 always; what it lacks it takes from its reserve (wal_reserve.h). So do other files that
-//   PostgreSQL writes
-//                       in a critical section, and the checkpointer's: it is what makes room
-//   urgent blocks       a free slot, that of any block that may leave, a new one; at last from the reserve, but for one
-//   segment temporary and       beside a whole reserve; the cache makes way, all that may leave other plain files
-//   blocks that stay    beside a whole reserve, beyond the budget too; else ENOSPC
-//   other blocks        up to the budget, and leaving some of the disk to other programs; then each other's slots
+// - WAL is always written, and takes any missing space from the WAL reserve (wal_reserve.h). So do other files that
+//   PostgreSQL writes in a critical section, and the checkpointer's files, because a checkpoint is what frees space.
+// - Urgent blocks take a free slot, the slot of any evictable block, or a new slot. As a last resort they use the WAL
+//   reserve, except for one segment.
+// - Temporary and other plain files may grow while the WAL reserve is complete. The cache gives up all evictable blocks
+//   for them.
+// - Blocks that cannot be evicted get space while the WAL reserve is complete, even beyond the cache's budget.
+//   Otherwise the write fails with ENOSPC.
+// - Other blocks get space up to the budget, leaving some of the disk to other programs. After that, they replace each
+//   other.
 //
 // If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk
 // reserve free (cluster/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can still
 // start.
 //
-// A start needs room for the reserve, a segment of WAL and some blocks, and is refused before it asks for a term; what
-// earlier lives left goes first if it takes that room.
+// A start needs space for the WAL reserve, one WAL segment and some blocks. Without it, the start is refused before it
+// requests a term. Files left by earlier runs are removed first if they occupy that space.
 //
-// Unit: bytes, or slots where it says so. Pure functions, and one object in the agent that acts on them.
-// Errors: kNoSpace, kIo. Threads: any.
+// The rules are pure functions, and one DiskRoom object in the agent applies them.
+// Unit: Bytes, or slots where noted.
+// Errors: kNoSpace, kIo.
+// Threads: Thread-safe.
 
 #pragma once
 
@@ -33,44 +38,45 @@
 namespace helium::vfs {
 
 inline constexpr uint64_t kRoomForOneSegment = uint64_t{16} << 20;
-inline constexpr uint64_t kRoomForFirstBlocks = uint64_t{16} << 20;  // catalogs and small files of an empty database
+inline constexpr uint64_t kRoomForFirstBlocks = uint64_t{16} << 20;  // Catalogs and small files of an empty database.
 
-// What is free on a disk, for users without privileges.
+// The free space of a disk that is available to unprivileged users.
 struct FreeRoom {
   uint64_t bytes = 0;
-  uint64_t files = UINT64_MAX;  // inodes; not every file system counts them
+  uint64_t files = UINT64_MAX;  // Free inodes. Not every file system counts them.
 };
 
-// What a start must find.
+// Returns the free bytes that a start requires.
 constexpr uint64_t room_to_start() { return kWalReserveBytes + kRoomForOneSegment + kRoomForFirstBlocks; }
-inline constexpr uint64_t kFilesToStart = 1000;  // pgdata's, and those of one database's catalogs
+inline constexpr uint64_t kFilesToStart = 1000;  // Inodes for pgdata and for one database's catalogs.
 constexpr bool may_start(FreeRoom free) { return free.bytes >= room_to_start() && free.files >= kFilesToStart; }
 
-// With less than this free, what earlier lives left is removed before the start instead of after it.
+// With less than this free, the files of earlier runs are removed before the start instead of after it.
 inline constexpr FreeRoom kKeepFree{uint64_t{512} << 20, 10 * kFilesToStart};
 constexpr bool trash_goes_first(FreeRoom free) { return free.bytes < kKeepFree.bytes || free.files < kKeepFree.files; }
 
-// max_wal_size for a disk with so much free: a quarter, 64 MB to 1 GB. WAL that waits for a checkpoint must not be what
-// fills the disk.
+// Returns the default max_wal_size: a quarter of the free space, between 64 MB and 1 GB. This keeps WAL that waits for
+// a checkpoint from filling the disk.
 constexpr uint64_t max_wal_size_for(uint64_t free_bytes) {
   const uint64_t quarter = free_bytes / 4;
   constexpr uint64_t kLeast = uint64_t{64} << 20, kMost = uint64_t{1} << 30;
   return quarter < kLeast ? kLeast : quarter > kMost ? kMost : quarter;
 }
 
-// Of a disk with so much free at the start.
+// Returns the default cache budget, given the free space at startup.
 constexpr uint64_t default_budget(uint64_t free_bytes) { return free_bytes / 4; }
-// The cache takes this only for what must stay, and shrinks when half of it is gone.
+// Returns the free space to leave for other programs. The cache uses it only for blocks that cannot be evicted, and
+// shrinks when half of it is gone.
 constexpr uint64_t spared_for_others(uint64_t free_bytes) { return std::min(free_bytes / 4, kKeepFree.bytes); }
 
-// What urgent blocks leave of the reserve.
+// Returns the part of the WAL reserve that urgent blocks must not use.
 constexpr uint64_t left_at_last(uint64_t reserve_whole) { return reserve_whole / 2; }
-// So much must be free beside a whole reserve until the disk counts as one with room.
+// Returns the space that must be free, in addition to a complete WAL reserve, before the disk no longer counts as full.
 constexpr uint64_t free_again(uint64_t reserve_whole) { return reserve_whole / 16; }
 
 enum class Room : uint8_t {
-  kThere,  // or was: others may be quicker
-  kSoon,   // when storage has what was written
+  kThere,  // Space was available, but another process may take it first.
+  kSoon,   // Space will be available once storage has the written blocks.
   kNone,
 };
 
@@ -86,37 +92,37 @@ class DiskRoom {
         file_(file),
         evictor_(evictor) {}
 
-  // Before PostgreSQL runs: the reserve and the first slots. A budget of 0 is the default.
+  // Allocates the WAL reserve and the first slots. Call it before PostgreSQL runs. A budget of 0 selects the default.
   Status start(uint64_t budget_bytes);
-  // Now and then: takes room for the reserve back, and what the cache has too much.
+  // Refills the WAL reserve, and shrinks the cache if it is too large. Call it periodically.
   void look();
   void keep_slots_free();
-  // None of them waits for storage or for PostgreSQL. An urgent need is never told kSoon.
+  // The make functions try to free space, and never wait for storage or PostgreSQL. An urgent request never gets kSoon.
   Room make_slot(Need need);
-  Room make_room_to_grow(uint64_t bytes);  // for a plain file
-  // The same without using the disk reserve.
+  Room make_room_to_grow(uint64_t bytes);  // Frees space for a plain file.
+  // Like make_room_to_grow(), but leaves the disk reserve free.
   Room make_unreserved_room(uint64_t bytes) { return make_room_to_grow(bytes + disk_reserve_bytes_); }
-  uint64_t unreserved_bytes() const;  // free beyond the disk reserve
+  uint64_t unreserved_bytes() const;  // Free space beyond the disk reserve.
   uint64_t cache_bytes();
 
-  // From then on, blocks that wait for the write clock count as staying.
+  // Sets the deadline for the next horizon. After it, blocks that wait for the write clock count as not evictable.
   void expect_horizon(std::chrono::steady_clock::time_point deadline) {
     horizon_deadline_.store(deadline.time_since_epoch().count());
   }
   bool is_stalled() const { return std::chrono::steady_clock::now().time_since_epoch().count() > horizon_deadline_.load(); }
 
-  uint32_t budget() const { return budget_; }       // slots
-  uint64_t waits() const { return waits_.load(); }  // how often kSoon was said
+  uint32_t budget() const { return budget_; }       // In slots.
+  uint64_t waits() const { return waits_.load(); }  // How often kSoon was returned.
 
  private:
-  // Under mutex_, all of them.
+  // All private methods require mutex_.
   uint64_t free_bytes() const;
   uint64_t free_for_blocks() const;
-  uint64_t missing();  // of the reserve, which gets what is free
-  void settle();       // a whole reserve ends the disk's being full
+  uint64_t missing();  // Refills the WAL reserve from free space, and returns the bytes that it still lacks.
+  void settle();       // Clears the disk_full flag if the WAL reserve is complete and enough space is free.
   Room note_full();
   Room note_wait();
-  uint64_t needed() const;  // slots
+  uint64_t needed() const;  // The size that the cache needs, in slots.
   uint32_t lacking_slots() const;
   void grow();
   void refill();
@@ -129,13 +135,13 @@ class DiskRoom {
   const uint64_t disk_reserve_bytes_;
   BlocksFile& file_;
   Evictor& evictor_;
-  uint32_t budget_ = 0;        // constant from the start on,
-  uint32_t fitting_ = 0;       // as much of it as the disk had,
-  uint64_t spared_bytes_ = 0;  // and this
+  uint32_t budget_ = 0;        // This field and the next two are constant after start().
+  uint32_t fitting_ = 0;       // The part of the budget that fit on the disk at startup.
+  uint64_t spared_bytes_ = 0;  // See spared_for_others().
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
   std::mutex mutex_;
-  bool was_full_ = false;  // guarded by mutex_: as the log has it
+  bool was_full_ = false;  // Whether the log last reported the disk as full. Guarded by mutex_.
 };
 
 }  // namespace helium::vfs

@@ -1,4 +1,4 @@
-// Goal: the numbers by which the compute's disk is shared fit together.
+// Goal: The thresholds by which the compute's disk is shared are consistent with each other.
 
 #include "vfs/disk_room.h"
 

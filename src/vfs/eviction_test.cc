@@ -1,6 +1,6 @@
-// Goal: the cache keeps to its budget, and each rule on what may leave holds.
-// Method: as preload_test.cc; one more program plays the WAL writer. Storage has only what a test puts there, so a block that
-//   leaves against a rule comes back as another one.
+// Goal: The cache stays within its budget, and follows each eviction rule.
+// Method: As in preload_test.cc, with a second program that simulates the WAL writer. Storage has only what a test puts
+// there, so a block that is wrongly evicted comes back with different contents.
 
 #include "vfs/eviction.h"
 
@@ -14,7 +14,7 @@
 namespace helium::vfs {
 namespace {
 
-// With one tuple for each xmin, all of this command.
+// Returns a heap page with one tuple for each xmin, all with command id `cid`.
 Bytes heap_page(std::initializer_list<uint32_t> xmins, uint32_t cid, uint16_t infomask = 0) {
   Bytes page(kBlockSize);
   pg::page_init(page, 0);
@@ -29,7 +29,7 @@ Bytes heap_page(std::initializer_list<uint32_t> xmins, uint32_t cid, uint16_t in
   return page;
 }
 
-// `tail`: the last eight bytes.
+// Returns an index page whose last eight bytes are `tail`.
 Bytes index_page(uint32_t special, uint64_t tail, uint64_t lsn = 50) {
   Bytes page(kBlockSize);
   pg::page_init(page, special);
@@ -71,13 +71,13 @@ class Eviction : public Preload {
   std::optional<Program> backend_, wal_writer_;
 };
 
-// Whatever may leave does.
+// Uses stress mode, so every evictable block is evicted.
 class WhatLeaves : public Eviction {
  protected:
   WhatLeaves() {
     options_.stress = [](const BlockFile&, uint32_t, ByteView, ByteView) { return ""; };
   }
-  // How many blocks are left when the keeper has had its chance.
+  // Returns the number of blocks that remain after the eviction thread has had time to run.
   uint64_t stay() {
     const uint64_t enough = cache_->metrics().samples + 5;
     EXPECT_TRUE(comes_true([&] { return cache_->metrics().samples >= enough; }));
@@ -98,7 +98,7 @@ TEST_F(WhatLeaves, AWrittenBlockWaitsForTransactionsAndForStorage) {
   EXPECT_EQ(p("read " + fd + " 9"), "8192 106");
   EXPECT_EQ(stay(), 1u);
   source_->served_lsn = 100;
-  wal_writer("lsn 8216");  // behind a page's header
+  wal_writer("lsn 8216");  // Just after a WAL page header.
   wal_writer("running 6");
   EXPECT_EQ(stay(), 1u);
   EXPECT_EQ(wal_writer("wal"), "flushed 8192");
@@ -113,7 +113,7 @@ TEST_F(WhatLeaves, AWriteBehindTheVerdictKeepsTheBlockThoughItsWordIsTheSame) {
   const std::string fd = open("base/5/100");
   gate_.close();
   EXPECT_EQ(p("write " + fd + " 3 70"), "8192");
-  gate_.wait_for_somebody();  // it may leave, and storage is asked for the page to compare it with
+  gate_.wait_for_somebody();  // The block is evictable, and its page has been requested for the comparison.
   wal_writer("running 5");
   EXPECT_EQ(p("write " + fd + " 3 71"), "8192");
   gate_.open();
@@ -181,8 +181,8 @@ TEST_F(WhatLeaves, WhatWalDoesNotDescribeStays) {
 
 TEST_F(WhatLeaves, ANewFileStaysUntilStorageHasIt) {
   wal_writer("running 5");
-  write(open("base/5/500"), 0, heap_page({3}, 0));  // a copy, to be logged at its end
-  write(open("base/5/600"), 0, heap_page({3}, 0));  // its init fork comes last
+  write(open("base/5/500"), 0, heap_page({3}, 0));  // A copy, which is logged only when complete.
+  write(open("base/5/600"), 0, heap_page({3}, 0));  // Its init fork is created last.
   EXPECT_EQ(stay(), 2u);
   put_remote("base/5/500", 1, 'a');
   EXPECT_TRUE(comes_true([&] { return stay() <= 1; }));
@@ -284,7 +284,7 @@ TEST_F(Budget, AScanDoesNotFlushWhatIsHot) {
                                    [&](const CachedBlock& block) { here += block.state == BlockState::kPresent; });
   EXPECT_GE(here, 95);
   EXPECT_EQ(fs::file_size(root_ + "/cache/blocks"), kBudget);
-  // What is read again and again takes its place.
+  // Blocks that are read repeatedly replace the earlier hot blocks.
   EXPECT_TRUE(comes_true([&] {
     const int before = source_->pages;
     return scan(large, 160), source_->pages - before < 40;
@@ -298,7 +298,8 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   EXPECT_TRUE(comes_true([&] { return cache_->metrics().room_waits > 2; }));
   EXPECT_TRUE(comes_true([&] {
     const std::vector<ProcessWait> waits = cache_->metrics().waits;
-    return waits.size() == 1 && waits[0].kind == WaitKind::kRoom && waits[0].seconds > 0.05;  // over several pauses
+    // The wait spans several pauses.
+    return waits.size() == 1 && waits[0].kind == WaitKind::kRoom && waits[0].seconds > 0.05;
   }));
   EXPECT_EQ(size(), kBudget);
   Program other = program();
@@ -367,7 +368,8 @@ TEST_F(ImpatientBudget, WithoutSamplesAWriterDoesNotWaitBehindHotBlocks) {
   EXPECT_EQ(backend_->receive(), "2097152");
 }
 
-// The arena has 600 chunks, the file 2,048. Processes own disjoint blocks of it and of a small one, and check each read.
+// The arena has 600 chunks, and the large file has 2,048. Each process uses its own blocks of the large file or of a
+// small one, and checks every read.
 TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
   put_remote("base/5/400", 0, 0);
   fs::resize_file(root_ + "/remote/base/5/400", uint64_t{kSegmentBlocks} * kBlockSize);
@@ -382,12 +384,12 @@ TEST_F(Budget, ReadsSeeTheLastWriteWhileBlocksLeaveAndChunksFold) {
   for (auto& each : programs) EXPECT_EQ(each->receive(), "0");
   const std::string fd = open("base/5/400");
   for (uint32_t block = 9; block < kSegmentBlocks; block += 64) {
-    std::string answer;  // on a slow machine so small an arena may be full for a moment
+    std::string answer;  // On a slow machine, such a small arena may be full for a moment.
     comes_true([&] { return (answer = p(fmt::format("read {} {}", fd, block))) != errno_answer(ENOSPC); });
     ASSERT_EQ(answer, "8192 0");
   }
   EXPECT_GT(cache_->metrics().chunks_folded, 1400u);
-  // Behind a cut, folded blocks are zeros, too.
+  // After a truncation, folded blocks beyond the new end also read as zeros.
   put_remote("base/5/400", 256, 'a');
   EXPECT_EQ(p("truncate " + fd + " 70"), "0");
   EXPECT_EQ(p("allocate " + fd + " 256"), "0");

@@ -7,11 +7,13 @@
 namespace helium::vfs {
 namespace {
 
-constexpr int kTurnsMax = 6;  // of one call: the hottest block is gone by then, unless it is read
-constexpr std::chrono::milliseconds kUnreadGrace{500};  // a hand that spins must not take what somebody is about to read
-constexpr int kRestPerWork = 4;                         // after turns that did not find enough
+constexpr int kTurnsMax = 6;  // Sweeps per call. They suffice to evict the hottest block, unless it is read meanwhile.
+// Keeps fast sweeps from evicting a block that is about to be read.
+constexpr std::chrono::milliseconds kUnreadGrace{500};
+constexpr int kRestPerWork = 4;  // After sweeps that freed too little, back off for this multiple of their duration.
 
-// Up to 16, a sorted GiST build logs a page behind its write, and leaves the file's as it is: storage's has the record's LSN.
+// Up to PostgreSQL 16, a sorted GiST build logs a page after writing it, and does not update the page in the file.
+// Storage's page has the record's LSN, so the LSN and checksum of GiST pages are not compared.
 bool is_as_stored(ByteView page, ByteView stored) {
   const size_t from = pg::page_kind(page, 0) == pg::PageKind::kGist ? pg::kPdFlagsAt : 0;
   return as_text(page.subspan(from)) == as_text(stored.subspan(from));
@@ -54,7 +56,8 @@ Verdict Evictor::try_to_evict(const Resident& block) {
   const std::optional<BlockWord> evicting = begin_evict(block.seen.word);
   if (!evicting || !block.seen.swap_in(*evicting)) return Verdict::kSoon;
   BlockCell& cell = *block.seen.cell;
-  Verdict verdict = verdict_on(block);  // only this one counts: a write in place leaves the word as it was
+  // Only this verdict counts, because an earlier write in place may have left the word unchanged.
+  Verdict verdict = verdict_on(block);
   std::optional<uint32_t> residue = 0;
   if (verdict == Verdict::kWithResidue) {
     residue = keep_residue(block);
@@ -72,7 +75,7 @@ Verdict Evictor::try_to_evict(const Resident& block) {
 
 void Evictor::finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue) {
   BlockCell& cell = *block.seen.cell;
-  if (evicting.written()) cell.stamp.store(residue);  // else it has the one that it came with
+  if (evicting.written()) cell.stamp.store(residue);  // An unwritten block keeps the residue with which it was fetched.
   cell.slot.store(static_cast<uint32_t>(++evicted_));
   cell.word.store(end_evict(evicting).raw);
   arena_.block_slots().give(block.seen.slot);
@@ -139,7 +142,7 @@ bool Evictor::end_turn() {
   return std::exchange(has_changed_, false) || cools_ || (ages_ && census_.unread > 0);
 }
 
-// Whenever the cache has turned over; in an arena that fills up, sooner.
+// Folds after the cache's contents have been replaced, or sooner if the arena is filling up.
 void Evictor::fold_if_due() {
   constexpr uint64_t kFewestEvicted = 1 << 16;
   const uint64_t due =
@@ -157,8 +160,8 @@ uint32_t Evictor::evict(uint32_t slots, Take take) {
   const std::lock_guard lock(mutex_);
   const Clock::time_point began = Clock::now();
   if (take == Take::kCold && began < rests_until_) return 0;
-  has_changed_ |= hand_ != 0;  // behind the hand, since the last call
-  uint32_t freed = kept_.give_up(slots);  // what nobody has asked for since the start is the coldest
+  has_changed_ |= hand_ != 0;  // Slots that the sweep has passed may have changed since the last call.
+  uint32_t freed = kept_.give_up(slots);  // Saved blocks that have not been used since the start are the coldest.
   evicted_ += freed;
   for (int turns = 0; freed < slots;) {
     if (hand_ < file_.end()) {
@@ -199,12 +202,14 @@ void Evictor::count() {
   census_ = census;
   census_.stay[static_cast<size_t>(Verdict::kUnlogged)] += kept_.unlogged_slots();
   for (size_t i = 0; i < census.stay.size(); ++i)
-    counting_.stay[i] = std::min(counting_.stay[i], census.stay[i]);  // the hand may have rested long
+    // The sweep in progress may have been paused for long.
+    counting_.stay[i] = std::min(counting_.stay[i], census.stay[i]);
 }
 
 void Evictor::advance(const Horizon& horizon) {
   const std::lock_guard lock(mutex_);
-  horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));  // before anything leaves by it
+  // Must be published before any block is evicted under this horizon.
+  horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));
   if (horizon.settled_below != horizon_.settled_below) {
     residues_.drop_settled(horizon);
     std::erase_if(doubts_, [](const auto& doubt) { return doubt.second == Doubt::kDeniedEarlier; });

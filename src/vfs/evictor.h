@@ -1,7 +1,8 @@
-// Evictor: a hand that goes round the slots and frees those of cold blocks that may leave (eviction.h). Memory only, but for
-// reading the page of a block that leaves with a residue. It waits for nobody.
+// Evictor runs a clock sweep over the slots, and frees those that hold cold, evictable blocks (eviction.h). Its only
+// I/O is reading a block's page, to save its residue or to compare it. It never waits for PostgreSQL or storage.
 //
-// Ownership: what it is given outlives it. Threads: any.
+// Ownership: The objects passed in must outlive it.
+// Threads: Thread-safe.
 
 #pragma once
 
@@ -20,10 +21,10 @@
 
 namespace helium::vfs {
 
-// The present block in a slot.
+// The present block that occupies a slot.
 struct Resident {
   Arena::Named file;
-  uint32_t blkno = 0;  // in the file
+  uint32_t blkno = 0;  // Within the segment file.
   SeenBlock seen;
 };
 std::optional<Resident> resident_of(const Arena& arena, uint32_t slot);
@@ -34,33 +35,37 @@ class Evictor {
       : arena_(arena), file_(file), residues_(residues), kept_(kept) {}
 
   enum class Take : uint8_t { kCold, kAny };
-  // Frees up to so many slots, and says how many. Fewer: a whole turn found no more.
+  // Frees up to `slots` slots, and returns their number. A smaller number means that a full sweep found no more.
   uint32_t evict(uint32_t slots, Take take);
   bool may_leave(const Resident& block);
-  bool evict(const Resident& block);  // false: it may not, or is not as it was seen
+  bool evict(const Resident& block);  // Returns false if the block is not evictable or has changed.
 
-  Census census() const;  // of the last whole turn
-  void count();           // a turn that takes nothing
+  Census census() const;  // Returns the counts of the last full sweep.
+  void count();           // Updates the counts with a sweep that evicts nothing.
 
-  // --- from the keeper ---
+  // --- Called by the eviction thread (CacheKeeper) ---
   void fold();
-  void fold_if_due();  // chunk_folding.h; in an arena that is nearly full, evict() does not wait for the keeper
+  void fold_if_due();  // See chunk_folding.h. evict() also calls it when the arena is nearly full.
   void advance(const Horizon& horizon);
-  // Whether a block was met since the last question that a later horizon might let go.
+  // Returns whether, since the last call, a sweep has found a block that a later horizon might make evictable.
   bool wants_horizon() { return wants_horizon_.exchange(false); }
-  // Files made here of which storage is to be asked whether it has them, at the horizon; and its answer.
+  // files_in_doubt() returns the locally created files whose existence in storage, at the horizon, must be checked.
+  // note_stored() records the result.
   std::vector<Arena::Named> files_in_doubt() const;
   void note_stored(EntryRef file, bool is_stored);
 
-  // --- from the carrier ---
-  void expect_carrier(bool works) { has_carrier_.store(works); }  // then writers wait for it, and the cache does not grow
-  bool take_to_carry(const Resident& block);                      // true once for each write of a kept block
-  void evict_if_equal(const Resident& block, ByteView stored, Lsn lsn);  // to what storage has there, and serves
+  // --- Called by PageCarrier ---
+  // Sets whether the carrier works. If it does, writers wait for it instead of growing the cache.
+  void expect_carrier(bool works) { has_carrier_.store(works); }
+  bool take_to_carry(const Resident& block);  // Returns true once for each write of a block with the kept bit.
+  // Evicts the block if it equals `stored`, the page that storage serves at `lsn`.
+  void evict_if_equal(const Resident& block, ByteView stored, Lsn lsn);
   uint64_t evicted_carried() const { return evicted_carried_.load(); }
 
-  // not_modified_since of a block that was seen absent before this call.
+  // Returns the not_modified_since LSN for any block that was seen absent before this call.
   Lsn horizon_lsn() const { return Lsn(horizon_lsn_.load()); }
-  // The heat with which such a block comes back: one that a cache half as large again had kept is read for the second time.
+  // Returns the initial heat of a block that is being fetched. If a cache 1.5 times as large would still have had the
+  // block, the coming read counts as its second one.
   Heat heat_of_return(const SeenBlock& absent) const;
   uint64_t chunks_folded() const { return chunks_folded_.load(); }
   uint64_t evicted() const { return evicted_.load(); }
@@ -69,13 +74,13 @@ class Evictor {
  private:
   using Clock = std::chrono::steady_clock;
 
-  // Under mutex_, all of them.
+  // All private methods require mutex_.
   Verdict verdict_on(const Resident& block);
-  Verdict try_to_evict(const Resident& block);  // kNow: it has left
+  Verdict try_to_evict(const Resident& block);  // Returns kNow if the block was evicted.
   void finish_eviction(const Resident& block, BlockWord evicting, uint32_t residue);
   std::optional<uint32_t> keep_residue(const Resident& block);
-  bool visit(uint32_t slot, Take take);  // true: it is free now
-  bool end_turn();                       // false: the next one would find nothing new
+  bool visit(uint32_t slot, Take take);  // Returns true if it freed the slot.
+  bool end_turn();                       // Returns false if another sweep would find nothing new.
   void tally(Census& census, Verdict verdict, uint8_t heat);
 
   const Arena arena_;
@@ -86,15 +91,15 @@ class Evictor {
   std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
   std::atomic<uint64_t> chunks_folded_ = 0, folded_at_evicted_ = 0;
 
-  mutable std::mutex mutex_;  // guards what follows
+  mutable std::mutex mutex_;  // Guards the members below.
   Horizon horizon_;
   enum class Doubt : uint8_t { kUnasked, kDenied, kDeniedEarlier, kAskAgain };
   std::map<EntryRef, Doubt> doubts_;
   uint32_t hand_ = 0;
   Census census_, counting_;
-  bool has_changed_ = false;  // this turn: something,
-  bool cools_ = false;        // hot blocks,
-  bool ages_ = false;         // unread ones
+  bool has_changed_ = false;  // The current sweep has changed something.
+  bool cools_ = false;        // The current sweep lowers the heat of hot blocks.
+  bool ages_ = false;         // The current sweep makes unread blocks cold.
   Clock::time_point aged_at_ = Clock::now(), rests_until_;
 };
 

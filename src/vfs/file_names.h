@@ -1,4 +1,5 @@
-// A file of blocks as the arena, storage and the cache folder name it. Pure.
+// Pure conversions between the three names of a relation or SLRU file: its key in the arena, its name in storage, and
+// its path in the cache directory.
 
 #pragma once
 
@@ -14,7 +15,7 @@ inline BlockFile block_file(const EntryKey& key) {
   return pg::RelTag{key.spcnode, key.dbnode, key.relnode, static_cast<pg::Fork>(key.sub)};
 }
 
-// `segno` is of a fork.
+// `segno` is the segment number within a relation fork. It is ignored for an SLRU segment.
 inline EntryKey key_of(const BlockFile& what, uint32_t segno) {
   if (const auto* slru = std::get_if<pg::SlruSegment>(&what))
     return {EntryKind::kSlruFile, static_cast<uint8_t>(slru->kind), 0, 0, 0, slru->segno};

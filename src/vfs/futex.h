@@ -1,4 +1,4 @@
-// Waiting for a word of shared memory. Threads: any, of any process.
+// Futex operations on words in shared memory. Any thread of any process may call them.
 
 #pragma once
 
@@ -7,10 +7,10 @@
 
 namespace helium::vfs {
 
-// Sleeps while the word holds `expected`, at most `micros`. Spurious returns are normal.
+// Sleeps while the word holds `expected`, for at most `micros` microseconds. It may return spuriously.
 void futex_wait(const std::atomic<uint32_t>& word, uint32_t expected, uint32_t micros);
 void futex_wake(const std::atomic<uint32_t>& word, int count);
-// The low half of a 64-bit counter.
+// Returns the low half of a 64-bit counter, for use as a futex.
 inline const std::atomic<uint32_t>& low_half(const std::atomic<uint64_t>& counter) {
   return *reinterpret_cast<const std::atomic<uint32_t>*>(&counter);
 }

@@ -1,10 +1,10 @@
-// HotBlocks: which blocks a cache had, for a later one to fetch ahead. A hint: it names blocks, never their contents.
-// docs/formats/cache_manifest.md.
+// HotBlocks lists the blocks that a cache held, so that a later cache can prefetch them. It is only a hint, and never
+// includes block contents. The encoding is (docs/formats/cache_manifest.md):
 //
 //   u32 version, 16 bytes timeline; then for each fork: u32 database, tablespace, relation; u8 fork, hot; u32 n;
-//   n times: u32 number of a chunk of 64 blocks, u64 which of them
+//   n times: u32 number of a chunk of 64 blocks, u64 bitmap of its listed blocks
 //
-// Errors: kCorrupt, kTooNew. Pure.
+// Errors: kCorrupt, kTooNew. The functions are pure.
 
 #pragma once
 
@@ -15,20 +15,21 @@ namespace helium::vfs {
 struct HotFork {
   RelationId id;
   pg::Fork fork{};
-  bool is_hot = false;  // else read once, or never; so is what PostgreSQL's buffers hold on to
+  // False for blocks that were read at most once, which includes those that stay in PostgreSQL's shared buffers.
+  bool is_hot = false;
   std::vector<std::pair<uint32_t, uint64_t>> chunks{};
   friend bool operator==(const HotFork&, const HotFork&) = default;
 };
 
 struct HotBlocks {
-  TimelineId timeline;           // of the compute that had them: branches inherit the list
-  std::vector<HotFork> forks{};  // hot ones first
+  TimelineId timeline;           // The timeline of the compute that made the list. Branches inherit the list.
+  std::vector<HotFork> forks{};  // Hot ones come first.
 
   uint64_t blocks() const;
   friend bool operator==(const HotBlocks&, const HotBlocks&) = default;
 };
 
-// Of logged relations, as many as fit into `most_bytes`.
+// Lists as many blocks of logged relations as can be encoded in `most_bytes`.
 HotBlocks choose_hot_blocks(const TimelineId& timeline, const std::vector<KeptRelation>& relations, size_t most_bytes);
 Bytes encode_hot_blocks(const HotBlocks& hot);
 Result<HotBlocks> decode_hot_blocks(ByteView bytes);

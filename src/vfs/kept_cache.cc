@@ -94,7 +94,7 @@ void KeptCache::drop_rest_of_database(uint32_t spcnode, uint32_t dbnode) {
     if (is_gone_[index]) continue;
     const Result<KeptRelation> kept = relation(index);
     if (!kept || kept->id < RelationId{dbnode, spcnode, 0}) continue;
-    if (kept->id.dbnode != dbnode || kept->id.spcnode != spcnode) break;  // the manifest is sorted
+    if (kept->id.dbnode != dbnode || kept->id.spcnode != spcnode) break;  // The manifest is sorted.
     for (const KeptRun& run : kept->runs)
       for (uint32_t i = 0; i < run.count; ++i) slots_.give(run.slot + i);
     mark_gone(index, *kept);

@@ -1,5 +1,6 @@
-// Goal: after a warm start, and under prewarm, every read gives what a cold start would; unlogged relations are as they were.
-// Method: as preload_test.cc, over many lives. A block is filled with one byte.
+// Goal: After a warm start, and during prewarming, every read returns the same data as after a cold start. Unlogged
+// relations keep their contents.
+// Method: As in preload_test.cc, over many runs of the cache. Each block is filled with a single byte value.
 
 #include "vfs/kept_cache.h"
 
@@ -125,10 +126,11 @@ TEST_F(WarmCache, SmallRelationsAreFetchedWholeAndOverwriteNothing) {
 
 enum class WarmBug { kNone, kSealIgnored, kManifestCountsTwice, kBlocksNotSynced };
 
-// Storage hears of a life at its end, and not of all: it lacks tails of zeros, and has its own idea of written maps.
+// Runs random operations. Storage is updated at the end of each run, and not exactly: it lacks trailing zero blocks,
+// and has its own versions of written map pages.
 class WarmStorm : public WarmCache {
  protected:
-  // The first wrong answer; empty: none.
+  // Returns the first wrong read, or an empty string if there is none.
   std::string storm(uint32_t seed, int lives, WarmBug bug) {
     random_.seed(seed);
     wrong_.clear();
@@ -190,7 +192,7 @@ class WarmStorm : public WarmCache {
     for (auto& [name, blocks] : files_) {
       if (name == "200") continue;
       blocks.erase(blocks.find_last_not_of('\0') + 1);
-      if (name == "500" && !blocks.empty()) blocks.pop_back();  // whatever the cache has there
+      if (name == "500" && !blocks.empty()) blocks.pop_back();  // Drop the last block, even if the cache has it.
       std::ranges::replace(blocks, char{kWrittenMap}, static_cast<char>(1 + pick(99)));
       fs::remove(root_ + "/remote/base/5/" + name);
       std::ofstream out(root_ + "/remote/base/5/" + name, std::ios::binary);
@@ -198,7 +200,7 @@ class WarmStorm : public WarmCache {
     }
   }
 
-  // Leaves what a start would find if that rule were broken.
+  // Changes the files to what a start would find if the given bug existed.
   void plant(WarmBug bug, Bytes& earlier_manifest) {
     if (bug == WarmBug::kSealIgnored) std::ranges::fill(files_["300"], static_cast<char>(1 + pick(99)));
     if (bug == WarmBug::kBlocksNotSynced) fs::resize_file(kept() / "blocks", fs::file_size(kept() / "blocks") / 2);
@@ -217,7 +219,7 @@ class WarmStorm : public WarmCache {
   std::string wrong_;
 };
 
-// --gtest_shuffle --gtest_repeat=N tries other seeds.
+// Use --gtest_shuffle --gtest_repeat=N to try other seeds.
 TEST_F(WarmStorm, EveryReadIsRight) {
   const int seed = GTEST_FLAG_GET(shuffle) ? ::testing::UnitTest::GetInstance()->random_seed() : 1;
   EXPECT_EQ(storm(static_cast<uint32_t>(seed), 40, WarmBug::kNone), "") << "seed " << seed;

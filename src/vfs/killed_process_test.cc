@@ -77,7 +77,7 @@ class KilledProcess : public Preload, public ::testing::WithParamInterface<std::
     return WIFSTOPPED(status) ? WSTOPSIG(status) : SIGUSR1;
   }
 
-  // Returns false if the call ended before it had made so many changes.
+  // Returns false if the call ended before it had made `changes` changes.
   bool step_to_change(pid_t pid, int changes) {
     const ArenaView view(cache_->arena_fd());
     for (std::vector<uint64_t> before = view.state(); changes > 0;) {

@@ -1,4 +1,4 @@
-// LatencyHistogram: how many waits took how long, in buckets that double from 25 µs to 13 s. A plain value.
+// LatencyHistogram counts waits by duration, in buckets whose upper bounds double from 25 µs to 13 s.
 
 #pragma once
 
@@ -13,7 +13,7 @@ struct LatencyHistogram {
   static constexpr size_t kBounds = 20;
   static constexpr uint64_t bound_micros(size_t bucket) { return uint64_t{25} << bucket; }
 
-  std::array<uint64_t, kBounds + 1> counts{};  // the last has no bound
+  std::array<uint64_t, kBounds + 1> counts{};  // The last bucket has no upper bound.
   uint64_t sum_micros = 0;
   uint64_t longest_micros = 0;
 
@@ -25,7 +25,7 @@ struct LatencyHistogram {
     if (micros > longest_micros) longest_micros = micros;
   }
   uint64_t count() const { return std::accumulate(counts.begin(), counts.end(), uint64_t{0}); }
-  // So many percent took at most this long.
+  // Returns an upper bound on the given percentile.
   uint64_t percentile_micros(uint64_t percent) const {
     uint64_t below = 0;
     for (size_t bucket = 0; bucket < kBounds && bound_micros(bucket) < longest_micros; ++bucket)

@@ -24,19 +24,20 @@ std::optional<MailRequest> Mailboxes::take() {
       const auto index = static_cast<uint32_t>(__builtin_ctzll(bits));
       const uint64_t bit = uint64_t{1} << index;
       bits &= ~bit;
-      if ((header.mail_bits[word].fetch_and(~bit) & bit) == 0) continue;  // another worker has it
+      if ((header.mail_bits[word].fetch_and(~bit) & bit) == 0) continue;  // Another worker took it.
       const uint32_t slot_index = word * 64 + index;
       ProcessSlot& slot = arena_.slot(slot_index);
       uint32_t raw = slot.mail.load();
       const MailWord posted{raw};
-      if (posted.state() != MailState::kPosted) continue;  // withdrawn; the next post rings again
+      // The request was withdrawn. The next one sets the bit again.
+      if (posted.state() != MailState::kPosted) continue;
       const auto kind = static_cast<MailKind>(slot.kind.load());
       const bool is_backup = kind == MailKind::kFetchForBackup;
       const MailRequest request{{slot_index, posted.ticket(), is_backup},
                                 is_backup ? MailKind::kFetch : kind,
                                 {slot.entry.load(), slot.life.load()},
                                 slot.blkno.load()};
-      // What we read belongs together only if the word is still the same.
+      // The fields read above are consistent only if the mail word has not changed.
       if (!slot.mail.compare_exchange_strong(raw, MailWord::make(posted.ticket(), MailState::kTaken).raw)) continue;
       if (bits != 0 && header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
       note_taken(request);
@@ -86,7 +87,8 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
 
 int Mailboxes::errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
 
-// The cheap test is enough here: nobody waits for a slot, and a process that finds none free uses has_ended().
+// The cheap kill() check is enough here, because no process waits for a slot. One that finds no free slot uses
+// has_ended().
 void Mailboxes::reap_dead_processes() {
   const uint32_t used = arena_.header().slots_used.load();
   for (uint32_t i = 0; i < used; ++i) {

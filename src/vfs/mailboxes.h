@@ -1,7 +1,12 @@
-// Mailboxes: the agent's side of the process slots. Takes requests and hints, answers, and knows who waits for what since when.
+// Mailboxes is the agent's side of the process slots. It takes requests and prefetch hints, sends responses, and tracks
+// what each process is waiting for and since when.
 //
-// EAGAIN tells a process to ask again: its wait goes on. An answer to a process that is gone, or has gone on, is lost.
-// Ownership: a view of the arena. Threads: any. Format: docs/formats/compute_shared_memory.md.
+// A response of EAGAIN makes the process retry, and the retry counts as the same wait. A response is dropped if the
+// process has exited or no longer waits for it.
+//
+// Ownership: It is a view of the arena.
+// Threads: Thread-safe.
+// The format is described in docs/formats/compute_shared_memory.md.
 
 #pragma once
 
@@ -21,10 +26,10 @@ namespace helium::vfs {
 struct Waiter {
   uint32_t slot = 0;
   uint16_t ticket = 0;
-  bool is_backup = false;  // the request was kFetchForBackup
+  bool is_backup = false;  // The request was kFetchForBackup.
 };
 
-// As a process wrote it: not to be trusted.
+// A request as a PostgreSQL process wrote it. Its fields must be validated before use.
 struct MailRequest {
   Waiter from;
   MailKind kind{};
@@ -37,7 +42,7 @@ class Mailboxes {
   explicit Mailboxes(Arena arena) : arena_(arena) {}
 
   std::optional<MailRequest> take();
-  std::map<uint32_t, std::vector<BlockRange>> take_hints();  // by entry
+  std::map<uint32_t, std::vector<BlockRange>> take_hints();  // Keyed by entry index.
   void reply(const Waiter& waiter, int error);
   static int errno_of(const Error& error);
 
@@ -50,15 +55,15 @@ class Mailboxes {
     MailRequest request;
     uint32_t pid = 0;
     Clock::time_point since;
-    Clock::time_point goes_on_until;  // after EAGAIN
+    Clock::time_point goes_on_until;  // After EAGAIN, a retry before this time continues the same wait.
   };
   void note_taken(const MailRequest& request);
   ProcessWait describe(const Wait& wait, Clock::time_point now) const;
 
   const Arena arena_;
 
-  mutable std::mutex mutex_;  // guards what follows
-  std::vector<Wait> waits_;   // by slot: the last one
+  mutable std::mutex mutex_;  // Guards the members below.
+  std::vector<Wait> waits_;   // The latest wait of each process slot.
   uint64_t requests_ = 0;
   LatencyHistogram fetches_;
 };

@@ -7,7 +7,7 @@
 namespace helium::vfs {
 namespace {
 
-constexpr int kRelationsPerJob = 64;  // then the worker looks for mail
+constexpr int kRelationsPerJob = 64;  // After this many, the worker checks for new requests.
 
 uint64_t database_id(const EntryKey& key) { return uint64_t{key.spcnode} << 32 | key.dbnode; }
 uint32_t init_blocks(const ForkSizes& sizes) { return sizes[static_cast<size_t>(pg::Fork::kInit)].value_or(0); }
@@ -48,9 +48,9 @@ void NameResolver::answer_all(const Arena::Named& what, const Status& outcome) {
   if (what.key.kind == EntryKind::kRelation && outcome) learn_database(what.key);
 }
 
-// --- relations ---
+// --- Relations ---
 
-// In this order: entries of relations go once their database is known as a whole.
+// The order of the checks matters, because relation entries are freed once their whole database is known.
 bool NameResolver::is_known(const EntryKey& relation) const {
   return (arena_.flags_of(relation) & kFlagResolved) != 0 || arena_.is_database_known(relation);
 }
@@ -66,7 +66,7 @@ void NameResolver::resolve(const Arena::Named& relation, const Done& done) {
 }
 
 std::optional<ForkSizes> NameResolver::learnt_sizes(const EntryKey& relation) {
-  if (is_known(relation)) return ForkSizes{};  // it needs none
+  if (is_known(relation)) return ForkSizes{};  // The sizes are not needed.
   const std::lock_guard lock(mutex_);
   Learnt& learnt = learnt_[database_id(relation)];
   ++learnt.questions;
@@ -85,7 +85,8 @@ void NameResolver::make_relation_known(const Arena::Named& relation, const ForkS
     for (auto& [blkno, page] : pages) {
       if (page) {
         fork.insert(fork.end(), page->begin(), page->end());
-      } else if (!is_known(relation.key)) {  // one that has become known meanwhile may have been dropped, too
+      } else if (!is_known(relation.key)) {
+        // If it became known meanwhile, it may also have been dropped, so ignore the error.
         return accept_if_dropped(relation, std::move(page).error().context("init fork " + pg::to_string(init)), done);
       }
     }
@@ -107,7 +108,7 @@ void NameResolver::accept_if_dropped(const Arena::Named& relation, const Error& 
                         }));
 }
 
-// --- databases ---
+// --- Databases ---
 
 void NameResolver::list(const EntryKey& database, const Done& done) {
   if (arena_.is_database_known(database)) return done({});
@@ -117,9 +118,10 @@ void NameResolver::list(const EntryKey& database, const Done& done) {
   });
 }
 
-// Who works in a database asks for one relation after the other. Soon storage is asked for the list, which answers further
-// questions. With more questions than it has relations, many are about new ones: then all are made known, at the cost
-// of what the questions have cost so far, and there are no more questions, nor entries for them.
+// A session that works in a database looks up one relation after another. After a few lookups, this fetches the
+// database's relation list, which serves further lookups. When there have been more lookups than the list has
+// relations, many of them are for new relations. Then this makes all listed relations known, which costs about as much
+// as the lookups so far. Afterwards the database needs no more lookups and no relation entries.
 void NameResolver::learn_database(const EntryKey& relation) {
   const EntryKey database = database_key(relation.spcnode, relation.dbnode);
   const uint64_t id = database_id(relation);
@@ -128,7 +130,7 @@ void NameResolver::learn_database(const EntryKey& relation) {
     const std::lock_guard lock(mutex_);
     Learnt& learnt = learnt_[id];
     if (learnt.questions < learnt.next_at) return;
-    learnt.next_at = learnt.questions * 2;  // should it fail: each relation is asked for by itself until then
+    learnt.next_at = learnt.questions * 2;  // If this step fails, lookups continue one by one until then.
     known = learnt.listing;
   }
   if (known) {

@@ -1,8 +1,12 @@
-// NameResolver: makes relations and databases known: which files storage has of them, and how long they are.
+// NameResolver looks up relations and databases in storage, and makes their files and file sizes known in the arena.
 //
-// Questions for one thing at one time are merged. Nothing here waits for storage: an answer becomes a job for a worker.
-// Ownership: what it is given outlives it; it must be idle when it ends. Jobs may be dropped at the end.
-// Errors: become the waiter's errno, and are logged. Threads: any.
+// Concurrent requests for the same relation or database are merged. No method waits for storage. Instead, each response
+// from storage is posted as a job for a worker.
+//
+// Ownership: The objects passed in must outlive it. It must be idle when it is destroyed. Jobs may be dropped at
+// shutdown.
+// Errors: An error is logged and becomes the waiter's errno.
+// Threads: Thread-safe.
 
 #pragma once
 
@@ -27,15 +31,15 @@ class NameResolver {
   void start(PageSource* source) { source_ = source; }
   bool is_idle() const { return owed_.load() == 0; }
 
-  void make_known(const Waiter& waiter, const Arena::Named& what);  // a relation or a database
+  void make_known(const Waiter& waiter, const Arena::Named& what);  // `what` is a relation or a database.
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
   using Done = std::function<void(Status)>;
-  using Relations = std::unordered_map<uint32_t, ForkSizes>;  // of one database, by relnode
+  using Relations = std::unordered_map<uint32_t, ForkSizes>;  // The relations of one database, by relnode.
   using Listing = std::shared_ptr<const Relations>;
 
-  // What the source is to call once, so that a worker goes on with `next`.
+  // Returns a callback for the source, which must call it exactly once. The callback posts a job that runs `next`.
   template <typename Answer>
   std::function<void(Answer)> then(std::function<void(Answer)> next);
   void answer_all(const Arena::Named& what, const Status& outcome);
@@ -47,7 +51,7 @@ class NameResolver {
   void accept_if_dropped(const Arena::Named& relation, const Error& error, const Done& done);
 
   void list(const EntryKey& database, const Done& done);
-  void learn_database(const EntryKey& relation);  // once it is worth it
+  void learn_database(const EntryKey& relation);  // Lists the database once it has had enough lookups.
   void ask_for_listing(const EntryKey& database, const std::function<void(Result<Listing>)>& done);
   void make_rest_known(const EntryKey& database, const Listing& listing, Relations::const_iterator next, const Done& done);
 
@@ -56,19 +60,21 @@ class NameResolver {
   Mailboxes& mail_;
   const std::function<void(Job)> post_;
   PageSource* source_ = nullptr;
-  std::atomic<size_t> owed_ = 0;  // answers of the source
+  std::atomic<size_t> owed_ = 0;  // Outstanding responses of the source.
   std::atomic<uint64_t> rel_infos_ = 0, listings_ = 0, errors_ = 0;
 
-  // Storage's relations of a database, asked for when somebody works in it: spares a question per relation. It
-  // does not age: what storage has of a relation nobody touched here is what it had at the start.
+  // Storage's list of the relations of a database. It is requested when the database is in use, and saves one request
+  // per relation. It never becomes stale, because a relation that this compute has not touched is still as it was at
+  // startup.
   struct Learnt {
     size_t questions = 0;
-    size_t next_at = 8;  // so many questions are worth the next step: the list, then that all of it is known
+    // The number of lookups at which to take the next step: first fetch the list, later make all of it known.
+    size_t next_at = 8;
     Listing listing;
   };
-  std::mutex mutex_;  // guards what follows
+  std::mutex mutex_;  // Guards the members below.
   std::map<EntryRef, std::vector<Waiter>> waiters_;
-  std::unordered_map<uint64_t, Learnt> learnt_;  // by spcnode << 32 | dbnode
+  std::unordered_map<uint64_t, Learnt> learnt_;  // Keyed by spcnode << 32 | dbnode.
 };
 
 }  // namespace helium::vfs

@@ -22,7 +22,7 @@ Status Outbox::wait_done(const std::stop_token& stop) {
   const auto deadline = std::chrono::steady_clock::now() + kOutboxPatience;
   for (uint32_t done; (done = header_.outbox.done.load()) != header_.outbox.asked.load();) {
     if (stop.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-    const uint32_t wal_writer = header_.errand_pids[0].load();  // 0: it has not slept yet
+    const uint32_t wal_writer = header_.errand_pids[0].load();  // 0 until the WAL writer first sleeps.
     const auto pid = static_cast<pid_t>(wal_writer);
     const bool is_gone = pid > 1 && (has_ended({wal_writer, 0}) || kill(pid, SIGURG) != 0);
     if (is_gone || std::chrono::steady_clock::now() > deadline)
@@ -54,7 +54,7 @@ Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const 
   return lsn;
 }
 
-// There is none while a relation is being truncated.
+// The task fails while a relation is being truncated, so it is retried for a second.
 Result<Lsn> Outbox::copy_position(const std::stop_token& stop) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(1);
   while (true) {

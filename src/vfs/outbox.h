@@ -1,8 +1,11 @@
-// Outbox: the agent's way into the WAL of a running primary. PostgreSQL's WAL writer does each task as an errand
-// (preload/outbox.h). It has ended before the shutdown checkpoint begins, behind which a record would be a PANIC.
+// Outbox lets the agent write to the WAL of a running primary. PostgreSQL's WAL writer executes each task
+// (preload/outbox.h). The WAL writer exits before the shutdown checkpoint begins, so no record is inserted after that
+// point, which would cause a PANIC.
 //
-// Ownership: header and folder outlive it. Errors: kUnavailable: no WAL writer, it failed, or gave no answer in ten seconds;
-// kCanceled; kIo, kNoSpace. A task that was given up may be done yet, but before any later one. Threads: any, in turn.
+// Ownership: The header and the cache directory's descriptor must outlive it.
+// Errors: kUnavailable if there is no WAL writer, the task failed, or there was no response within 60 seconds. Also
+// kCanceled, kIo and kNoSpace. An abandoned task may still be executed, but always before any later task.
+// Threads: Thread-safe. Tasks run one at a time.
 
 #pragma once
 
@@ -21,11 +24,12 @@ class Outbox {
  public:
   Outbox(ArenaHeader& header, int cache_dir_fd) : header_(header), cache_dir_fd_(cache_dir_fd) {}
 
-  // Main data of logical messages. Returns a committed position behind them.
+  // Inserts one logical message record for each element, which is the record's main data. Returns a committed LSN after
+  // the last record.
   Result<Lsn> deliver(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
-  // copied_lsn (pg/page_message.h) of pages that are copied from now on; committed.
+  // Returns a committed LSN to use as copied_lsn (pg/page_message.h) for pages that are copied from now on.
   Result<Lsn> copy_position(const std::stop_token& stop);
-  // Into files: preload/statistics.h.
+  // Makes PostgreSQL write its statistics to files (preload/statistics.h).
   Result<Lsn> write_statistics(const std::stop_token& stop) { return run(OutboxTask::kWriteStatistics, {}, stop); }
 
  private:

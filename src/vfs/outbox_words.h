@@ -1,5 +1,6 @@
-// What the agent's Outbox and PostgreSQL's WAL writer share: words in the arena, and a file in the cache folder.
-// The agent writes file, `task` and `bytes`, then raises `asked`; the WAL writer writes `lsn`, then sets `done` to it.
+// The state that the agent's Outbox shares with PostgreSQL's WAL writer: words in the arena, and a file in the cache
+// directory. The agent writes the file, `task` and `bytes`, and then increments `asked`. The WAL writer writes `lsn`,
+// and then sets `done` to the value of `asked`.
 
 #pragma once
 
@@ -8,16 +9,17 @@
 
 namespace helium::vfs {
 
-inline constexpr const char* kOutboxFileName = "outbox";  // main data of logical messages, each behind its length as u32
+// Holds the main data of logical messages, each preceded by its length as u32.
+inline constexpr const char* kOutboxFileName = "outbox";
 
 enum class OutboxTask : uint32_t { kDeliver = 1, kCopyPosition = 2, kWriteStatistics = 3 };
 
 struct OutboxWords {
   std::atomic<uint32_t> asked;
-  std::atomic<uint32_t> done;  // a futex
+  std::atomic<uint32_t> done;  // The agent waits on it as a futex.
   std::atomic<OutboxTask> task;
-  std::atomic<uint64_t> bytes;  // of the file that count
-  std::atomic<uint64_t> lsn;    // committed; 0: the task has failed
+  std::atomic<uint64_t> bytes;  // Number of valid bytes in the file.
+  std::atomic<uint64_t> lsn;    // A committed LSN, or 0 if the task failed.
 };
 
 }  // namespace helium::vfs

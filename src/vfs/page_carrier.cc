@@ -11,7 +11,8 @@ namespace helium::vfs {
 namespace {
 
 constexpr uint32_t kCarriedPerTurnMax = 512;
-// A build that inserts at random rewrites a page for each row. Beyond so many times its size in WAL, disk is the lesser evil.
+// A build that inserts at random positions rewrites a page for each row. Once it has sent this multiple of the file's
+// size through WAL, growing the cache is the cheaper option.
 constexpr uint64_t kCarriedPerBlockMax = 4;
 
 bool is_page_of_build(ByteView page, uint32_t blkno) {
@@ -45,7 +46,7 @@ void PageCarrier::run(const std::stop_token& stop) {
   }
 }
 
-// Writers wait, or builds have half of a cache that is full.
+// Returns true if writers are waiting, or if index builds take up half of a nearly full cache.
 bool PageCarrier::is_needed() {
   const uint64_t waits = room_.waits();
   const bool has_waiters = std::exchange(waits_, waits) != waits;
@@ -87,7 +88,8 @@ Status PageCarrier::carry(const Batch& batch, const std::stop_token& stop) {
   HELIUM_ASSIGN(const Lsn copied_lsn, outbox_.copy_position(stop));
   std::vector<Bytes> messages;
   for (const auto& [file, blocks] : batch) {
-    if (!carried_.contains(file)) {  // an unlogged index gets its init fork only after the build
+    // Check that storage has the file. An unlogged index gets its init fork only after the build.
+    if (!carried_.contains(file)) {
       const EntryKey& key = blocks.front().file.key;
       HELIUM_TRY(await_storage(copied_lsn, stop));
       HELIUM_ASSIGN(const ForkSizes forks, source_->rel_info(key.spcnode, key.dbnode, key.relnode, copied_lsn));

@@ -1,9 +1,13 @@
-// PageCarrier: the thread that lets pages of index builds leave a full cache. PostgreSQL logs them only at the build's end, so it
-// puts them into WAL as page messages (pg/page_message.h).
+// PageCarrier is the thread that makes the pages of index builds evictable when the cache is full. PostgreSQL logs
+// these pages only at the end of the build, so the thread sends them to storage through WAL as page messages
+// (pg/page_message.h).
 //
-// It holds nothing meanwhile, and does not count on storage having taken a message: it fetches each page back, and the block leaves
-// only if it has those very bytes at that moment. A block is tried once for each write.
-// Ownership: what it is given outlives it. Errors: such blocks stay for a while, and the cache grows. Threads: start, stop from one.
+// The thread holds no block meanwhile, and does not assume that storage has accepted a message. It fetches each page
+// back, and evicts the block only if the block has the same bytes at that moment. Each block is tried once per write.
+//
+// Ownership: The objects passed in must outlive it.
+// Errors: After an error, these blocks stay in the cache for a while, and the cache grows.
+// Threads: Call start() and stop() from one thread.
 
 #pragma once
 
@@ -19,7 +23,7 @@ namespace helium::vfs {
 
 class PageCarrier {
  public:
-  // `is_eager`: also while the cache has room.
+  // If `is_eager` is set, pages are sent even while the cache has free space.
   PageCarrier(Arena arena, const BlocksFile& file, Evictor& evictor, const DiskRoom& room, Outbox& outbox, bool is_eager)
       : arena_(arena), file_(file), evictor_(evictor), room_(room), outbox_(outbox), is_eager_(is_eager) {}
 
@@ -47,8 +51,8 @@ class PageCarrier {
   PageSource* source_ = nullptr;
 
   uint32_t hand_ = 0;
-  uint64_t waits_ = 0;                    // as last seen
-  std::map<EntryRef, uint64_t> carried_;  // pages of each file that storage is known to have
+  uint64_t waits_ = 0;                    // DiskRoom::waits() at the previous check.
+  std::map<EntryRef, uint64_t> carried_;  // Pages sent so far, for each file that storage is known to have.
   std::jthread thread_;
 };
 

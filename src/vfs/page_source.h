@@ -1,13 +1,13 @@
-// PageSource: where the cache gets what it does not have. Implemented by the compute agent on top of its
-// pageserver connections; tests use a directory.
+// PageSource is the interface through which the cache fetches pages and relation sizes from storage. The agent
+// implements it with its pageserver connections, and tests implement it with a directory.
 //
-// Units: block numbers count 8 KiB blocks over the whole fork (all segment files), or over one SLRU segment.
-// Ownership: the implementation outlives the CacheServer that was started with it.
-// Errors: every error reaches the PostgreSQL process that waits as EIO, and is logged once by the cache; so
-//   an implementation retries by itself what retrying may cure (lost connections), for as long as it sees fit.
-//   On kFenced it calls CacheServer::fence() before it returns.
-// Threads: called from several threads at once; must not block, nor call back into the CacheServer, except for fence().
-//   `done` is called from any thread, perhaps before the call returns.
+// Units: Block numbers count 8 KiB blocks over the whole fork (all segment files), or over one SLRU segment.
+// Ownership: The implementation must outlive the CacheServer that was started with it.
+// Errors: The cache logs each error once, and the waiting PostgreSQL process gets EIO. So the implementation itself
+// should retry retryable errors, such as lost connections, for as long as it sees fit. On kFenced it must call
+// CacheServer::fence() before it returns.
+// Threads: The methods are called from several threads at once. They must not block, and must not call back into the
+// CacheServer except for fence(). `done` may be called from any thread, even before the method returns.
 
 #pragma once
 
@@ -29,15 +29,15 @@
 
 namespace helium::vfs {
 
-// What blocks belong to: a fork of a relation, or one segment of an SLRU.
+// A sequence of blocks: a fork of a relation, or one segment of an SLRU.
 using BlockFile = std::variant<pg::RelTag, pg::SlruSegment>;
 
-// By fork number: how many blocks the fork has, nothing when it does not exist.
+// The size of each fork in blocks, indexed by fork number. An element is empty if the fork does not exist.
 using ForkSizes = std::array<std::optional<uint32_t>, pg::kForkCount>;
 
 using RelSizes = std::vector<std::pair<pg::RelTag, uint32_t>>;
 
-// What is awaited does not queue behind what is fetched ahead.
+// Requests that a process waits for (kAwaited) do not queue after prefetches (kAhead).
 enum class Priority : uint8_t { kAwaited, kAhead };
 
 struct FetchedPage {
@@ -49,37 +49,38 @@ class PageSource {
  public:
   virtual ~PageSource() = default;
 
-  // All forks of a relation at once; a relation that does not exist is a success without any fork.
-  // Asked once per relation and life of the compute, before anything was changed locally; and for files that were made here.
-  // An invalid `not_modified_since` stands for the position the compute started at.
+  // Requests the sizes of all forks of a relation. A relation that does not exist yields a success without any fork.
+  // The cache calls this once per relation and run of the compute, before the relation is changed locally, and also for
+  // locally created files. An invalid `not_modified_since` means the LSN at which the compute started.
   using SizesDone = std::function<void(Result<ForkSizes>)>;
   virtual void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) = 0;
-  Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since);  // waits
+  // Blocks until the response arrives.
+  Result<ForkSizes> rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since);
 
-  // Every fork of every relation of a database (dbnode 0 with the global tablespace: the shared ones), as it was at
-  // the position the compute started at: what was created since by this compute may be left out or not.
-  // Asked at most twice per database: when several of its relations were asked for, and when somebody reads its
-  // directory.
+  // Requests all forks of all relations of a database, as of the LSN at which the compute started. Relations that this
+  // compute has created since may or may not be included. For shared relations, pass dbnode 0 and the global
+  // tablespace. The cache calls this at most twice per database: after several of its relations were looked up, and
+  // when a process lists its directory.
   using RelsDone = std::function<void(Result<RelSizes>)>;
   virtual void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) = 0;
 
-  // Hands each block to `done` exactly once, in any order, together with those that came with it; never none.
-  // A page is 8192 bytes, valid during the call only. `not_modified_since` lies behind the last change that was
-  // written to one of these blocks here (invalid: none).
+  // Requests pages. `done` receives each block exactly once, in any order, in non-empty batches. A page has 8192 bytes
+  // and is valid only during the callback. `not_modified_since` is an LSN after the last change that this compute wrote
+  // to any of these blocks, or invalid if there was none.
   using PagesDone = std::function<void(std::span<const FetchedPage>)>;
   virtual void ask_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, Priority priority,
                          PagesDone done) = 0;
-  // The same, one by one.
+  // Like ask_pages(), but calls `done` once for each page.
   using PageDone = std::function<void(uint32_t blkno, Result<ByteView> page)>;
   void get_pages(const BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, PageDone done,
                  Priority priority = Priority::kAwaited);
 
-  // Whether WAL up to this end of a record is committed, and a read that names it would not have to wait. Does not block: it is
-  // asked again.
+  // Returns whether WAL is committed up to `lsn`, the end of a record, and a read that requires this LSN would not have
+  // to wait. It must not block, because the cache polls it.
   virtual bool serves(Lsn lsn) = 0;
 };
 
-// `ask` is given what to call with the answer.
+// Turns a callback-based call into a future. `ask` receives the callback that delivers the result.
 template <typename Answer, typename Ask>
 std::future<Answer> future_answer(Ask ask) {
   const auto promise = std::make_shared<std::promise<Answer>>();
@@ -88,7 +89,7 @@ std::future<Answer> future_answer(Ask ask) {
   return future;
 }
 
-// Copies of the pages, when all are there.
+// collect_pages() and wait_for_pages() deliver copies of the pages once all of them have arrived.
 using PagesByBlock = std::map<uint32_t, Result<Bytes>>;
 void collect_pages(PageSource& source, const BlockFile& file, const std::vector<uint32_t>& blknos, Lsn not_modified_since,
                    Priority priority, std::function<void(PagesByBlock)> done);

@@ -11,7 +11,7 @@ constexpr uint32_t kGlobalTablespace = 1664;
 constexpr const char* kForkSuffix[4] = {"", "fsm", "vm", "init"};
 constexpr const char* kSlruFolder[4] = {"pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"};
 
-// A cursor over a path. Every step either advances and says true, or stays.
+// A parser position in a path. Each matching method either advances and returns true, or returns false.
 class Cursor {
  public:
   explicit Cursor(const char* at) : at_(at) {}
@@ -32,7 +32,7 @@ class Cursor {
     while (*at_ == '/') ++at_;
     return true;
   }
-  // Decimal without leading zeros, as PostgreSQL prints an OID.
+  // Parses a decimal number without leading zeros, as PostgreSQL prints an OID.
   bool number(uint32_t& value) {
     if (*at_ < '0' || *at_ > '9') return false;
     uint64_t sum = 0;
@@ -47,13 +47,13 @@ class Cursor {
     value = static_cast<uint32_t>(sum);
     return true;
   }
-  // The name of a tablespace's folder for one version: "PG_" and whatever follows up to the slash.
+  // Skips the name of a tablespace's version directory: "PG_" and everything up to the next slash.
   bool version_folder() {
     if (!word("PG_")) return false;
     while (*at_ != 0 && *at_ != '/') ++at_;
     return true;
   }
-  // Upper-case hex digits, at least `least` and at most `most` of them.
+  // Parses between `least` and `most` upper-case hex digits.
   bool hex(int least, int most, uint32_t& value) {
     uint32_t sum = 0;
     int count = 0;

@@ -1,4 +1,5 @@
-// Any path is safe to map, and what is ours has one canonical spelling, which maps to itself.
+// Checks that any path is safe to map, and that a relation or SLRU path has one canonical spelling, which maps to
+// itself.
 
 #include <cstddef>
 #include <cstdint>

@@ -43,7 +43,7 @@ TEST(PathMap, WalAndTablespacesAreKnown) {
   EXPECT_EQ(map_path("pg_tblspc/16400").spcnode, 16400u);
   EXPECT_EQ(shown("pg_tblspc/16400/PG_15_202209061/5"), "rel dir pg_tblspc/16400/PG_/5");
   EXPECT_EQ(shown("pg_tblspc/16400/PG_15_202209061/5/1_vm.2"), "rel pg_tblspc/16400/PG_/5/1_vm.2");
-  // The longest name there is.
+  // The longest possible name.
   EXPECT_EQ(shown("pg_tblspc/4294967295/PG_15_202209061/4294967295/4294967295_init.4294967295"),
             "rel pg_tblspc/4294967295/PG_/4294967295/4294967295_init.4294967295");
   const MappedPath rel = map_path("pg_tblspc/16400/PG_15_202209061/5/16384");

@@ -1,7 +1,7 @@
-// Goal: a process that runs with libhelium_vfs.so sees in its data directory exactly the files and blocks that
-//   storage has and it changed, whatever happens at the same time, and its WAL syncs wait for the agent.
-// Method: testing/preload_program plays PostgreSQL; this process is the agent, with a directory as storage whose
-//   answers can be held back.
+// Goal: A process that runs with libhelium_vfs.so sees exactly the files and blocks that storage has, plus the local
+// changes, regardless of concurrent activity. Its WAL syncs wait for the agent.
+// Method: testing/preload_program simulates PostgreSQL. The test process is the agent. Storage is a directory whose
+// responses can be held back.
 
 #include <errno.h>
 #include <fcntl.h>
@@ -44,9 +44,9 @@ TEST_F(Preload, BlocksComeFromStorageWhenTheyAreReadFirst) {
   EXPECT_EQ(p("read " + fd + " 7"), "8192 104");
   EXPECT_EQ(source_->pages, 1);
   EXPECT_EQ(p("read " + fd + " 5 4"), "32768 102 103 104 105");
-  EXPECT_EQ(p("read " + fd + " 38 5"), "16384 115 116");  // the file ends
+  EXPECT_EQ(p("read " + fd + " 38 5"), "16384 115 116");  // A short read at the end of the file.
   EXPECT_EQ(p("read " + fd + " 40"), "0");
-  EXPECT_EQ(p("next " + fd + " 100"), "0");  // size left the position at the end
+  EXPECT_EQ(p("next " + fd + " 100"), "0");  // "size" left the position at the end.
 }
 
 TEST_F(Preload, EveryForkIsKnownAfterOneQuestion) {
@@ -72,7 +72,7 @@ TEST_F(Preload, EverySpellingOfTheDataDirectoryLeadsToTheSameFile) {
     EXPECT_EQ(p("stat " + path), std::to_string(40 * 8192)) << path;
   const std::string elsewhere = opened(p, "base", "r");
   EXPECT_EQ(p("stat /proc/self/fd/" + elsewhere + "/5/100"), errno_answer(ENOENT));
-  EXPECT_EQ(p("stat base/5/../5/100"), errno_answer(ENOENT));  // a way that escapes us fails loudly
+  EXPECT_EQ(p("stat base/5/../5/100"), errno_answer(ENOENT));  // An unrecognized spelling fails with an error.
 }
 
 TEST_F(Preload, AWriteIsNeverOverwrittenByALateFill) {
@@ -102,7 +102,7 @@ TEST_F(Preload, ALateFillNeverMakesATruncatedFileLonger) {
   gate_.open();
   EXPECT_EQ(reader.receive(), "0");
   EXPECT_EQ(writer("size " + w), std::to_string(10 * 8192));
-  // Blocks behind the cut are zeros when they come back, never what storage has.
+  // When the file grows again, the truncated blocks are zeros, and never storage's pages.
   EXPECT_EQ(writer("write " + w + " 34 77"), "8192");
   EXPECT_EQ(reader("read " + r + " 29 6"), "49152 0 0 0 0 0 77");
   EXPECT_EQ(reader("read " + r + " 9"), "8192 106");
@@ -115,13 +115,13 @@ TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
   EXPECT_EQ(b("read " + old + " 0"), "8192 97");
   EXPECT_EQ(a("unlink base/5/100"), "0");
   EXPECT_EQ(b("access base/5/100"), errno_answer(ENOENT));
-  EXPECT_EQ(b("read " + old + " 1"), errno_answer(EIO));  // an fd of the earlier life
+  EXPECT_EQ(b("read " + old + " 1"), errno_answer(EIO));  // A descriptor of the removed file.
   EXPECT_EQ(a("open base/5/100 excl") == errno_answer(EEXIST), false);
   const std::string fresh = opened(b, "base/5/100");
   EXPECT_EQ(b("size " + fresh), "0");
   EXPECT_EQ(b("write " + fresh + " 2 66"), "8192");
   EXPECT_EQ(b("read " + fresh + " 0 3"), "24576 0 0 66");
-  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // dropped
+  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // The write is dropped.
   EXPECT_EQ(a("stat base/5/100_vm"), "8192");
   EXPECT_EQ(source_->pages, 1);
 }
@@ -129,7 +129,7 @@ TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
 TEST_F(Preload, APartOfABlockIsWrittenIntoTheWholeOne) {
   Program p = program();
   const std::string fd = opened(p, "base/5/100");
-  EXPECT_EQ(p("part " + fd + " 16484 90 50"), "50");  // block 2, from byte 100
+  EXPECT_EQ(p("part " + fd + " 16484 90 50"), "50");  // Block 2, from byte 100.
   EXPECT_EQ(p("read " + fd + " 2"), "8192 99");
   const auto page = cache_->inspector().read_block(kRel, 2);
   ASSERT_TRUE(page);
@@ -163,7 +163,7 @@ TEST_F(Preload, DirectoriesListWhatStorageHas) {
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
   EXPECT_EQ(p("ls " + root_ + "/pgdata/base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
   EXPECT_EQ(p("access base/5/12345"), errno_answer(ENOENT));
-  EXPECT_EQ(source_->rel_infos, 0);  // the list said it all
+  EXPECT_EQ(source_->rel_infos, 0);  // The relation list was enough.
 }
 
 TEST_F(Preload, ADatabaseThatIsWorkedInIsLearntAsAWhole) {
@@ -203,7 +203,8 @@ TEST_F(Preload, WhatFailsForARemovedFileIsNoErrorOfTheNextOne) {
   old.send("read " + gone + " 3");
   gate_.wait_for_somebody();
   EXPECT_EQ(next("unlink base/5/100"), "0");
-  EXPECT_EQ(next("unlink base/5/100_vm"), "0");  // its entry serves relation 400, and that of 100 the file
+  // Relation 400 reuses this entry, and its file reuses the entry of 100.
+  EXPECT_EQ(next("unlink base/5/100_vm"), "0");
   const std::string fd = opened(next, "base/5/400");
   const uint64_t requests = cache_->metrics().requests;
   next.send("read " + fd + " 3");
@@ -223,7 +224,7 @@ TEST_F(Preload, ABlockThatStorageCannotGiveIsAnErrorAndNotZeros) {
   EXPECT_EQ(p("read " + fd + " 4"), "8192 101");
 }
 
-// PostgreSQL itself says why the query ends, wherever it may; everything goes on behind it.
+// Where possible, PostgreSQL itself raises the error that ends the query. Later reads work normally.
 TEST_F(Preload, AReadThatSomebodyCancelsEndsByPostgresOwnError) {
   Program p = program();
   const std::string fd = opened(p, "base/5/100");
@@ -261,7 +262,8 @@ TEST_F(Preload, WhatCannotBeServedIsRefused) {
   EXPECT_EQ(p("map " + fd), errno_answer(ENODEV));
 }
 
-// Each way to a block that is not here yet gives the block, or fails; none gives zeros, in this program or another.
+// Every way of accessing an absent block either returns the block or fails. None returns zeros, in this program or
+// another.
 TEST_F(Preload, NoWayToAFileShowsAHole) {
   const std::string served = "8192 97";
   const std::vector<std::pair<std::string, std::string>> expected = {
@@ -299,21 +301,21 @@ TEST_F(Preload, AFileThatIsReachedInAnOddWayIsWrittenLikeAnyOther) {
   const auto page = cache_->inspector().read_block(kRel, 3);
   ASSERT_TRUE(page);
   EXPECT_EQ(static_cast<char>((*page)[0]), 'F');
-  // Cut by another name of it: what is behind comes back as zeros, not from storage.
+  // After a truncation through another name, the removed blocks read as zeros and are not fetched from storage.
   const std::string again = opened(p, "/proc/self/fd/" + fd, "trunc");
   EXPECT_EQ(p("write " + again + " 7 71"), "8192");
   EXPECT_EQ(p("read " + fd + " 6 2"), "16384 0 71");
-  // WAL by another name is announced.
+  // A write to WAL through another name is reported to the agent.
   const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + opened(p, "/proc/self/fd/" + wal) + " 0 1"), "8192");
   EXPECT_EQ(cache_->wal().now().seq, 1u);
-  // Other files are cut as ever.
+  // Other files are truncated as usual.
   const std::string plain = opened(p, "plain", "create");
   EXPECT_EQ(p("write " + plain + " 0 1"), "8192");
   EXPECT_EQ(p("size " + opened(p, root_ + "/pgdata/plain", "trunc")), "0");
 }
 
-// A sync that the kernel sees is told by its error: a device that cannot be synced says so.
+// The test detects that a sync reached the kernel by its error, using a device that cannot be synced.
 TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
   Program p = program();
   EXPECT_EQ(p("syncall " + opened(p, "/dev/null")), "-22 -22 -29 0");
@@ -328,7 +330,7 @@ TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
 TEST_F(Preload, ATablespaceLivesInTheCacheAndItsLocationIsOnlyAText) {
   Program p = program();
   const std::string location = root_ + "/fast", version = location + "/PG_15_202209061";
-  // As CREATE TABLESPACE does it.
+  // The calls that CREATE TABLESPACE makes.
   EXPECT_EQ(p("chmod " + location), errno_answer(ENOENT));
   fs::create_directory(location);
   fs::permissions(location, fs::perms::owner_read | fs::perms::owner_exec);
@@ -339,7 +341,7 @@ TEST_F(Preload, ATablespaceLivesInTheCacheAndItsLocationIsOnlyAText) {
   EXPECT_EQ(p("symlink " + location + " pg_tblspc/16400"), "0");
   EXPECT_EQ(p("readlink pg_tblspc/16400"), location);
   EXPECT_EQ(p("ls pg_tblspc/16400"), "PG_15_202209061");
-  // Another one may not have the same location.
+  // A second tablespace cannot have the same location.
   EXPECT_NE(p("stat " + version), errno_answer(ENOENT));
   EXPECT_EQ(p("symlink " + location + " pg_tblspc/16401"), errno_answer(EEXIST));
 
@@ -348,15 +350,15 @@ TEST_F(Preload, ATablespaceLivesInTheCacheAndItsLocationIsOnlyAText) {
   const std::string fd = opened(p, folder + "/700", "create");
   EXPECT_EQ(p("write " + fd + " 0 122"), "8192");
   EXPECT_EQ(p("stat " + folder + "/700"), "8192");
-  // By its location, as a base backup reads it, and listed there.
+  // The file can be read and listed through the location, as a base backup does.
   EXPECT_EQ(p("read " + opened(p, version + "/5/700", "r") + " 0"), "8192 122");
   EXPECT_EQ(p("ls " + version + "/5"), "700");
   EXPECT_EQ(p("stat " + version + "/5/701"), errno_answer(ENOENT));
   EXPECT_TRUE(fs::is_empty(location));
 
-  // Another database's folder is not there, and nothing can be made in it.
+  // Another database's directory does not exist, so no file can be created in it.
   EXPECT_EQ(p("open pg_tblspc/16400/PG_15_202209061/6/700 create"), errno_answer(ENOENT));
-  // As DROP TABLESPACE does it.
+  // The calls that DROP TABLESPACE makes.
   EXPECT_EQ(p("unlink " + folder + "/700"), "0");
   EXPECT_EQ(p("ls " + folder), "");
   EXPECT_EQ(p("rmdir " + folder), "0");
@@ -466,7 +468,7 @@ TEST_F(Preload, ASyncOfWalWaitsForTheAgentAndOtherSyncsDoNot) {
   EXPECT_EQ(p("write " + other + " 0 1"), "8192");
   EXPECT_EQ(p("sync " + other), "0");
   const std::string wal = opened(p, "pg_wal/000000010000000000000003", "create");
-  EXPECT_EQ(p("sync " + wal), "0");  // nothing was written there yet
+  EXPECT_EQ(p("sync " + wal), "0");  // Nothing has been written to it yet.
   EXPECT_EQ(p("write " + wal + " 2 1"), "8192");
   const auto signal = cache_->wal().wait(0, std::chrono::seconds(5));
   EXPECT_EQ(signal.seq, 1u);
@@ -537,7 +539,7 @@ TEST_F(Preload, ASyncPromisesNoRecordThatIsNotBegunButOneThatLostItsLength) {
   Program p = program();
   const std::string wal = opened(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("lock 1"), "0");
-  // Behind the page's header: 13 bytes of an earlier record, a record of 50, then the one in question.
+  // After the page header come 13 bytes of an earlier record, a record of 50 bytes, and then the record under test.
   const auto promised = [&](uint64_t page, int page_header, int crc) {
     EXPECT_EQ(p("lsn " + std::to_string(page + 4000)), "0");
     EXPECT_EQ(p(fmt::format("walpage {} {} 0", wal, page)), "8192");
@@ -568,7 +570,7 @@ TEST_F(Preload, AnUnclearPageIsWrittenAgainByNobodyButItsWriter) {
   EXPECT_EQ(p("lock 0"), "0");
   EXPECT_EQ(p("sync " + wal), "0") << "a sync of the name alone: no commit waits for it";
   EXPECT_EQ(cache_->wal().now().seq, seq);
-  // Its buffer holds another page by now: what is left is an error, and PostgreSQL's PANIC.
+  // If the WAL buffer has been reused for another page, the sync must fail, which is a PANIC in PostgreSQL.
   const std::string temp = opened(p, "pg_wal/xlogtemp.18", "create");
   EXPECT_EQ(p(fmt::format("walpage {} {} 7", temp, page + 8192)), "8192");
   EXPECT_EQ(p("lock 1"), "0");
@@ -602,7 +604,7 @@ TEST_F(Preload, KillAllReachesForkedProcessesToo) {
   EXPECT_EQ(p.wait(), SIGKILL);
 }
 
-// An arena with room for 2,000 files and relations, and 600 chunks.
+// An arena with space for 2,000 files and relations, and 600 chunks.
 class SmallArena : public Preload {
  protected:
   SmallArena() { arena_bytes_ = uint64_t{1} << 20; }
@@ -621,9 +623,9 @@ TEST_F(SmallArena, IsNeverFullWhateverIsMadeAndRemoved) {
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
 }
 
-// Goal: descriptors of removed files, late fills and evictions change nothing of the files that have taken their place.
-// Method: one process makes and removes files, another keeps using them; a third reads relations from storage, drops them,
-// and works on with their descriptors. All share the few entries and chunks that are free.
+// Goal: Descriptors, fills and evictions of removed files do not affect the files that reuse their arena memory.
+// Method: One process creates and removes files, and a second keeps using them. A third reads relations from storage,
+// drops them, and keeps using their descriptors. All of them share the few free entries and chunks.
 TEST_F(SmallArena, WhoComesLateHarmsNoOtherFile) {
   constexpr int kRelations = 400;
   for (int i = 0; i < kRelations; ++i) put_remote(fmt::format("base/5/{}", 3000 + i), 2, static_cast<char>('a' + i % 5));
@@ -650,7 +652,8 @@ TEST_F(SmallArena, WhoComesLateHarmsNoOtherFile) {
   EXPECT_EQ(late.receive(), "0");
 }
 
-// Data directory and cache on a tmpfs of 6 MB with a reserve of 1 MB (needs root), and a program that can fill it up.
+// Puts the data directory and the cache on a 6 MB tmpfs (which needs root) with a WAL reserve of 1 MB, and starts a
+// program that can fill it.
 class FullDisk : public Preload {
  protected:
   void SetUp() override {
@@ -683,14 +686,14 @@ class FullDisk : public Preload {
     Preload::TearDown();
   }
   std::string p(const std::string& command) { return (*program_)(command); }
-  // As another program: it takes all that is free, and nothing makes way for it.
+  // Takes all free space as an unrelated program would. The cache frees nothing for it.
   void fill_up() {
     const Fd file(open((disk_ + "/pgdata/filler").c_str(), O_WRONLY | O_APPEND | O_CLOEXEC));
     const Bytes some(kBlockSize);
     while (write(file.get(), some.data(), some.size()) > 0) {
     }
   }
-  // An unlogged table takes all that it can get. Gives the command that failed.
+  // Grows an unlogged table until the disk is full. Returns the command that failed.
   std::string fill_cache() {
     const std::string table = opened(*program_, "base/5/900", "excl");
     opened(*program_, "base/5/900_init", "excl");
@@ -703,7 +706,7 @@ class FullDisk : public Preload {
     }
   }
   uint64_t reserve() { return fs::file_size(disk_ + "/cache/wal_reserve"); }
-  // Tries for as long as a slow machine may need.
+  // Retries the command until it returns `wanted`, with a timeout that suits a slow machine.
   std::string in_time(const std::string& command, const std::string& wanted) {
     std::string answer;
     for (int i = 0; i < 400 && answer != wanted; ++i) {
@@ -719,7 +722,8 @@ class FullDisk : public Preload {
   std::optional<Program> program_;
 };
 
-// Goal: WAL finds room on a full disk, other files do not take it, and all is well when there is room again.
+// Goal: WAL can be written on a full disk, other files cannot take its reserve, and everything recovers when space is
+// freed.
 TEST_F(FullDisk, HasRoomForWal) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + filler_ + " 0 1 200"), "1638400");
@@ -731,7 +735,7 @@ TEST_F(FullDisk, HasRoomForWal) {
   EXPECT_EQ(p("write " + wal + " 8 1 8"), "65536") << "others cannot take what is kept";
   const std::string next = opened(*program_, "pg_wal/xlogtemp.17", "create");
   EXPECT_EQ(p("write " + next + " 0 1"), "8192");
-  EXPECT_EQ(p(grow), errno_answer(ENOSPC));  // there may be room, but it is for WAL
+  EXPECT_EQ(p(grow), errno_answer(ENOSPC));  // Any free space is kept for WAL.
   EXPECT_EQ(p("allocate " + table + " 450"), errno_answer(ENOSPC));
   EXPECT_EQ(p("write " + table + " 0 2"), "8192") << "what does not grow goes on";
   EXPECT_EQ(p("allocate " + table + " 1"), "0");
@@ -741,7 +745,7 @@ TEST_F(FullDisk, HasRoomForWal) {
   EXPECT_EQ(reserve(), kReserve);
 }
 
-// Goal: a megabyte that becomes free is a megabyte of reserve, and INSERT goes on as soon as the reserve is whole.
+// Goal: All space that becomes free goes to the WAL reserve, and INSERT works again as soon as the reserve is complete.
 TEST_F(FullDisk, GoesOnAsSoonAsTheReserveIsWhole) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   const std::string other = opened(*program_, "other", "create");
@@ -753,7 +757,7 @@ TEST_F(FullDisk, GoesOnAsSoonAsTheReserveIsWhole) {
   EXPECT_EQ(in_time(grow, "8192"), "8192");
 }
 
-// Goal: what PostgreSQL would answer with a PANIC finds room; an ordinary file does not.
+// Goal: A write whose failure would be a PANIC in PostgreSQL gets space. A write to an ordinary file does not.
 TEST_F(FullDisk, HasRoomForSlrusAndCriticalSections) {
   const std::string slru = opened(*program_, "pg_xact/0001", "create");
   const std::string plain = opened(*program_, "pg_logical", "create");
@@ -768,7 +772,7 @@ TEST_F(FullDisk, HasRoomForSlrusAndCriticalSections) {
   EXPECT_EQ(p("write " + table + " 1000 1"), errno_answer(ENOSPC));
 }
 
-// Goal: reading goes on, and does not use up the room that WAL has: blocks that nobody wrote make place for others.
+// Goal: Reads keep working without using up the WAL reserve, because unwritten blocks are evicted for them.
 TEST_F(FullDisk, ReadersTakeEachOthersPlace) {
   const std::string old = opened(*program_, "base/5/100");
   EXPECT_EQ(p("write " + old + " 0 7"), "8192");
@@ -783,7 +787,7 @@ TEST_F(FullDisk, ReadersTakeEachOthersPlace) {
   EXPECT_EQ(p("read " + old + " 0 2"), "16384 7 9");
 }
 
-// Goal: WAL is never short of room beside blocks that storage has as well, however much of it is written, and how quickly.
+// Goal: WAL never runs out of space while the cache has evictable blocks, regardless of its volume and write rate.
 TEST_F(FullDisk, WalTakesThePlaceOfBlocksThatNobodyWrote) {
   put_remote("base/5/400", 320, 'a');
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
@@ -796,7 +800,7 @@ TEST_F(FullDisk, WalTakesThePlaceOfBlocksThatNobodyWrote) {
   EXPECT_EQ(p("read " + table + " 8"), "8192 105");
 }
 
-// Goal: on a full disk WAL does not wait for max_wal_size until a checkpoint removes some of it.
+// Goal: On a full disk, a checkpoint is requested to remove WAL before max_wal_size is reached.
 TEST_F(FullDisk, AsksForCheckpoints) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 500 1 16"), "131072");
@@ -808,7 +812,8 @@ TEST_F(FullDisk, AsksForCheckpoints) {
   EXPECT_EQ(p("checkpoints"), "0") << "one is on its way";
 }
 
-// Goal: whoever lacks room gets that of blocks that storage has as well: a disk full of those is not full.
+// Goal: Any file that needs space gets the space of evictable blocks, so a disk that is full of such blocks is still
+// usable.
 TEST_F(FullDisk, FilesGrowInThePlaceOfBlocksThatNobodyWrote) {
   put_remote("base/5/400", 320, 'a');
   const std::string old = opened(*program_, "base/5/400");
@@ -824,7 +829,7 @@ TEST_F(FullDisk, FilesGrowInThePlaceOfBlocksThatNobodyWrote) {
   EXPECT_GE(reserve(), kReserve / 2);
 }
 
-// Goal: a write that finds room for a part of its bytes only has met a full disk, too.
+// Goal: A write that is cut short by a lack of space is also handled as a full disk.
 TEST_F(FullDisk, AHalfWriteIsAFullDisk) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   const std::string slru = opened(*program_, "pg_xact/0001", "create");
@@ -849,7 +854,8 @@ TEST_F(FullDisk, AHalfWriteIsAFullDisk) {
   EXPECT_EQ(p("size " + plain), "16384") << "the half that was there is not written twice";
 }
 
-// Goal: a disk without inodes has room for no new file however much of the reserve is given up: an error, not a wait without end.
+// Goal: Without free inodes, releasing the reserve does not help to create a file. The call must fail instead of
+// retrying forever.
 TEST_F(FullDisk, LacksInodes) {
   struct statvfs disk;
   ASSERT_EQ(statvfs(disk_.c_str(), &disk), 0);
@@ -858,7 +864,7 @@ TEST_F(FullDisk, LacksInodes) {
   EXPECT_EQ(p("open pg_wal/xlogtemp.17 create"), errno_answer(ENOSPC));
 }
 
-// Goal: DROP DATABASE, which only removes names, frees room.
+// Goal: DROP DATABASE, which only unlinks files, frees their space.
 TEST_F(FullDisk, HasTheRoomOfRemovedFilesAgain) {
   const std::string temporary = opened(*program_, "sorted", "create");
   fill_cache();
@@ -867,7 +873,8 @@ TEST_F(FullDisk, HasTheRoomOfRemovedFilesAgain) {
   EXPECT_EQ(p("write " + temporary + " 0 1 256"), "2097152");
 }
 
-// Goal: what libc closes by itself is not taken for WAL afterwards, when the reserve is opened under its number.
+// Goal: After libc has closed a WAL descriptor internally, its number is not mistaken for WAL when the reserve file
+// reuses it.
 TEST_F(FullDisk, HasRoomForWalAfterWalWasReadAsAStream) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 0 1"), "8192");
@@ -876,7 +883,7 @@ TEST_F(FullDisk, HasRoomForWalAfterWalWasReadAsAStream) {
   EXPECT_EQ(p("write " + wal + " 1 1"), "8192");
 }
 
-// Goal: no signal handler runs while the reserve is locked: one that needs it, too, would wait for itself.
+// Goal: No signal handler runs while the WAL reserve is locked. A handler that also needs the reserve would deadlock.
 TEST_F(FullDisk, HoldsSignalsWhileItTakesFromTheReserve) {
   const std::string wal = opened(*program_, "pg_wal/000000010000000000000001", "create");
   fill_up();
@@ -897,7 +904,8 @@ TEST_F(FullDisk, HoldsSignalsWhileItTakesFromTheReserve) {
   EXPECT_FALSE(holds_signals());
 }
 
-// The main data of the records that the program inserted since the last question, and what it flushed up to.
+// The main data of the records that the program has inserted since the last query, and the LSN up to which it has
+// flushed.
 struct Inserted {
   std::vector<Bytes> records;
   uint64_t flushed = 0;
@@ -948,7 +956,7 @@ TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsFolderIsSynced) {
   EXPECT_EQ(first.flushed, 101u) << "the sync waits for it";
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
   EXPECT_TRUE(inserted(p).records.empty()) << "it is there already";
-  // Another state of the same size: as PostgreSQL writes it, under another name at first.
+  // A new state of the same size, written under a temporary name first as PostgreSQL does.
   put("pg_replslot/s/state.tmp", "two");
   EXPECT_EQ(p("rename pg_replslot/s/state.tmp pg_replslot/s/state"), "0");
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
@@ -962,7 +970,7 @@ TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsFolderIsSynced) {
   EXPECT_TRUE(inserted(p).records.empty());
 }
 
-// The names of the data directory that a process is given are a list; its own may hold whatever separates them.
+// A process receives the data directory's aliases as a colon-separated list. The real path may still contain a colon.
 class PreloadWithColon : public PreloadAuxiliary {
  protected:
   PreloadWithColon() { name_ = "/tmp/helium_vfs_10:30_XXXXXX"; }
@@ -991,7 +999,7 @@ TEST_F(PreloadAuxiliary, SnapshotsAndMappingsGoIntoWalAndOutAgain) {
   EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(mapping, "onetwo")});
   EXPECT_EQ(p("unlink " + std::string(kSnapshot)), "0");
   EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(kSnapshot, "", true)});
-  // Of other names and places, nothing.
+  // Files with other names or in other directories produce no record.
   put("pg_logical/snapshots/0-16B5A50.snap.7.tmp", "x");
   fs::create_directories(root_ + "/pgdata/base/pg_replslot/s");
   put("base/pg_replslot/s/state", "x");
@@ -1026,12 +1034,13 @@ TEST_F(PreloadAuxiliary, AlterSystemIsKeptAndRefusedWhatIsNotItsOwn) {
   EXPECT_EQ(kept(), "# by hand\nwork_mem = '77MB'\n");
   EXPECT_EQ(alter("work_mem = '78MB'\n"), "0");
   EXPECT_EQ(kept(), "work_mem = '78MB'\n");
-  // PostgreSQL says why (ereport), where there is one.
+  // In a real PostgreSQL, the reason is reported with ereport.
   EXPECT_EQ(alter("work_mem = '79MB'\nfsync = 'off'\n"), errno_answer(EPERM));
   EXPECT_EQ(alter("full_page_writes = 'on'\n"), errno_answer(EPERM));
   EXPECT_EQ(kept(), "work_mem = '78MB'\n");
   EXPECT_TRUE(inserted(p).records.empty());
-  // What cannot be kept fails before PostgreSQL's own file has it: else it would be in force after an ERROR.
+  // If the settings cannot be saved, the call fails before PostgreSQL's own file has them. Otherwise they would be in
+  // effect after an ERROR.
   fs::create_directory(root_ + "/postgresql.auto.conf.new");
   put("postgresql.auto.conf.tmp", "work_mem = '80MB'\n");
   EXPECT_EQ(p("fsync postgresql.auto.conf.tmp"), errno_answer(EISDIR));
@@ -1073,7 +1082,7 @@ TEST_F(Preload, APresentBlockCostsLittleMoreThanTheSystemCall) {
   for (int i = 0; i < 5; ++i)
     best = std::min(best, std::stol(p("speed " + ours + " 50000")) - std::stol(p("speed " + plain + " 50000")));
   printf("a present block costs %ld ns more\n", best);
-  EXPECT_LT(best, 300);  // 150 at rest; other processes share the machine
+  EXPECT_LT(best, 300);  // About 150 on an idle machine, but other processes share it.
 }
 
 }  // namespace

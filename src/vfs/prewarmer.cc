@@ -99,7 +99,8 @@ Prewarmer::Asked Prewarmer::ask(PageSource& source, const BlockFile& what, uint3
     const uint32_t blkno = chunk * kChunkBlocks + static_cast<uint32_t>(std::countr_zero(bits)), here = blkno % kSegmentBlocks;
     if (here >= arena_.size(file) / kBlockSize) break;
     const SeenBlock seen = arena_.touch(arena_.entry(file.index), here);
-    if (seen.cell == nullptr || seen.plan() != ReadPlan::kFetch || !arena_.is_alive(file)) continue;  // the life behind the word
+    // The incarnation must be checked after reading the word.
+    if (seen.cell == nullptr || seen.plan() != ReadPlan::kFetch || !arena_.is_alive(file)) continue;
     asked.tickets[blkno] = {{file, key}, here, seen};
     required = std::max(required, files_.not_modified_since(asked.tickets[blkno]));
     blknos.push_back(blkno);

@@ -1,10 +1,14 @@
-// Prewarmer: fetches blocks before PostgreSQL asks for them, until the cache is three quarters full or begins to make room.
+// Prewarmer fetches blocks before PostgreSQL requests them. It stops when the cache is three quarters full or starts to
+// evict.
 //
-//   start()        what an earlier cache had. Last in line: it has one request on its way, and rests while PostgreSQL asks itself
-//   start_whole()  a few small relations that PostgreSQL is about to read: all requests at once
+// - start() fetches the blocks that an earlier cache held, at low priority. It has one request in flight, and backs off
+//   while PostgreSQL sends requests of its own.
+// - start_whole() fetches a few small relations that PostgreSQL is about to read. It sends all requests at once.
 //
-// Ownership: what it is given outlives it. Errors: a block that storage does not give is left out.
-// Threads: starts and stop one after the other, progress() from any. stop() waits for the source's answer.
+// Ownership: The objects passed in must outlive it.
+// Errors: A block that cannot be fetched is skipped.
+// Threads: Calls of the start methods and stop() must be serialized. progress() is thread-safe. stop() waits for
+// outstanding responses of the source.
 
 #pragma once
 
@@ -25,25 +29,26 @@ class Prewarmer {
             const DiskRoom& room)
       : arena_(arena), files_(files), inspector_(inspector), blocks_(blocks), evictor_(evictor), room_(room) {}
 
-  void start(PageSource* source, HotBlocks hot);  // once
-  void start_whole(PageSource* source, std::vector<RelationId> relations);  // once; main forks, as far as they are small
+  void start(PageSource* source, HotBlocks hot);  // Call it at most once.
+  // Fetches the main forks of those relations that are small. Call it at most once.
+  void start_whole(PageSource* source, std::vector<RelationId> relations);
   void stop() { thread_ = {}, whole_thread_ = {}; }
   PrewarmProgress progress() const { return {state_.load(), listed_.load(), done_.load(), fetched_.load()}; }
 
  private:
   struct Asked {
-    std::map<uint32_t, FillTicket> tickets;  // by block
+    std::map<uint32_t, FillTicket> tickets;  // Keyed by block number.
     std::future<PagesByBlock> pages;
   };
 
   PrewarmState run(PageSource& source, const HotBlocks& hot, const std::stop_token& stop);
   void run_whole(PageSource& source, const std::vector<RelationId>& relations);
   bool is_full(uint64_t evicted_before) const;
-  // Nothing is asked about one that is known.
+  // Returns an invalid future, without a request, if the relation is already known.
   std::future<Result<ForkSizes>> ask_sizes(PageSource& source, const RelationId& id) const;
   bool make_known(const RelationId& id, std::future<Result<ForkSizes>> sizes);
   Asked ask(PageSource& source, const BlockFile& what, uint32_t chunk, uint64_t bits, Priority priority);
-  uint64_t land(Asked asked, Heat heat);  // how many blocks were filled
+  uint64_t land(Asked asked, Heat heat);  // Waits for the pages and stores them. Returns the number of blocks filled.
   void tell_log(const char* what) const;
 
   const Arena arena_;

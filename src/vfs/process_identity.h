@@ -1,8 +1,9 @@
-// Tells whether a process still runs. kill(pid, 0) cannot: it also succeeds for a zombie, and for an unrelated process
-// that has received the same pid.
+// Checks whether a process is still running. kill(pid, 0) is not enough, because it also succeeds for a zombie, and for
+// an unrelated process that has received the same pid.
 //
-// Errors: where /proc cannot be read, the answer is that of kill(pid, 0). errno is preserved.
-// Threads: any, also inside PostgreSQL: nothing here allocates or uses a call that the file layer replaces.
+// Errors: If /proc cannot be read, the result is that of kill(pid, 0). errno is preserved.
+// Threads: Thread-safe, and usable inside PostgreSQL, because nothing here allocates or uses a call that the file layer
+// intercepts.
 // Source: proc(5), "/proc/pid/stat".
 
 #pragma once
@@ -13,7 +14,7 @@ namespace helium::vfs {
 
 struct ProcessIdentity {
   uint32_t pid = 0;
-  uint64_t start_ticks = 0;  // clock ticks from boot to the start of the process; 0 if that is not known
+  uint64_t start_ticks = 0;  // Clock ticks from boot to the start of the process, or 0 if unknown.
 };
 
 ProcessIdentity own_identity();

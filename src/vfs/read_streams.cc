@@ -6,7 +6,8 @@ namespace helium::vfs {
 
 BlockRange ReadStreams::on_miss(BlockRange read, uint32_t most) {
   const auto stream = std::ranges::find_if(streams_, [read](const Stream& each) {
-    // Reads of several blocks may overtake each other; single ones that lie near each other mean nothing.
+    // Multi-block reads may arrive out of order, so they may leave a gap. Single-block reads that are merely close do
+    // not start a stream.
     const uint32_t gap = each.has_begun || (each.last.count > 1 && read.count > 1) ? kGapMax : 0;
     return read.first >= each.last.end() && read.first <= each.last.end() + gap;
   });
@@ -28,7 +29,7 @@ BlockRange ReadStreams::advance(std::vector<Stream>::iterator stream, uint32_t f
   return window;
 }
 
-// Point reads beside a scan push out each other only.
+// Streams and isolated misses are limited separately, so point reads cannot displace a concurrent scan.
 void ReadStreams::remember(Stream stream) {
   streams_.insert(streams_.begin(), stream);
   size_t alike = 0;

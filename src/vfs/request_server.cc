@@ -48,7 +48,7 @@ void RequestServer::work() {
       released = now;
       blocks_.release_overdue();
     }
-    // One of each in turn, so that none starves.
+    // Alternate between requests, hints and jobs, so that none of them starves.
     const std::optional<MailRequest> request = mail_.take();
     if (request) handle(*request);
     take_hints();
@@ -95,10 +95,11 @@ void RequestServer::handle(const MailRequest& request) {
     const WalRequestHandler* handler = wal_handler_.load();
     return handler == nullptr ? answer(0) : (*handler)({request.blkno, request.kind == MailKind::kWalToArchive, answer});
   }
-  // PostgreSQL runs user code: what it wrote into shared memory is not trusted with our own.
+  // PostgreSQL runs user code, so values from shared memory are validated before the agent uses them.
   if (request.entry.index >= arena_.header().entries_used.load()) return mail_.reply(request.from, EINVAL);
   const Arena::Named what = arena_.named(request.entry.index);
-  if (what.ref != request.entry) return mail_.reply(request.from, 0);  // removed: the process looks again
+  // The entry was removed. The process checks again.
+  if (what.ref != request.entry) return mail_.reply(request.from, 0);
   switch (request.kind) {
     case MailKind::kResolve:
       if (what.key.kind == EntryKind::kRelation) return names_.make_known(request.from, what);

@@ -1,8 +1,11 @@
-// RequestServer: answers the mailboxes of the PostgreSQL processes with threads of its own.
+// RequestServer runs the worker threads that serve the mailbox requests of the PostgreSQL processes.
 //
-// It routes: names to the NameResolver, blocks to the BlockFetcher, room to the DiskRoom. No worker waits for storage.
-// Ownership: arena, files, room and source outlive it. Errors of the source become errno values in the answer.
-// Threads: start and stop from one thread.
+// It dispatches lookups to NameResolver, block reads to BlockFetcher, and requests for space to DiskRoom. No worker
+// waits for storage.
+//
+// Ownership: The objects passed in, including the source, must outlive it.
+// Errors: An error of the source becomes an errno value in the response.
+// Threads: Call start() and stop() from one thread.
 
 #pragma once
 
@@ -37,7 +40,7 @@ class RequestServer {
   void handle(const MailRequest& request);
   void take_hints();
   void post(NameResolver::Job job);
-  bool run_job();  // false: there is none
+  bool run_job();  // Returns false if there is no job.
 
   const Arena arena_;
   CacheFiles& files_;
@@ -53,7 +56,7 @@ class RequestServer {
   std::atomic<uint64_t> turns_ = 0;
 
   std::mutex mutex_;
-  std::deque<NameResolver::Job> jobs_;  // guarded by mutex_; at most one for each open question
+  std::deque<NameResolver::Job> jobs_;  // Guarded by mutex_. It has at most one job for each pending lookup.
 };
 
 }  // namespace helium::vfs

@@ -1,4 +1,5 @@
-// Cold reads: streams by themselves, then against a program that plays PostgreSQL and a storage that holds answers back.
+// Tests of cold reads. ReadStreams is tested alone first, and then with a program that simulates PostgreSQL and a
+// storage that holds back its responses.
 
 #include <fmt/format.h>
 
@@ -65,7 +66,7 @@ class ColdReads : public Preload {
   using Question = DirectorySource::Question;
 
   ColdReads() {
-    options_.workers = 1;  // whatever it waited for would stop everybody
+    options_.workers = 1;  // If the only worker ever waited, all requests would stall.
     options_.budget_bytes = 4 << 20;
   }
   void SetUp() override {
@@ -77,7 +78,8 @@ class ColdReads : public Preload {
       lock.unlock();
       answer();
     };
-    EXPECT_EQ(cache_->metrics().requests, 0u);  // its lock also orders the change above before the worker's use
+    // The lock in metrics() also orders the change above before the worker's use.
+    EXPECT_EQ(cache_->metrics().requests, 0u);
   }
   void TearDown() override {
     release();
@@ -158,7 +160,7 @@ TEST_F(ColdReads, StalledQuestionsDelayNobodyElseAndAreShown) {
   stall({Question::kListing, Question::kAwaited});
   lister.send("ls base/5");
   EXPECT_TRUE(soon([&] { return held() == 1; }));
-  unlogged.send("stat base/5/200");  // needs its init fork
+  unlogged.send("stat base/5/200");  // This needs the init fork.
   EXPECT_TRUE(soon([&] { return held() == 2; }));
   stall({Question::kSizes});
   sizer.send("stat base/5/300");

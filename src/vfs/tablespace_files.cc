@@ -27,7 +27,7 @@ int make_folder(int at, const char* name, unsigned mode) {
   return mkdirat(at, name, mode) == 0 || errno == EEXIST ? 0 : -1;
 }
 
-// Not through openat(), opendir() and readdir(): inside PostgreSQL those names are the file layer's own.
+// Uses raw system calls, because inside PostgreSQL the file layer intercepts openat(), opendir() and readdir().
 int open_folder(int at, const char* name) {
   return static_cast<int>(syscall(SYS_openat, at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
 }
@@ -37,7 +37,7 @@ void close_fd(int fd) {
   errno = saved;
 }
 
-struct linux_dirent {  // what getdents64 fills in
+struct linux_dirent {  // The record that getdents64 fills in.
   uint64_t inode;
   int64_t offset;
   unsigned short size;
@@ -45,7 +45,7 @@ struct linux_dirent {  // what getdents64 fills in
   char name[];
 };
 
-// Calls visit(oid) for every "OID.location"; stops when it says false.
+// Calls visit(oid) for every "OID.location" until it returns false.
 template <typename Visit>
 void each_tablespace(int cache_fd, Visit visit) {
   const int fd = open_folder(cache_fd, kFolder);
@@ -66,7 +66,7 @@ void each_tablespace(int cache_fd, Visit visit) {
   close_fd(fd);
 }
 
-// One process at a time makes a tablespace; the lock ends with its fd.
+// Lets only one process at a time create a tablespace. Closing the descriptor releases the lock.
 class MakeLock {
  public:
   explicit MakeLock(int cache_fd) : fd_(open_folder(cache_fd, kFolder)) {
@@ -85,7 +85,8 @@ class MakeLock {
   int fd_;
 };
 
-// Relative, from pgdata/pg_tblspc to the cache beside pgdata: folders above both may be closed to PostgreSQL's user.
+// The link is relative, from pgdata/pg_tblspc to the cache next to pgdata, because PostgreSQL's user may have no access
+// to their parent directories.
 int make_link(int cache_fd, uint32_t oid, const char* link_path) {
   char fd_name[kNameMax], name[PATH_MAX + 1], target[PATH_MAX + kNameMax];
   snprintf(fd_name, sizeof fd_name, "/proc/self/fd/%d", cache_fd);

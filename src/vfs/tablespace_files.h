@@ -1,17 +1,18 @@
-// The local side of tablespaces: where their files are on this machine.
+// Manages the local files of tablespaces.
 //
-// The folder that a user named as LOCATION is never read or written: it belongs to one machine, storage does not keep
-// it, and computes of several branches name the same one. A tablespace lives in the cache folder:
+// The directory that a user gives as LOCATION is never read or written, because it belongs to one machine, storage does
+// not have it, and computes of several branches would share it. Instead, a tablespace is stored in the cache directory:
 //
-//   cache/tablespaces/OID/            what is not blocks: PG_15_…/5/PG_VERSION, PG_15_…/pgsql_tmp/…
-//   cache/tablespaces/OID.location    a symbolic link whose text is LOCATION; nobody follows it
-//   cache/pg_tblspc/OID/PG_/5/…       blocks
-//   pgdata/pg_tblspc/OID              a symbolic link to cache/tablespaces/OID, which PostgreSQL goes through
+//   cache/tablespaces/OID/            files other than blocks: PG_15_…/5/PG_VERSION, PG_15_…/pgsql_tmp/…
+//   cache/tablespaces/OID.location    a symbolic link that only stores the text of LOCATION and is never followed
+//   cache/pg_tblspc/OID/PG_/5/…       relation files
+//   pgdata/pg_tblspc/OID              a symbolic link to cache/tablespaces/OID, which PostgreSQL follows
 //
-// A tablespace without a location (allow_in_place_tablespaces) is a plain folder pgdata/pg_tblspc/OID.
+// A tablespace without a location (allow_in_place_tablespaces) is a plain directory pgdata/pg_tblspc/OID.
 //
-// Used by the agent and inside PostgreSQL: no allocation, no exception. Errors: -1 with errno. Threads: any; two
-// processes that make tablespaces wait for each other.
+// These functions run both in the agent and inside PostgreSQL, so they use neither the heap nor exceptions.
+// Errors: They return -1 and set errno.
+// Threads: Thread-safe. Processes that create tablespaces concurrently wait for each other.
 // Source: PostgreSQL 15 tablespace.c (create_tablespace_directories, destroy_tablespace_directories).
 
 #pragma once
@@ -21,20 +22,22 @@
 
 namespace helium::vfs {
 
-// Makes the folder (and in it `version_folder`, unless null), the location's text and the link at `link_path`.
-// EEXIST: the link is there, or another tablespace has this location.
+// Creates the tablespace's directory (with `version_folder` in it, unless that is null), records the location, and
+// creates the link at `link_path`. Fails with EEXIST if the link exists or another tablespace has this location.
 int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char* version_folder, const char* link_path);
-// What make_tablespace made in the cache folder, when it is empty. For a tablespace in place, what its blocks left.
+// Removes what make_tablespace() created in the cache directory. Directories are removed only if they are empty. For an
+// in-place tablespace, removes the directories that held its relation files.
 void forget_tablespace(int cache_fd, uint32_t oid);
-// LOCATION, as readlink() does: its length, at most `size` bytes, without a terminating zero.
+// Reads LOCATION like readlink(). Stores at most `size` bytes without a terminating zero, and returns their number.
 long tablespace_location(int cache_fd, uint32_t oid, char* buffer, size_t size);
-// The tablespace whose location is exactly these bytes; 0: none.
+// Returns the OID of the tablespace with exactly this location, or 0 if there is none.
 uint32_t tablespace_at(int cache_fd, const char* location, size_t size);
 
-// Makes cache/pg_tblspc/OID/PG_/DB and the folders above it, or cache/base/DB.
+// Creates cache/pg_tblspc/OID/PG_/DB or cache/base/DB, including the parent directories.
 int make_cache_folder(int cache_fd, uint32_t spcnode, uint32_t dbnode, unsigned mode);
 
-// The last part of an absolute path when it is "PG_<major version>_<catalog version>", else null.
+// Returns the last component of an absolute path if it has the form "PG_<major version>_<catalog version>", or else
+// null.
 const char* version_folder_of(const char* path);
 
 }  // namespace helium::vfs

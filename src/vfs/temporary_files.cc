@@ -10,7 +10,8 @@ namespace {
 
 constexpr uint64_t kCreditBytesMax = uint64_t{64} << 20;
 
-// Files and directories disappear during the walk. Each directory has its own iterator, so that ends no other listing.
+// Files and directories may disappear during the walk. Each directory has its own iterator, so an error ends only that
+// directory's listing.
 uint64_t temporary_bytes_below(const std::filesystem::path& directory, const std::string& name) {
   namespace fs = std::filesystem;
   uint64_t bytes = 0;
@@ -40,7 +41,7 @@ Room TemporaryFiles::grant(uint64_t bytes) {
   const std::lock_guard lock(mutex_);
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes))
-    return Room::kThere;  // renewed meanwhile
+    return Room::kThere;  // The credit was renewed meanwhile.
   const uint64_t used = measure();
   const uint64_t limit =
       limit_bytes_ != 0 ? limit_bytes_ : default_temporary_limit(used + room_.cache_bytes() + room_.unreserved_bytes());

@@ -1,10 +1,12 @@
-// Limits the temporary files of all of an endpoint's processes together. docs/cache.md describes it for operators.
+// Limits the total size of the temporary files of all processes of an endpoint. docs/cache.md describes it for
+// operators.
 //
 // The arena holds a credit in bytes. A process subtracts each write to a temporary file from it. When the credit is
-// used up, the process asks the agent, which measures the files and grants new credit or refuses. Nothing counts
-// removals, so a killed process cannot make the accounting wrong.
+// used up, the process sends a request to the agent, which measures the files and grants new credit or refuses.
+// Removals are not counted, so a killed process cannot make the accounting wrong.
 //
-// Unit: bytes. Threads: any.
+// Unit: Bytes.
+// Threads: Thread-safe.
 
 #pragma once
 
@@ -18,8 +20,8 @@
 
 namespace helium::vfs {
 
-// The limit if the operator has set none. `available` is what temporary files could take at most: what they have, what
-// the cache has, and what is free beyond the disk reserve.
+// Returns the limit to use if the operator has set none. `available` is the most that temporary files could take: their
+// current size, the cache's size, and the free space beyond the disk reserve.
 constexpr uint64_t default_temporary_limit(uint64_t available) { return available / 4; }
 
 class TemporaryFiles {
@@ -39,7 +41,7 @@ class TemporaryFiles {
   const uint64_t limit_bytes_;
   const std::vector<std::filesystem::path> directories_;
   std::mutex mutex_;
-  std::chrono::steady_clock::time_point next_log_{};  // guarded by mutex_
+  std::chrono::steady_clock::time_point next_log_{};  // Guarded by mutex_.
 };
 
 }  // namespace helium::vfs

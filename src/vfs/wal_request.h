@@ -1,4 +1,5 @@
-// A PostgreSQL process is about to read a segment of pg_wal, and waits until all of it is there that lies before the start.
+// A WalRequest is sent when a PostgreSQL process is about to read a segment of pg_wal. The process waits until the part
+// of the segment from before the compute's start is available locally.
 
 #pragma once
 
@@ -10,8 +11,9 @@ namespace helium::vfs {
 struct WalRequest {
   uint64_t segno = 0;
   bool to_archive = false;
-  std::function<void(int error)> answer;  // 0 or an errno; once at most, from any thread, while the cache exists
+  // Call it with 0 or an errno, at most once, from any thread, while the cache exists.
+  std::function<void(int error)> answer;
 };
-using WalRequestHandler = std::function<void(WalRequest)>;  // must not wait
+using WalRequestHandler = std::function<void(WalRequest)>;  // It must not block.
 
 }  // namespace helium::vfs

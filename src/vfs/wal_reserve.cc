@@ -12,10 +12,11 @@ namespace helium::vfs {
 namespace {
 
 constexpr const char* kReserveName = "wal_reserve";
-// Not less at a time: ext4 commits its journal before it gives freed blocks away, which takes longer than many writes.
+// The smallest amount to release. ext4 commits its journal before it reuses freed blocks, which takes longer than many
+// writes.
 constexpr uint64_t kReserveStep = 64 << 10;
 
-// Not through open() and its kin: inside PostgreSQL those names are the file layer's own.
+// Uses raw system calls, because inside PostgreSQL the file layer intercepts open() and related functions.
 class LockedReserve {
  public:
   LockedReserve(int cache_dir_fd, int flags)
@@ -43,7 +44,7 @@ class LockedReserve {
   int fd_;
 };
 
-// File systems without fallocate(): the bytes are written.
+// Allocates space by writing zeros, for file systems without fallocate().
 bool write_zeros(int fd, uint64_t from, uint64_t to) {
   static const char zeros[64 << 10] = {};
   while (from < to) {
@@ -80,14 +81,14 @@ int64_t restore_wal_reserve(int cache_dir_fd, uint64_t whole) {
   if (size >= whole) return static_cast<int64_t>(size);
   const uint64_t missing = whole - size;
   const uint64_t free = uint64_t{disk.f_bavail} * disk.f_frsize;
-  // A quota may leave less than the file system says.
+  // A quota may allow less than the free space that the file system reports.
   for (uint64_t wanted = missing <= free ? missing : free / kReserveStep * kReserveStep; wanted != 0;
        wanted = wanted / 2 / kReserveStep * kReserveStep) {
     if (reserve.lengthen(size, size + wanted)) return static_cast<int64_t>(size + wanted);
     const bool no_fallocate = errno == EOPNOTSUPP || errno == ENOSYS;
     if (no_fallocate && write_zeros(reserve.fd(), size, size + wanted)) return static_cast<int64_t>(size + wanted);
     const int error = errno;
-    reserve.shorten(size);  // a part of it may be there
+    reserve.shorten(size);  // Part of the range may have been allocated.
     errno = error;
     if (!is_disk_full(error)) return -1;
   }

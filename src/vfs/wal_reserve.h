@@ -1,10 +1,12 @@
-// WalReserve: the part of the compute's disk that is kept for WAL, so that writing WAL never meets a full disk (which
-// PostgreSQL answers with a PANIC). It is a file of the cache folder, "wal_reserve", whose bytes are allocated. A write
-// that finds no room takes from it just what it needs, so whoever else writes meanwhile (temporary files, logs, other
-// programs) finds nothing to take. The agent takes the room back as it becomes free.
+// The WAL reserve is disk space that is set aside so that writing WAL does not fail on a full disk, which would be a
+// PANIC in PostgreSQL. It is a fully allocated file "wal_reserve" in the cache directory. A write that finds no free
+// space releases only as much as it needs, so that other writers (temporary files, logs, other programs) cannot take
+// the space. The agent refills the reserve as space becomes free.
 //
-// Unit: bytes. Ownership: functions on the cache folder's descriptor. Errors: errno.
-// Threads: any, of any process: the file is locked meanwhile (flock). Usable in PostgreSQL's processes: system calls only.
+// Unit: Bytes.
+// Errors: The functions set errno.
+// Threads: Any thread of any process may call them, because they lock the file (flock). They only make system calls, so
+// they are usable inside PostgreSQL.
 
 #pragma once
 
@@ -14,21 +16,21 @@
 
 namespace helium::vfs {
 
-// Two segments of WAL: what PostgreSQL holds in its WAL buffers when the disk becomes full, and what it takes to delete,
-// vacuum and checkpoint until there is room again.
+// Two WAL segments. They cover what PostgreSQL has in its WAL buffers when the disk becomes full, and the WAL needed to
+// delete, vacuum and checkpoint until there is free space again.
 inline constexpr uint64_t kWalReserveBytes = uint64_t{32} << 20;
 
-// A full disk, or a quota that is used up.
+// Returns whether the errno means a full disk or an exhausted quota.
 bool is_disk_full(int error);
 
-// Gives up room for a write of `bytes`. False: nothing is left to give. errno stays as it was.
+// Releases enough space for a write of `bytes`. Returns false if the reserve is empty. Preserves errno.
 bool release_wal_reserve(int cache_dir_fd, uint64_t bytes);
 
-// Takes what is free until the reserve has `whole` bytes, making the file if need be. Returns how many it has now; -1: an
-// error that is not a full disk, in errno.
+// Grows the reserve towards `whole` bytes as far as free space allows, and creates the file if necessary. Returns the
+// new size. For an error other than a full disk, returns -1 and sets errno.
 int64_t restore_wal_reserve(int cache_dir_fd, uint64_t whole);
 
-// How many bytes it has; 0 when there is none.
+// Returns the size of the reserve, or 0 if it does not exist.
 uint64_t wal_reserve_left(int cache_dir_fd);
 
 }  // namespace helium::vfs

@@ -27,7 +27,8 @@ bool WalWords::sleep(uint64_t after_seq, const std::function<void()>& until_bell
 
 WalWords::Signal WalWords::wait(uint64_t after_seq, std::chrono::milliseconds timeout) {
   eventfd_t rings = 1;
-  while (std::exchange(rings, 0) != 0 && !interrupted_.exchange(false)) {  // a ring may be an old one
+  // A wakeup may be left over from an earlier write.
+  while (std::exchange(rings, 0) != 0 && !interrupted_.exchange(false)) {
     sleep(after_seq, [&] {
       pollfd waiting{bell(), POLLIN, 0};
       if (poll(&waiting, 1, static_cast<int>(timeout.count())) > 0) eventfd_read(bell(), &rings);
@@ -44,7 +45,7 @@ void WalWords::publish_flushed(uint64_t seq) {
 }
 
 void WalWords::publish_unclear(uint64_t seq) {
-  header_.unclear_seq.store(seq);  // one thread publishes
+  header_.unclear_seq.store(seq);  // Only one thread publishes.
   if (header_.flushed_waiters.load() != 0) futex_wake(low_half(header_.flushed_seq), INT_MAX);
 }
 

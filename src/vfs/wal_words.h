@@ -1,5 +1,7 @@
-// WalWords: the agent's side of the words in the arena by which PostgreSQL announces WAL and waits for the quorum.
-// Threads: any. Rules: docs/file_layer.md, "WAL".
+// WalWords is the agent's side of the arena fields through which PostgreSQL reports WAL writes and waits for the
+// safekeeper quorum. docs/file_layer.md, "WAL", describes the protocol.
+//
+// Threads: Thread-safe.
 
 #pragma once
 
@@ -19,38 +21,42 @@ class WalWords {
  public:
   explicit WalWords(ArenaHeader& header);
 
-  // An eventfd, which PostgreSQL inherits. It rings during sleep() when a process syncs WAL, or much was written without a sync.
+  // Returns the wakeup eventfd, which PostgreSQL inherits. It is signaled during sleep() when a process syncs WAL, or
+  // when much WAL was written without a sync.
   int bell() const { return bell_.get(); }
 
-  // `seq` counts writes to files of pg_wal; `written_upto` is the end of the highest byte ever written; `insert_upto`
-  // PostgreSQL's insert position just before write `seq`, or a later one.
+  // `seq` counts the writes to files in pg_wal. `written_upto` is the end of the highest byte ever written.
+  // `insert_upto` is PostgreSQL's insert position just before write `seq`, or a later position.
   struct Signal {
     uint64_t seq = 0;
     Lsn written_upto;
     Lsn insert_upto;
   };
   Signal now() const;
-  // Calls `until_bell`, unless the sequence number is above `after_seq`: then false.
+  // Calls `until_bell`, which should block until the eventfd is signaled, and returns true. Returns false without
+  // calling it if the sequence number is already above `after_seq`.
   bool sleep(uint64_t after_seq, const std::function<void()>& until_bell);
-  // The same for who has no event loop; then the present values.
+  // Like sleep(), for callers without an event loop. Returns the current values.
   Signal wait(uint64_t after_seq, std::chrono::milliseconds timeout);
-  // Every fdatasync that started when the sequence number was ≤ seq returns. Never goes back. One store and,
-  // if somebody waits, one wake.
+  // Completes every fdatasync that started when the sequence number was at most `seq`. The published value never
+  // decreases. Costs one store, plus one wakeup if a process is waiting.
   void publish_flushed(uint64_t seq);
-  // Write `seq` left a record that is not complete, and may have to be: the fdatasync behind it writes its last page again
-  // (another seq) until it is complete. Not for a seq that was published as flushed.
+  // Reports that write `seq` left a record incomplete which the flush may need. The following fdatasync then rewrites
+  // its last page, with a new sequence number, until the record is complete. `seq` must not have been published as
+  // flushed.
   void publish_unclear(uint64_t seq);
-  // Highest seq some process waits for in fdatasync (0: none ever); a hint for batching.
+  // Returns the highest sequence number that a process has waited for in fdatasync, or 0 if none has. It is a hint for
+  // batching.
   uint64_t wanted_flush_seq() const;
-  // So long a sync spins before it sleeps; at first not at all.
+  // Sets how long a sync spins before it sleeps. Initially it does not spin.
   void allow_spin(std::chrono::microseconds longest);
   struct Counts {
     uint64_t syncs = 0;
-    uint64_t spins = 0;          // of those
-    uint64_t spins_in_vain = 0;  // of those: the time ran out
+    uint64_t spins = 0;          // Syncs that spun.
+    uint64_t spins_in_vain = 0;  // Spins that timed out.
   };
   Counts counts() const;
-  // Rings the bell, to stop who sleeps.
+  // Signals the eventfd to interrupt a sleeping thread.
   void wake_waiter();
 
  private:

@@ -1,16 +1,20 @@
-// WriteClock: from when on storage can give a block that PostgreSQL has written.
+// WriteClock determines when storage is able to return a block that PostgreSQL has written, so that the block can be
+// evicted.
 //
-// A page's LSN does not tell: some changes leave it as it is, files are copied before the copy is logged, and redo loses
-// what only running transactions need. So time is cut into epochs, and a write stamps its block with the present one. The agent
-// raises the epoch to k and gets sample k: first the virtual transactions that run, then the end of WAL.
+// The page LSN is not enough for that. Some changes leave it unchanged, files are copied before the copy is logged, and
+// redo loses data that only running transactions need. So time is divided into epochs, and each write stamps its block
+// with the current epoch. The agent increments the epoch to k and then obtains sample k, which records first the
+// running virtual transactions and then the end of WAL.
 //
-//   logged    stamps below k: what these writes brought was made before the sample, so its records lie before the sample's LSN
-//   settled   stamp e, at the first sample that has none of sample e + 1's transactions: whoever had a hand in the block has
-//             ended, and all that it ever logged lies before that sample's LSN
+// - A block is *logged* at sample k if its stamp is below k. Its changes were made before the sample, so their WAL
+//   records lie before the sample's LSN.
+// - A block with stamp e is *settled* at the first sample that has none of the transactions of sample e + 1. Every
+//   transaction that changed the block has then ended, and all of its WAL lies before that sample's LSN.
 //
-// A sample counts once storage serves its LSN. In recovery, what runs is the record being replayed, the end of WAL is what has
-// been replayed, and only what is settled is logged.
-// Epochs wrap. Pure; one thread. write_clock_test.cc explores the interleavings.
+// A sample takes effect once storage serves its LSN. In recovery, the record being replayed counts as the running
+// transaction, the replay position counts as the end of WAL, and only settled blocks count as logged.
+//
+// Epochs wrap around. The class does no I/O and is not thread-safe. write_clock_test.cc explores the interleavings.
 
 #pragma once
 
@@ -30,8 +34,8 @@ constexpr bool epoch_before(uint32_t a, uint32_t b) { return static_cast<int32_t
 struct Horizon {
   uint32_t logged_below = 0;
   uint32_t settled_below = 0;
-  Lsn lsn;                  // not_modified_since of what leaves by it
-  uint32_t oldest_xid = 0;  // of those that may run
+  Lsn lsn;                  // not_modified_since for blocks that are evicted under this horizon.
+  uint32_t oldest_xid = 0;  // The oldest transaction id that may still be running.
 
   bool is_logged(uint32_t stamp) const { return epoch_before(stamp, logged_below); }
   bool is_settled(uint32_t stamp) const { return epoch_before(stamp, settled_below); }
@@ -39,16 +43,18 @@ struct Horizon {
 
 class WriteClock {
  public:
-  // Each epoch's, one after the other. `oldest_xid` 0: in recovery.
+  // Adds the sample of an epoch. Call it for every epoch in order. An `oldest_xid` of 0 means that the server is in
+  // recovery.
   void add_sample(uint32_t epoch, const std::vector<uint64_t>& running, Lsn lsn, uint32_t oldest_xid);
-  // The latest horizon that storage serves, if that is a new one.
+  // Returns the latest horizon that storage serves, or nothing if there is no new one.
   std::optional<Horizon> advance(const std::function<bool(Lsn)>& serves);
 
   size_t unserved() const { return unserved_.size(); }
-  uint64_t oldest_running() const { return oldest_running_; }  // at the last sample; 0: none
+  // The oldest virtual transaction of the last sample, or 0.
+  uint64_t oldest_running() const { return oldest_running_; }
 
  private:
-  std::map<uint64_t, uint32_t> first_seen_;  // of what runs: by which sample
+  std::map<uint64_t, uint32_t> first_seen_;  // The epoch in which each running transaction was first sampled.
   uint64_t oldest_running_ = 0;
   std::deque<Horizon> unserved_;
 };

@@ -1,7 +1,7 @@
-// Goal: a block that the clock calls settled has no running transaction behind it, and all of that one's WAL lies before the
-//   horizon; one that it calls logged has the record of its change there.
-// Method: every interleaving of one transaction with two samples, step by step as the production code takes them, around the
-//   real WriteClock. Planted bugs must be found by the same search.
+// Goal: If the clock considers a block settled, the transaction that wrote it has ended, and all of that transaction's
+// WAL lies before the horizon. If the clock considers it logged, the record of the change lies before the horizon.
+// Method: Runs the real WriteClock through every interleaving of one transaction with two samples, with the same steps
+// as the production code. The same search must find deliberately injected bugs.
 
 #include "vfs/write_clock.h"
 
@@ -15,11 +15,11 @@ namespace {
 enum class ClockBug { kNone, kLsnBeforeRunning, kRunningBeforeEpoch, kStampedEarly, kNoFence, kLsnAlone, kFirstSamplesLsn };
 
 struct ClockWorld {
-  // The transaction: begins, logs its change, writes the block, logs more (a copied file is logged only now), ends.
+  // The transaction begins, logs its change, writes the block, logs more (a copied file is logged only now), and ends.
   int step = 0;
-  bool is_shown = false;  // its id has left the processor's store buffer
+  bool is_shown = false;  // Its id has left the processor's store buffer and is visible.
   uint32_t stamp = 0;
-  // The agent and the errand.
+  // The agent, and the PostgreSQL process that takes the sample.
   int sampler = 0;
   uint32_t epoch = 0;
   bool saw_it = false;

@@ -18,7 +18,7 @@ namespace {
 using pg::AuxiliaryKind;
 
 constexpr uint8_t kRmgrLogicalMessage = 21;
-constexpr uint8_t kMarkUnimportant = 0x02;  // XLOG_MARK_UNIMPORTANT: no reason for a checkpoint
+constexpr uint8_t kMarkUnimportant = 0x02;  // XLOG_MARK_UNIMPORTANT: the record does not trigger a checkpoint.
 constexpr uint32_t kInProduction = 6;       // DBState
 constexpr off_t kControlStateAt = 16;
 constexpr size_t kPathSize = 4096;
@@ -52,7 +52,7 @@ const WalFunctions& wal_functions() {
   return functions;
 }
 
-// The first bytes of a file of the data directory, as far as they fit. PostgreSQL's working directory is that.
+// Reads up to `size` bytes at `offset` from a file in the data directory, which is PostgreSQL's working directory.
 size_t read_start(const char* name, off_t offset, char* buffer, size_t size) {
   const int fd = REAL(open)(name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return 0;
@@ -75,7 +75,8 @@ uint64_t insert(const pg::AuxiliaryMessage& message) {
   const Sha256::Digest code = pg::auxiliary_code(key, head.view(), message.content);
   constexpr size_t kPrefixSize = pg::kAuxiliaryPrefix.size() + 1;
   const auto record_head = pg::logical_message_head(kPrefixSize, head.size + message.content.size() + code.size());
-  const ByteView prefix = as_bytes(std::string_view(pg::kAuxiliaryPrefix.data(), kPrefixSize));  // a literal: its zero byte is there
+  // A string literal, so its terminating zero is readable.
+  const ByteView prefix = as_bytes(std::string_view(pg::kAuxiliaryPrefix.data(), kPrefixSize));
   return insert_logical_message({record_head, prefix, head.view(), message.content, code});
 }
 
@@ -85,7 +86,8 @@ bool same_file(int fd, const char* name) {
          open_one.st_ino == named.st_ino;
 }
 
-// The auxiliary file that a sync of this fd is about: a slot's by its folder, others by themselves. Empty: none.
+// The path of the auxiliary file that a sync applies to, or empty if there is none. A replication slot is synced
+// through its directory, and other files directly.
 struct Synced {
   char path[pg::kAuxiliaryPathMax] = {};
 };
@@ -132,7 +134,7 @@ int carry(const char* path, int fd) {
   if (content != nullptr) munmap(content, size);
   wal_functions().flush(end);
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(file.st_size)};
-  futimens(fd, times);  // a mark less costs a message more
+  futimens(fd, times);  // If this fails, the only cost is a duplicate message.
   return 0;
 }
 
@@ -145,7 +147,7 @@ bool postmaster_is_stopping() {
   return strstr(text, "\nstopping") != nullptr;
 }
 
-// A walsender may outlive the backends, up to the shutdown checkpoint, behind which no record may come.
+// A walsender may outlive the backends and run until the shutdown checkpoint, after which no record may be inserted.
 bool may_write_wal() {
   if (!g_process.active() || g_process.arena.header().auxiliary_ready.load() == 0 || is_postmaster()) return false;
   const WalFunctions& wal = wal_functions();
@@ -172,7 +174,7 @@ int sync_auxiliary(int fd) {
   }
   const int file = REAL(open)(synced.path, O_RDONLY | O_CLOEXEC);
   if (file < 0) {
-    // A slot's folder that is being made has no state yet.
+    // The directory of a slot that is being created has no state file yet.
     if (errno != ENOENT) return -1;
     errno = saved;
     return 0;
@@ -184,7 +186,7 @@ int sync_auxiliary(int fd) {
   return result;
 }
 
-// A slot is dropped by giving its folder another name.
+// PostgreSQL drops a replication slot by renaming its directory.
 void note_renamed(const char* from) {
   if (strncmp(from, "pg_replslot/", 12) != 0) return;
   char path[pg::kAuxiliaryPathMax];
@@ -195,7 +197,8 @@ void note_renamed(const char* from) {
   errno = saved;
 }
 
-// Old snapshots and mappings. Nobody waits for it: one that stays is removed again by the next checkpoint.
+// Logs the removal of an old snapshot or mapping. The record is not flushed, because the next checkpoint removes a
+// leftover file again.
 void note_unlinked(const char* name) {
   if (strncmp(name, "pg_logical/", 11) != 0 || pg::auxiliary_kind(name) == AuxiliaryKind::kNone) return;
   const int saved = errno;

@@ -1,4 +1,4 @@
-// What changes files of blocks: see blocks.h.
+// The functions of blocks.h that modify files.
 
 #include <errno.h>
 #include <string.h>
@@ -14,22 +14,23 @@ namespace {
 
 constexpr off_t kFileBytesMax = off_t{kSegmentBlocks} * kBlockSize;
 constexpr std::byte kZeros[kBlockSize] = {};
-constexpr int kLookAgain = -1, kNoSlot = -2;  // beside errno values
+constexpr int kLookAgain = -1, kNoSlot = -2;  // Results that are distinct from all errno values.
 
 struct BlockWrite {
   EntryRef file;
   uint32_t blkno;
   const std::byte* page;
-  uint32_t size;  // of the file afterwards, at least
+  uint32_t size;  // Minimum size of the file after the write.
 };
 
-// While the block is held. The fence: whoever raises the epoch behind our look sees the transaction that has made these bytes.
+// Stamps a held block with the current epoch. The fence ensures that the sample for any later epoch sees the
+// transaction that produced these bytes.
 void stamp(BlockCell& cell) {
   const std::atomic<uint32_t>& epoch = g_process.arena.header().epoch;
   std::atomic_thread_fence(std::memory_order_seq_cst);
   for (uint32_t now = epoch.load();; now = epoch.load()) {
     cell.stamp.store(now);
-    if (epoch.load() == now) return;  // else another writer's later stamp may have been there
+    if (epoch.load() == now) return;  // Otherwise the store may have replaced another writer's later stamp.
   }
 }
 
@@ -60,21 +61,22 @@ int write_slot(const BlockWrite& write, const SeenBlock& seen, WriteStep step, N
   return error;
 }
 
-// 0, or an errno.
+// Returns 0 or an errno.
 int write_block(const BlockWrite& write, bool is_whole = true) {
   const Arena& arena = g_process.arena;
   Entry& entry = arena.entry(write.file.index);
   const EntryKey key = entry.key.load();
-  // An unlogged relation has its room from its extension on: later, a buffer that cannot be written would stand in everybody's way.
+  // An unlogged relation gets its slots when it is extended, even for zeros. If the write failed later, the dirty
+  // buffer could never be flushed and would block other sessions.
   const pg::PageClass page = is_whole && !arena.is_unlogged(key)
                                  ? pg::page_class({write.page, kBlockSize}, first_blkno(key) + write.blkno)
                                  : pg::PageClass::kBesideItsLog;
-  // Builds and unlogged relations grow without bound; the other pages that stay are few.
+  // Index builds and unlogged relations grow without bound. Other pages that cannot be evicted are few.
   const bool piles_up = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
   Need need = need_of_write(key, key.sub == 0 && piles_up && is_kept(page, side_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
     const SeenBlock seen = arena.touch(entry, write.blkno);
-    if (!arena.is_alive(write.file)) break;  // behind the word: was it the file's?
+    if (!arena.is_alive(write.file)) break;  // Checked after reading the word, to be sure that it was this file's.
     if (seen.cell == nullptr) return ENOSPC;
     const WriteStep step = begin_write(seen.word, seen.side, page);
     if (step.plan == WritePlan::kWait) {
@@ -89,10 +91,11 @@ int write_block(const BlockWrite& write, bool is_whole = true) {
       return outcome;
     }
   }
-  return 0;  // a removed file: nobody will read it
+  return 0;  // The file was removed, so the write is dropped.
 }
 
-// `bytes` of `from`, behind the first `done`, within one block. PostgreSQL writes whole ones; for a part the block is read first.
+// Writes `bytes` bytes of `from`, starting after the first `done`, within one block. PostgreSQL writes whole blocks.
+// For a partial write, the block is read first.
 int write_within_block(int fd, const IoVector& from, size_t done, uint32_t offset, uint32_t bytes) {
   std::byte page[kBlockSize];
   BlockWrite write{g_process.file(fd).ref(), offset / kBlockSize, page, offset + bytes};
@@ -179,7 +182,7 @@ int allocate_blocks(int fd, off_t offset, off_t length) {
   if (offset < 0 || length <= 0) return EINVAL;
   if (length > kFileBytesMax - offset) return EFBIG;
   if (arena.is_unlogged(arena.entry(file.index).key.load())) return write_zeros(fd, arena.size(file), offset + length);
-  arena.raise_size(file, static_cast<uint32_t>(offset + length));  // what lies behind the end is zeros
+  arena.raise_size(file, static_cast<uint32_t>(offset + length));  // Blocks after the old end read as zeros.
   return 0;
 }
 

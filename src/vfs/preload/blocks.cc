@@ -12,16 +12,16 @@
 namespace helium::vfs {
 namespace {
 
-constexpr uint32_t kRunBlocks = 32;  // of one system call
+constexpr uint32_t kRunBlocks = 32;  // Maximum number of blocks per system call.
 constexpr uint32_t kAdviceBlocks = 256;
 constexpr uint32_t kRemovalPollMicros = 20'000;
 constexpr uint64_t kRemovalTimeoutMicros = 60'000'000;
 
-// What a call has yet to read.
+// The part of a read call that is still to be done.
 struct Rest {
   const IoVector& into;
   size_t done;
-  uint32_t offset;  // in the file
+  uint32_t offset;  // Byte offset in the file.
   uint32_t bytes;
 
   uint32_t blkno() const { return offset / kBlockSize; }
@@ -29,7 +29,7 @@ struct Rest {
   uint32_t bytes_in(uint32_t blocks) const { return std::min(bytes, blocks * kBlockSize - offset % kBlockSize); }
 };
 
-// Heat, the hit ratio, and word to the agent when a window is half read.
+// Updates the heat and the hit counters, and notifies the agent when the middle of a readahead window is read.
 void note_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
   const BlockSlots slots = g_process.arena.block_slots();
   ProcessSlot& mine = g_process.arena.slot(g_process.slot);
@@ -41,7 +41,8 @@ void note_reads(EntryRef file, BlockRange blocks, uint32_t first_slot) {
   }
 }
 
-// Reads `first`, and the blocks that lie in the slots behind it. 0: one of them has left meanwhile.
+// Reads `first` and the following blocks that are in consecutive slots. Returns 0 if one of them was evicted or
+// discarded meanwhile.
 ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
   const Entry& entry = g_process.arena.entry(file.index);
   struct {
@@ -55,7 +56,7 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
     if (next.plan() != ReadPlan::kRead || next.slot != first.slot + blocks) break;
     run[blocks] = {next.cell, next.word.raw};
   }
-  __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));  // it comes during the call
+  __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));  // Loads during the system call.
   iovec pieces[kRunBlocks];
   int count = 0;
   rest.into.visit(rest.done, rest.bytes_in(blocks), [&](std::byte* at, size_t size) {
@@ -73,7 +74,7 @@ ssize_t read_run(EntryRef file, const SeenBlock& first, const Rest& rest) {
 
 // Storage learns of a drop or truncation from WAL, before PostgreSQL changes the file. A base backup that finds a block
 // missing in between waits for that change. If none comes, storage has lost the block, and the backup must fail.
-// Returns 0 to look again, or -1 with errno.
+// Returns 0 if the caller should check the block again, or -1 with errno.
 ssize_t wait_for_removal(EntryRef file, uint32_t blkno) {
   const uint64_t deadline = now_micros() + kRemovalTimeoutMicros;
   const Entry& entry = g_process.arena.entry(file.index);
@@ -89,7 +90,8 @@ ssize_t wait_for_removal(EntryRef file, uint32_t blkno) {
   return 0;
 }
 
-// As far as the first block's state reaches: a small cache never has all blocks of a call at once. 0: look again.
+// Reads the first block and any that can be read along with it, because a small cache may never hold all blocks of a
+// call at once. Returns 0 if the caller should retry.
 ssize_t read_some(EntryRef file, const Rest& rest, int& pauses, const void* caller) {
   const Entry& entry = g_process.arena.entry(file.index);
   const SeenBlock first = g_process.arena.look(entry, rest.blkno());
@@ -124,8 +126,8 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
       pause_briefly(pauses++);
       continue;
     }
-    if (!g_process.arena.is_alive(file)) {  // after the counter: a removal shows in one of the two
-      if (is_backup_read()) break;  // it pads the file with zeros, and replay of the backup's WAL removes the file
+    if (!g_process.arena.is_alive(file)) {  // Checked after `shape`, so that at least one of the two shows a removal.
+      if (is_backup_read()) break;  // The backup pads the file with zeros, and replay of its WAL removes the file.
       return refuse(EIO);
     }
     const uint64_t size = g_process.arena.size(file), at = static_cast<uint64_t>(offset) + done;

@@ -1,9 +1,10 @@
-// Reading, writing and truncating files of blocks, over the states of block_state.h.
+// Reads, writes and truncates relation and SLRU files, using the block states of block_state.h. The files on disk are
+// empty: their sizes are in the arena, and their contents in slots. blocks.cc has the reads, and block_writes.cc the
+// modifications.
 //
-// Errors: as the system call, plus EIO (storage could not give the block, or the file was removed and the fd is
-//   of its earlier life) and ECANCELED (the wait was ended because somebody wants the query out). A base backup that
-//   reads a removed file gets the end of the file instead of EIO.
-// The files themselves are empty: sizes are in the arena, bytes in slots. blocks.cc reads, block_writes.cc changes.
+// Errors: Those of the system call, and two more. EIO means that storage could not return the block, or that the
+// descriptor belongs to a removed file. ECANCELED means that the wait was ended by a query cancel or termination. A
+// base backup that reads a removed file gets end-of-file instead of EIO.
 
 #pragma once
 
@@ -15,22 +16,23 @@
 
 namespace helium::vfs {
 
-// `caller`: see ask(); the call may then be left by PostgreSQL's ERROR instead of ECANCELED.
+// If `caller` is given, a cancel may raise PostgreSQL's ERROR from inside this call instead of returning ECANCELED. See
+// ask().
 ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const void* caller = nullptr);
 ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset);
 int truncate_blocks(int fd, off_t length);
-// Extends a file with zero blocks up to `length`, keeping what is there.
+// Extends a file with zero blocks up to offset + length, and keeps its existing contents.
 int allocate_blocks(int fd, off_t offset, off_t length);
 void advise_blocks(int fd, off_t offset, off_t length);
-// Puts the file's size into what the kernel has said of its name.
+// Replaces the size in a stat result from the kernel with the file's size from the arena.
 void tell_size(EntryRef file, struct stat& result);
 
-// Under the file's ShapeLock: everything at and behind block `from` is gone, and zeros if it ever comes back. The chunk that
-// is cut in two, if any, has cells.
+// Discards all blocks from `from` on, so that they read as zeros if the file grows again. The caller must hold the
+// file's ShapeLock. If `from` lies inside a chunk, that chunk must have cells.
 void discard_from(Entry& entry, uint32_t from);
 
-// Under the file's ShapeLock, around discard_from and what shortens or removes the file: who
-// reads meanwhile waits, since the blocks that go already look like zeros.
+// Makes readers of a file wait while it is truncated or removed, because discarded blocks look like zeros before the
+// size has changed. Use it under the file's ShapeLock, around discard_from() and the change of size or the removal.
 class ShapeChange {
  public:
   explicit ShapeChange(Entry& entry) : entry_(entry) { entry_.shape.fetch_add(1); }

@@ -18,7 +18,7 @@ uint32_t critical_sections_of_aio();
 // Call this before returning ECANCELED to PostgreSQL. When PostgreSQL raises its ERROR about the failed call, the
 // pending interrupt is raised instead, so that the client gets SQLSTATE 57014 or 57P01 and not an I/O error.
 void report_failure_as_interrupt();
-// Returns true from that call until PostgreSQL has raised an error.
+// Returns true between report_failure_as_interrupt() and PostgreSQL's next error.
 bool has_canceled_call();
 
 // Does epoll_wait(). If an exiting PostgreSQL 18 backend waits here for reads that its I/O workers cannot finish, the

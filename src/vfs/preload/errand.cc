@@ -13,7 +13,7 @@ namespace helium::vfs {
 namespace {
 
 struct VirtualXid {
-  int backend;  // -1: a prepared transaction of an earlier life
+  int backend;  // -1 for a prepared transaction from an earlier run.
   uint32_t number;
 };
 
@@ -28,8 +28,8 @@ struct Sampling {
   const volatile uint32_t *holdoffs, *critical_sections;
   uint32_t** wait_event;
   bool is_complete;
-  uint32_t (*prepared_xid)(VirtualXid, bool* more);  // from 14.1 on
-  uint64_t (*replaying)(uint32_t*);                  // from 15 on
+  uint32_t (*prepared_xid)(VirtualXid, bool* more);  // Since PostgreSQL 14.1.
+  uint64_t (*replaying)(uint32_t*);                  // Since PostgreSQL 15.
 };
 
 const Sampling& sampling() {
@@ -48,7 +48,7 @@ const Sampling& sampling() {
   return found;
 }
 
-// The first who has an answer gives it.
+// Publishes a sample, unless another process has already claimed this epoch.
 template <typename Running>
 void answer(uint32_t epoch, uint64_t lsn, uint32_t oldest_xid, uint32_t count, Running running) {
   Sample& sample = g_process.arena.sample();
@@ -66,20 +66,20 @@ void sample_primary(const Sampling& pg, uint32_t epoch) {
   int found = 0;
   VirtualXid* running = pg.running(0, false, true, 0, &found);
   uint32_t count = 0;
-  for (int i = 0; i < found; ++i) {  // prepared transactions go on showing their session's
+  for (int i = 0; i < found; ++i) {  // Skip prepared transactions, which keep their session's virtual xid.
     bool more = false;
     if (running[i].backend >= 0 && (pg.prepared_xid == nullptr || pg.prepared_xid(running[i], &more) == 0))
       running[count++] = running[i];
   }
   const uint32_t oldest_xid = pg.oldest_xid();
-  const uint64_t lsn = end_of_last_record();  // last: it lies behind all records of those that have ended
+  const uint64_t lsn = end_of_last_record();  // Read last, so that it is after all records of ended transactions.
   answer(epoch, lsn, oldest_xid, count,
          [&](uint32_t i) { return static_cast<uint64_t>(running[i].backend) << 32 | running[i].number; });
   pg.free(running);
   pg.flush(lsn);
 }
 
-// What runs is the record that is being replayed, by the name of its start.
+// In recovery, the record being replayed counts as the running transaction, and its start LSN is its id.
 void sample_recovery(const Sampling& pg, uint32_t epoch) {
   const uint64_t begun = pg.replaying != nullptr ? pg.replaying(nullptr) : pg.received(nullptr, nullptr);
   const uint64_t replayed = pg.replayed(nullptr);
@@ -92,7 +92,7 @@ void flush_if_requested() {
 
 }  // namespace
 
-// The insert position steps over the header of a page that no record has reached; nobody can flush that.
+// At a page boundary, the insert position is after the header of a page that has no record yet, and cannot be flushed.
 uint64_t end_of_last_record() { return pg::as_record_end(Lsn(insert_position())).bytes(); }
 
 void flush_wal_with_timeout() {
@@ -123,7 +123,7 @@ void take_sample_if_asked() {
     return;
   const Sampling& pg = sampling();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
-  std::atomic_thread_fence(std::memory_order_seq_cst);  // the writer's has its other half here
+  std::atomic_thread_fence(std::memory_order_seq_cst);  // Pairs with the fence in stamp() in block_writes.cc.
   const uint32_t wait_event = **pg.wait_event;
   (pg.in_recovery() ? sample_recovery : sample_primary)(pg, epoch);
   **pg.wait_event = wait_event;

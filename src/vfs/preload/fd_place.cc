@@ -24,7 +24,7 @@ size_t kernel_name(int fd, char (&out)[PATH_MAX]) {
   return size > 0 ? static_cast<size_t>(size) : 0;
 }
 
-// What follows the folder's name and its slash; null if it is another one.
+// Returns `name` relative to `folder`, or null if it is not in that directory.
 const char* below_folder(const char* name, const char* folder) {
   const size_t size = strlen(folder);
   if (size == 0 || strncmp(name, folder, size) != 0 || (name[size] != '/' && name[size] != 0)) return nullptr;

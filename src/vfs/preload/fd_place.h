@@ -1,6 +1,9 @@
-// Where an open file lies, by the name that the kernel gives it (/proc/self/fd/N): whatever spelling, link or
-// descriptor it was opened by.
-// Errors: what cannot be told counts as elsewhere. Cost: one system call. Threads: any, after the constructor.
+// Finds the location of an open file from the name that the kernel reports for it (/proc/self/fd/N). The result does
+// not depend on the spelling, link or descriptor through which the file was opened.
+//
+// Errors: A file whose name cannot be determined counts as kElsewhere.
+// Cost: One system call.
+// Threads: Thread-safe after the library's constructor has run.
 
 #pragma once
 
@@ -12,11 +15,11 @@ enum class FdPlace : uint8_t { kElsewhere, kDataDirectory, kCache };
 
 struct FdName {
   FdPlace place = FdPlace::kElsewhere;
-  bool removed = false;  // it has no name any more
-  char below[1024] = {};  // its name in that folder; empty for the folder itself
+  bool removed = false;  // The file has been unlinked.
+  char below[1024] = {};  // The path relative to `place`. Empty for the directory itself.
 };
 
-// In the constructor, with the data directory's real path.
+// Records the two directories. The library's constructor calls it with the data directory's real path.
 void learn_places(const char* data_directory, int cache_fd);
 
 FdName name_of_fd(int fd);

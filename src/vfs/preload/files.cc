@@ -24,8 +24,8 @@ int fail_with(int error) {
   return -1;
 }
 
-// A name in the cache folder, once the agent has said what storage has. A file that neither storage had nor
-// anybody created has no entry, nor has one that was removed: then it does not exist, with no system call.
+// The result of looking up a file, after the agent has resolved its relation. A file has no entry if it was removed, or
+// if it was neither in storage nor created locally. Such a file is known not to exist without a system call.
 struct Found {
   EntryRef entry;
   int error = 0;
@@ -46,10 +46,11 @@ Found find_file(const MappedPath& path, Cancel cancel) {
 int create_file(EntryRef ref, const MappedPath& path, const char* name, int flags, mode_t mode) {
   Entry& entry = g_process.arena.entry(ref.index);
   ShapeLock lock(entry);
-  if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);  // it did when this entry was found
+  if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);  // It existed when this entry was found.
   int fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   if (fd < 0 && errno == ENOENT) {
-    // The database's folder exists in pgdata only, so far. (Those of tablespaces are in both from the start.)
+    // So far, the database's directory exists only in pgdata. (In a tablespace it exists in both places from the
+    // start.)
     MappedPath folder = path;
     folder.kind = path.kind == PathKind::kSlruFile ? PathKind::kSlruDir : PathKind::kRelDir;
     char folder_name[kCachePathMax];
@@ -63,7 +64,8 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
     return fd;
   }
   const int saved = errno;
-  if (REAL(faccessat)(g_process.cache_fd, name, F_OK, 0) != 0 && errno == ENOENT) {  // and perhaps it never comes
+  // The file may never be created, so free its entry.
+  if (REAL(faccessat)(g_process.cache_fd, name, F_OK, 0) != 0 && errno == ENOENT) {
     entry.life.fetch_add(1);
     g_process.arena.free(ref.index);
   }
@@ -72,7 +74,7 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
 }
 
 int track(int fd, FdKind kind, uint32_t entry, uint32_t life) {
-  // Between vfork and exec, the table is the parent's.
+  // Between vfork and exec, the descriptor table in memory belongs to the parent.
   const bool borrowed = static_cast<uint32_t>(getpid()) != g_process.pid;
   if (fd >= Process::kFds || borrowed) {
     REAL(close)(fd);
@@ -108,7 +110,7 @@ DIR* open_cache_folder(const MappedPath& path) {
   return stream;
 }
 
-// All relations of the database, unless storage cannot have any that we do not know.
+// Makes all relations of the database known, unless they already are.
 int list_database(const MappedPath& path) {
   const EntryKey key = database_key(path.spcnode, path.dbnode);
   while (!g_process.arena.is_database_known(key)) {
@@ -119,7 +121,7 @@ int list_database(const MappedPath& path) {
   return 0;
 }
 
-// What storage has of the database, if anything, is nothing to this compute any more.
+// Marks the database as local, so that this compute ignores whatever storage has of it.
 void make_database_local(const MappedPath& path) {
   if (const EntryRef database = g_process.arena.find(database_key(path.spcnode, path.dbnode)))
     g_process.arena.entry(database.index).flags.fetch_or(kFlagLocal);
@@ -129,7 +131,8 @@ void make_database_local(const MappedPath& path) {
 
 int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
   const bool is_writable = (flags & O_ACCMODE) != O_RDONLY;
-  flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;  // past us, a read meets the end of the file and a write fails
+  // If the file layer is bypassed, a read gets end-of-file and a write fails.
+  flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;
   if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
   const bool may_create = flags & O_CREAT;
   if (may_create) note_creating_file(path);
@@ -140,7 +143,7 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
       found.error = found.entry ? 0 : ENOSPC;
     }
     if (found.error != 0) return fail_with(found.error);
-    if (found.entry.life % 2 != 0) {  // somebody is removing it
+    if (found.entry.life % 2 != 0) {  // Another process is removing the file.
       pause_briefly(round);
       continue;
     }
@@ -154,7 +157,7 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
       if (fd < 0 && errno == EEXIST) continue;
     }
     if (fd < 0) return -1;
-    if (!g_process.arena.is_alive(found.entry)) {  // removed meanwhile: this inode has no name
+    if (!g_process.arena.is_alive(found.entry)) {  // The file was removed meanwhile, so this inode is unlinked.
       REAL(close)(fd);
       continue;
     }
@@ -170,7 +173,7 @@ int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
 }
 
 namespace {
-// Of the files that are ours; kPlain for all others.
+// Returns the kind of a block file or WAL file, and kPlain for all other files.
 PathKind kind_of(const FdName& name) {
   const PathKind kind = name.place == FdPlace::kElsewhere ? PathKind::kPlain : map_path(name.below).kind;
   const bool blocks = kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
@@ -195,7 +198,7 @@ PathKind kind_behind(const char* name) {
 
 int open_plain(int directory, const char* name, int flags, mode_t mode) {
   if (!g_process.active() || (flags & (O_PATH | O_DIRECTORY)) != 0) return REAL(openat)(directory, name, flags, mode);
-  // Nothing is cut before it is known what it is.
+  // Delay O_TRUNC until the kind of file is known.
   const bool cuts = (flags & O_TRUNC) && (flags & O_ACCMODE) != O_RDONLY;
   const int fd = REAL(openat)(directory, name, cuts ? flags & ~O_TRUNC : flags, mode);
   if (fd < 0) return fd;
@@ -244,22 +247,23 @@ int stat_blocks(const MappedPath& path, struct stat* result) {
 }
 
 int access_blocks(const MappedPath& path, int mode) {
-  // Not to be canceled: PostgreSQL takes any failure for "the name is free".
+  // The wait must not be canceled, because PostgreSQL takes any failure to mean that the name is unused.
   const Found found = find_file(path, Cancel::kNever);
   if (found.error != 0) return fail_with(found.error);
   return REAL(faccessat)(g_process.cache_fd, found.name, mode, 0);
 }
 
-// Its relation stays known, so that storage is never asked for it again: what has no entry then does not exist.
+// The file's relation stays known, so it is never looked up in storage again, and a file without an entry does not
+// exist.
 int unlink_blocks(const MappedPath& path) {
   for (;;) {
     const Found found = find_file(path, Cancel::kNever);
     if (found.error != 0) return fail_with(found.error);
     Entry& entry = g_process.arena.entry(found.entry.index);
     ShapeLock lock(entry);
-    if (!g_process.arena.is_alive(found.entry)) continue;  // somebody else removed it
+    if (!g_process.arena.is_alive(found.entry)) continue;  // Another process removed it.
     if ((entry.flags.load() & kFlagNamed) == 0) return fail_with(ENOENT);
-    entry.life.fetch_add(1);  // odd: who opens waits; open fds are stale from here on
+    entry.life.fetch_add(1);  // Now odd: open() waits, and existing descriptors are stale.
     int result, saved;
     {
       const ShapeChange change(entry);
@@ -272,7 +276,7 @@ int unlink_blocks(const MappedPath& path) {
       g_process.arena.free(found.entry.index);
     } else {
       entry.flags.fetch_and(~(kFlagUnlogged | kFlagStored));
-      entry.flags.fetch_or(kFlagLocal);  // it is there, with none of its blocks
+      entry.flags.fetch_or(kFlagLocal);  // The file still exists, but has lost its blocks.
       entry.life.fetch_add(1);
     }
     errno = saved;
@@ -293,7 +297,7 @@ int remove_database(const char* name, const MappedPath& path) {
   make_database_local(path);
   char cache_name[kCachePathMax];
   format_cache_path(path, cache_name);
-  // Files that nobody looked at are still there; their entries must not serve a later database of this number.
+  // Remove any remaining files, so that a later database with this OID does not inherit their entries.
   if (DIR* stream = open_cache_folder(path)) {
     while (const dirent* item = REAL(readdir)(stream)) {
       char full[kCachePathMax + 260];
@@ -345,14 +349,14 @@ int remove_tablespace_folder(const char* name, const MappedPath& path) {
 DIR* open_merged(const char* name, const MappedPath& path) {
   note_listing_database(path);
   DIR* stream = REAL(opendir)(name);
-  // A postmaster looks for temporary files, and those are in pgdata.
+  // The postmaster only searches for temporary files, which are in pgdata.
   if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;
   const int error = list_database(path);
   DIR* second = error == 0 ? open_cache_folder(path) : nullptr;
   MergedStream* place = nullptr;
   for (MergedStream& candidate : g_merged)
     if (candidate.first == nullptr && place == nullptr) place = &candidate;
-  if (error == 0 && second == nullptr && errno == ENOENT) return stream;  // no file of blocks at all
+  if (error == 0 && second == nullptr && errno == ENOENT) return stream;  // The database has no block files.
   if (second == nullptr || place == nullptr) {
     if (second != nullptr) REAL(closedir)(second);
     REAL(closedir)(stream);

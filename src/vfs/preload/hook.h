@@ -1,5 +1,5 @@
-// How a function of this library takes the place of one of libc's: names are given to the linker by asm labels, since
-// libc's headers declare the real ones with attributes of their own.
+// Macros that define replacements for libc functions. The symbol names are set with asm labels, because libc's headers
+// declare the real functions with attributes of their own.
 
 #pragma once
 
@@ -10,7 +10,7 @@
 #define HOOK_AS(type, name, args)                                              \
   HOOK type helium_##name args __asm__(#name);                                 \
   type helium_##name args
-// A second symbol for the same function.
+// Defines `name` as a second symbol for the hook `target`.
 #define HOOK_ALIAS(name, target) HOOK decltype(helium_##target) helium_##name __asm__(#name) __attribute__((alias(#target)));
 
 namespace helium::vfs {

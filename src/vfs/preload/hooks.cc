@@ -1,5 +1,6 @@
-// The functions that stand between PostgreSQL and libc. Each decides by path or fd whether the call is ours and
-// passes everything else on. These are the calls that PostgreSQL uses; other_ways.cc has those that it does not.
+// The replacements for the libc functions that PostgreSQL uses. Each one decides by path or descriptor whether the file
+// layer handles the call, and passes all other calls to libc. other_ways.cc has the functions that PostgreSQL itself
+// does not use.
 
 #include <errno.h>
 #include <fcntl.h>
@@ -44,7 +45,8 @@ bool active() {
   return true;
 }
 
-// Between vfork and exec, in the parent's memory: the child's descriptors are its own, what we know of the parent's must stay.
+// Returns true between vfork and exec. The child then has its own descriptors but shares the parent's memory, so it
+// must not change the descriptor table.
 bool borrows_memory() { return static_cast<uint32_t>(getpid()) != g_process.pid; }
 
 int open_any(int directory, const char* name, int flags, mode_t mode) {
@@ -53,7 +55,7 @@ int open_any(int directory, const char* name, int flags, mode_t mode) {
   if (directory == AT_FDCWD || (name != nullptr && *name == '/')) {
     const Place place(name);
     if (place.is_file()) return open_blocks(place.path, flags, mode);
-    // Who only reads WAL is not tracked: it may close it behind our back (fclose).
+    // A read-only WAL descriptor is not tracked, because fclose() may close it without going through the hooks.
     if (place.is_wal() && (flags & O_ACCMODE) != O_RDONLY) return open_wal(name, place.path, flags, mode);
     if (const int error = place.is(PathKind::kWalFile) ? await_wal_to_read(name, place.path) : 0) return refuse(error);
     return write_plain(-1, 0, [&] { return open_plain(AT_FDCWD, place.name, flags, mode); });
@@ -71,7 +73,7 @@ uint64_t bytes_of(const iovec* iov, int count) {
   return bytes;
 }
 
-// read() and its kin are pread() at the file's position.
+// Implements read() and similar calls as positioned I/O at the file's current position.
 template <typename Transfer>
 ssize_t at_position(int fd, Transfer transfer) {
   const off_t position = REAL(lseek)(fd, 0, SEEK_CUR);
@@ -81,7 +83,8 @@ ssize_t at_position(int fd, Transfer transfer) {
   return moved;
 }
 
-// `to` is a copy of `from` now. Copies of files of blocks do not outlive an exec: to another program they are empty.
+// Records that `to` is a duplicate of `from`. A duplicate of a block file is closed on exec, because another program
+// would see an empty file.
 int copy_tracking(int from, int to) {
   if (to < 0 || !g_process.active()) return to;
   if (g_process.has_blocks(from)) REAL(fcntl)(to, F_SETFD, FD_CLOEXEC);
@@ -100,7 +103,8 @@ void forget_range(unsigned first, unsigned last) {
   for (unsigned fd = first; fd <= last && fd < static_cast<unsigned>(Process::kFds); ++fd) g_process.fds[fd] = {};
 }
 
-// PostgreSQL would raise an error of its own for such a file, with other words.
+// Opens a file. If the wait was canceled, raises PostgreSQL's pending interrupt where possible, because PostgreSQL
+// would otherwise report a misleading error about the file.
 int open_or_leave(const char* path, int flags, mode_t mode, const void* caller) {
   const int fd = open_any(AT_FDCWD, path, flags, mode);
   if (fd >= 0 || errno != ECANCELED || (flags & O_CREAT) != 0) return fd;
@@ -110,7 +114,7 @@ int open_or_leave(const char* path, int flags, mode_t mode, const void* caller) 
 
 }  // namespace
 
-// --- open, close, dup ---
+// --- Open, close, dup ---
 
 HOOK_AS(int, open, (const char* path, int flags, ...)) {
   va_list args;
@@ -170,7 +174,7 @@ HOOK_AS(int, fcntl, (int fd, int command, ...)) {
 }
 HOOK_ALIAS(fcntl64, fcntl)
 
-// --- reading ---
+// --- Reading ---
 
 HOOK_AS(ssize_t, pread, (int fd, void* buffer, size_t size, off_t offset)) {
   if (!g_process.has_blocks(fd)) return REAL(pread)(fd, buffer, size, offset);
@@ -205,7 +209,7 @@ HOOK_AS(ssize_t, readv, (int fd, const iovec* iov, int count)) {
   return at_position(fd, [&](off_t position) { return read_blocks(fd, iov, count, position); });
 }
 
-// --- writing ---
+// --- Writing ---
 
 HOOK_AS(ssize_t, pwritev, (int fd, const iovec* iov, int count, off_t offset)) {
   if (!may_write(fd, offset, bytes_of(iov, count))) return -1;
@@ -240,7 +244,7 @@ HOOK_AS(ssize_t, write, (int fd, const void* buffer, size_t size)) {
   return helium_writev(fd, &iov, 1);
 }
 
-// Between files in the kernel: by way of memory, where one side is ours.
+// If either descriptor is tracked, the data is copied through memory instead of inside the kernel.
 HOOK_AS(ssize_t, copy_file_range, (int in, off_t* in_offset, int out, off_t* out_offset, size_t size, unsigned flags)) {
   if (!g_process.active() || (!g_process.tracked(in) && !g_process.tracked(out)))
     return REAL(syscall)(SYS_copy_file_range, in, in_offset, out, out_offset, size, flags);
@@ -264,9 +268,9 @@ HOOK_AS(ssize_t, sendfile, (int out, int in, off_t* offset, size_t size)) {
 }
 HOOK_ALIAS(sendfile64, sendfile)
 
-// --- size ---
+// --- Size ---
 
-// A file of blocks is one piece of data, whatever is here.
+// A block file appears to have no holes, regardless of which blocks are cached.
 HOOK_AS(off_t, lseek, (int fd, off_t offset, int whence)) {
   if (!g_process.has_blocks(fd) || (whence != SEEK_END && whence != SEEK_DATA && whence != SEEK_HOLE))
     return REAL(lseek)(fd, offset, whence);
@@ -298,7 +302,8 @@ HOOK_AS(int, truncate, (const char* name, off_t length)) {
   // PostgreSQL truncates the files of a dropped relation after the commit, where a cancel must not stop it.
   const Place place(name);
   const int fd = place.is_file() ? open_blocks(place.path, O_WRONLY, 0, Cancel::kNever)
-                                 : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);  // it sees where the name leads
+                                 // This detects other names for a block file.
+                                 : open_any(AT_FDCWD, name, O_WRONLY | O_CLOEXEC, 0);
   if (fd < 0) return -1;
   const int result = helium_ftruncate(fd, length);
   const int saved = errno;
@@ -326,8 +331,11 @@ HOOK_AS(int, fallocate, (int fd, int mode, off_t offset, off_t length)) {
 }
 HOOK_ALIAS(fallocate64, fallocate)
 
-// --- durability: WAL is synced by a quorum, auxiliary files by way of WAL, the rest of the data directory is a cache.
-// Files elsewhere (a base backup to a folder of the server, an extension's own) are what they are. ---
+// --- Durability ---
+//
+// A sync of WAL waits for the safekeeper quorum, and auxiliary files are made durable through WAL. Other files in the
+// data directory are a cache and are not synced. Files elsewhere (a server-side base backup, an extension's own files)
+// are synced by the kernel as usual.
 
 HOOK_AS(int, fdatasync, (int fd)) {
   if (!active()) return REAL(fdatasync)(fd);
@@ -350,7 +358,7 @@ HOOK_AS(int, syncfs, (int fd)) {
   if (active() && (g_process.tracked(fd) || !is_elsewhere(fd))) return 0;
   return static_cast<int>(REAL(syscall)(SYS_syncfs, fd));
 }
-// sync() has no file to look at: it is not ours.
+// sync() is not intercepted, because it does not refer to a file.
 
 HOOK_AS(int, posix_fadvise, (int fd, off_t offset, off_t length, int advice)) {
   if (!g_process.has_blocks(fd)) return REAL(posix_fadvise)(fd, offset, length, advice);
@@ -362,14 +370,14 @@ HOOK_ALIAS(posix_fadvise64, posix_fadvise)
 
 HOOK_AS(void*, mmap, (void* address, size_t size, int protection, int flags, int fd, off_t offset)) {
   if (g_process.has_blocks(fd)) {
-    errno = ENODEV;  // absent blocks would show as zeros
+    errno = ENODEV;  // Absent blocks would appear as zeros.
     return MAP_FAILED;
   }
   return REAL(mmap)(address, size, protection, flags, fd, offset);
 }
 HOOK_ALIAS(mmap64, mmap)
 
-// --- names ---
+// --- Names ---
 
 HOOK_AS(int, stat, (const char* name, struct stat* result)) {
   const Place place(name);
@@ -449,7 +457,7 @@ HOOK_AS(int, unlinkat, (int directory, const char* name, int flags)) {
   return REAL(unlinkat)(directory, name, flags);
 }
 
-// Files of blocks are never renamed or linked by PostgreSQL; whoever tries gets what another file system says.
+// PostgreSQL never renames or links block files. An attempt fails with EXDEV, as if they were on another file system.
 HOOK_AS(int, rename, (const char* from, const char* to)) {
   const Place source(from), target(to);
   if (source.is_file() || target.is_file()) return refuse(EXDEV);
@@ -468,15 +476,17 @@ HOOK_AS(int, link, (const char* from, const char* to)) {
 }
 HOOK_AS(int, chmod, (const char* name, mode_t mode)) {
   const Place place(name);
-  if (place.is_file()) return 0;  // the cache's files are the agent's
-  // CREATE TABLESPACE looks in this way whether LOCATION is there. It is not ours to change.
-  if (place.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;  // replay: it was on the primary's machine
+  if (place.is_file()) return 0;  // Files in the cache belong to the agent.
+  // CREATE TABLESPACE calls chmod() to check that LOCATION exists. The directory must not be changed.
+  // In replay, LOCATION was on the primary's machine.
+  if (place.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;
   struct stat folder;
   if (place.is_absolute() && REAL(stat)(place.name, &folder) == 0 && S_ISDIR(folder.st_mode)) return 0;
   return REAL(chmod)(place.name, mode);
 }
 
-// A tablespace begins as a link from pg_tblspc to its location. Ours lead into the cache folder instead.
+// PostgreSQL creates a tablespace as a link from pg_tblspc to its location. The hook makes the link point into the
+// cache directory instead.
 HOOK_AS(int, symlink, (const char* target, const char* name)) {
   const Place place(name);
   if (place.is(PathKind::kTablespaceLink)) return link_tablespace(target, place.name, place.path);
@@ -510,7 +520,7 @@ HOOK_ALIAS(readdir64, readdir)
 HOOK_AS(int, closedir, (DIR* stream)) { return close_merged(stream); }
 HOOK_AS(void, rewinddir, (DIR* stream)) { rewind_merged(stream); }
 
-// --- processes ---
+// --- Processes ---
 
 HOOK_AS(int, epoll_wait, (int set, epoll_event* events, int most, int timeout)) {
   if (!g_process.active()) return REAL(epoll_wait)(set, events, most, timeout);
@@ -527,8 +537,8 @@ HOOK_AS(pid_t, fork, ()) {
 }
 HOOK_ALIAS(_Fork, fork)
 
-// PostgreSQL's children ask for a SIGPWR when the postmaster dies (PostmasterDeathSignalInit), which would take the
-// place of the SIGKILL that we asked for: one that waits for a lock would live on.
+// PostgreSQL's children request SIGPWR when the postmaster dies (PostmasterDeathSignalInit). That would replace the
+// SIGKILL that this library has requested, and a process that waits for a lock would survive.
 HOOK_AS(int, prctl, (int option, ...)) {
   va_list list;
   va_start(list, option);

@@ -1,4 +1,5 @@
-// IoVector: the memory of a read or write, as one sequence of bytes. A view; no allocation.
+// IoVector presents the buffers of a vectored read or write as one sequence of bytes. It is a view and does not
+// allocate.
 
 #pragma once
 
@@ -16,7 +17,7 @@ class IoVector {
   }
   size_t size() const { return size_; }
 
-  // Calls use(std::byte*, size_t) for each piece of `bytes` from `from` on.
+  // Calls use(std::byte*, size_t) for each contiguous piece of the `bytes` bytes that start at offset `from`.
   template <typename Use>
   void visit(size_t from, size_t bytes, Use use) const {
     for (int i = 0; i < count_ && bytes > 0; ++i) {

@@ -8,7 +8,7 @@
 
 namespace helium::vfs {
 
-// Each process looks for this file once, before it reads any catalog, with no lock held.
+// Each process opens pg_internal.init once, before it reads any catalog and with no lock held.
 void hold_launcher(const char* name) {
   if (name == nullptr || strcmp(name, "global/pg_internal.init") != 0) return;
   bool (*is_launcher)();

@@ -1,4 +1,5 @@
-// PostgreSQL's launcher of subscriptions waits while the data directory has a certain file (compute/subscriptions.h).
+// Makes PostgreSQL's logical replication launcher wait while a certain file exists in the data directory
+// (compute/subscriptions.h).
 // Source: PostgreSQL 14 to 18 launcher.c, relcache.c.
 
 #pragma once
@@ -10,7 +11,8 @@ inline constexpr const char* kLauncherHold = "subscriptions_rest.signal";
 // (compute/feedback_handover.h).
 inline constexpr const char* kBackendHold = "standby_feedback_pending.signal";
 
-// Before fopen(name), in every process. May leave by PostgreSQL's interrupts.
+// Waits while one of these files applies to this process. Call it before fopen(name) in every process. It processes
+// PostgreSQL's interrupts, so it may not return.
 void hold_launcher(const char* name);
 
 }  // namespace helium::vfs

@@ -29,7 +29,7 @@ struct TransactionFunctions {
   void (*register_data)(const void*, uint32_t);
   uint64_t (*insert)(uint8_t rmgr, uint8_t info);
   void* const* transaction_context;
-  const uint64_t* last_record_end;  // of the records that this transaction wrote
+  const uint64_t* last_record_end;  // End LSN of this transaction's last record.
   bool is_complete;
 };
 
@@ -54,19 +54,19 @@ struct NewFile {
   const NewFile* next;
 };
 
-// The database directory that the transaction created last. PostgreSQL copies a directory by creating the target
-// and then listing the source, so the first listing after the creation tells what the directory is for.
+// The database directory that the transaction created last. PostgreSQL copies a directory by creating the target and
+// then listing the source, so the first listing after the creation shows what the directory is for.
 struct NewDirectory {
   enum class Use : uint8_t {
     kNone,
-    kUnknown,  // PostgreSQL has listed nothing yet; it stays so with STRATEGY wal_log
+    kUnknown,  // PostgreSQL has listed nothing yet. With STRATEGY wal_log it never does.
     kCopy,     // CREATE DATABASE with STRATEGY file_copy
     kMove,     // ALTER DATABASE SET TABLESPACE
   };
   Use use = Use::kNone;
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
-  uint64_t last_record_end = 0;  // at the creation; the next record of a move is the record of the copy
+  uint64_t last_record_end = 0;  // The value at the creation. In a move, the next record logs the copy.
 
   bool contains(const MappedPath& path) const { return path.spcnode == spcnode && path.dbnode == dbnode; }
   bool is_copied() const { return use == Use::kCopy || use == Use::kMove; }

@@ -23,7 +23,7 @@ namespace helium::vfs {
 // `caller` is the return address of access(); only calls from PostgreSQL's own program count.
 void note_unused_file_name(const MappedPath& file, const void* caller);
 
-// Called before a file of blocks is opened with O_CREAT.
+// Called before a block file is opened with O_CREAT.
 void note_creating_file(const MappedPath& file);
 
 // Called before a database's directory is created, and before one is listed.

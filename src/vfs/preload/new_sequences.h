@@ -1,6 +1,6 @@
 // Makes WAL cover every value of a sequence whose file the committing transaction has created.
 //
-// A sequence's log_cnt says how many more values WAL already covers; nextval() hands these out without a record.
+// A sequence's log_cnt counts the further values that WAL already covers. nextval() returns them without a record.
 // CREATE DATABASE (STRATEGY wal_log), SET LOGGED and ALTER SEQUENCE copy log_cnt into a new file, for which WAL covers
 // no such values. Stock PostgreSQL saves them with its next checkpoint, but a checkpoint saves no page in Helium.
 // See docs/decisions/0018-wal-for-new-files.md.

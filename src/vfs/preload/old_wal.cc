@@ -18,18 +18,20 @@ int ask_for_segment(MailKind kind, const MappedPath& path) {
 
 int await_wal_to_read(const char* name, const MappedPath& path) {
   const ProcessKind kind = process_kind();
-  if (kind == ProcessKind::kStartup || kind == ProcessKind::kCheckpointer) return 0;  // they read this life's alone
+  // They read only WAL of the current run.
+  if (kind == ProcessKind::kStartup || kind == ProcessKind::kCheckpointer) return 0;
   const int error = ask_for_segment(MailKind::kWalToRead, path);
   if (error == 0) return 0;
-  // The start's segment has zeros where old WAL belongs, which its reader may not even need. Who decodes refuses them; a
-  // walsender would pass them on.
+  // The segment in which the compute started has zeros in place of the old WAL, which the reader may not need. So the
+  // error is ignored if the file exists, because a process that decodes WAL rejects the zeros. A walsender would send
+  // them on, so it gets the error.
   const bool* is_walsender;
   symbol(is_walsender, "am_walsender");
   return (is_walsender != nullptr && *is_walsender) || REAL(access)(name, F_OK) != 0 ? error : 0;
 }
 
-// After any error but ENOENT it would run its command all the same. A stop waits for the archiver, so one that gets nowhere
-// ends; a postmaster that runs on starts another.
+// After any error other than ENOENT, the archiver would run its command anyway, so this retries instead. A shutdown
+// waits for the archiver, so it exits after three failures. A postmaster that keeps running starts a new one.
 int await_wal_to_archive(const MappedPath& path) {
   if (process_kind() != ProcessKind::kArchiver) return 0;
   for (int failures = 0;;) {

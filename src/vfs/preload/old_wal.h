@@ -1,5 +1,8 @@
-// Who is about to read a segment of pg_wal has the agent fetch what lies before the compute's start (vfs/wal_request.h).
-// Errors: 0, or an errno. Source: PostgreSQL 14 to 18 xlogutils.c, walsender.c, pgarch.c.
+// Makes the agent fetch WAL from before the compute's start when a process is about to read a segment of pg_wal
+// (vfs/wal_request.h).
+//
+// Errors: The functions return 0 or an errno.
+// Source: PostgreSQL 14 to 18 xlogutils.c, walsender.c, pgarch.c.
 
 #pragma once
 
@@ -7,9 +10,10 @@
 
 namespace helium::vfs {
 
-// Before an open for reading.
+// Call it before a segment is opened for reading.
 int await_wal_to_read(const char* name, const MappedPath& path);
-// Before a stat, which is all that the archiver does itself: its command runs without the file layer.
+// Call it before stat(). That is the archiver's only own access to the segment, because its command runs without the
+// file layer.
 int await_wal_to_archive(const MappedPath& path);
 
 }  // namespace helium::vfs

@@ -1,6 +1,6 @@
-// The ways to a file's contents that PostgreSQL itself does not use, but extensions and procedural languages do. Past the
-// file layer a file of blocks is empty, so each of them is served like its plain sibling, or refused
-// with the error that its callers know as "not on this file". docs/file_layer.md has the table.
+// Hooks for the ways to access a file that PostgreSQL itself does not use, but extensions and procedural languages do.
+// Without the file layer, a block file appears empty. So each call is either served like its plain equivalent, or fails
+// with the error that its callers understand as "not supported on this file". docs/file_layer.md has the table.
 
 #include <aio.h>
 #include <fcntl.h>
@@ -28,7 +28,7 @@
 
 using namespace helium::vfs;
 
-// --- vectors with flags; offset -1 is the file's position ---
+// --- Vectored I/O with flags (offset -1 means the file's position) ---
 
 HOOK_AS(ssize_t, preadv2, (int fd, const iovec* iov, int count, off_t offset, int flags)) {
   if (!g_process.has_blocks(fd)) {
@@ -50,7 +50,7 @@ HOOK_AS(ssize_t, pwritev2, (int fd, const iovec* iov, int count, off_t offset, i
 }
 HOOK_ALIAS(pwritev64v2, pwritev2)
 
-// --- from file to file, or pipe ---
+// --- Transfers to another file or a pipe ---
 
 HOOK_AS(ssize_t, splice, (int in, off64_t* in_offset, int out, off64_t* out_offset, size_t size, unsigned flags)) {
   if (g_process.tracked(in) || g_process.tracked(out)) return refuse(EINVAL);
@@ -68,11 +68,12 @@ HOOK_AS(int, ioctl, (int fd, unsigned long request, ...)) {
     if (request == FICLONERANGE && argument != nullptr) other = static_cast<int>(static_cast<file_clone_range*>(argument)->src_fd);
     if (g_process.tracked(fd) || g_process.tracked(other)) return refuse(EOPNOTSUPP);
   }
-  if (request == FIONCLEX && g_process.has_blocks(fd)) return 0;  // another program would find it empty: it gets no such fd
+  // Keep FD_CLOEXEC, because another program would see an empty file.
+  if (request == FIONCLEX && g_process.has_blocks(fd)) return 0;
   return REAL(ioctl)(fd, request, argument);
 }
 
-// --- sizes ---
+// --- Sizes ---
 
 HOOK_AS(int, statx, (int directory, const char* name, int flags, unsigned mask, struct statx* result)) {
   const bool is_named = directory == AT_FDCWD || (name != nullptr && *name == '/');
@@ -86,7 +87,7 @@ HOOK_AS(int, statx, (int directory, const char* name, int flags, unsigned mask, 
   return answer;
 }
 
-// --- streams: a cookie that reads by way of us, as libc's own do not ---
+// --- Streams: libc's own streams bypass the hooks, so these use fopencookie() ---
 
 namespace {
 
@@ -107,7 +108,7 @@ FILE* stream_of(int fd, const char* mode) {
   return fopencookie(reinterpret_cast<void*>(static_cast<intptr_t>(fd)), mode,
                      cookie_io_functions_t{cookie_read, nullptr, cookie_seek, cookie_close});
 }
-// A file of blocks, or WAL, whatever its name.
+// Returns whether the path leads to a block file or a WAL file, under any name.
 bool is_ours(const Place& place) { return place.is_file() || place.is_wal() || kind_behind(place.name) != PathKind::kPlain; }
 FILE* no_stream(int error) {
   errno = error;
@@ -120,10 +121,10 @@ HOOK_AS(FILE*, fopen, (const char* name, const char* mode)) {
   if (!only_reads(mode)) refuse_if_for_primary(name);
   const Place place(name);
   if (!g_process.active() || place.is(PathKind::kRelDir)) return REAL(fopen)(place.name, mode);
-  // Nothing is opened to be written, which may cut it, before it is known what it is.
+  // Opening for writing may truncate the file, so the kind of file is checked first.
   if (!only_reads(mode)) return is_ours(place) ? no_stream(EOPNOTSUPP) : REAL(fopen)(place.name, mode);
   hold_launcher(name);
-  // By open(), which sees where the name leads.
+  // Use the open() hook, which detects other names for a block file.
   const int fd = open(name, O_RDONLY | (strchr(mode, 'e') != nullptr ? O_CLOEXEC : 0));
   if (fd < 0) return nullptr;
   FILE* stream = fdopen(fd, mode);
@@ -134,7 +135,7 @@ HOOK_ALIAS(fopen64, fopen)
 
 HOOK_AS(FILE*, fdopen, (int fd, const char* mode)) {
   if (!g_process.tracked(fd)) return REAL(fdopen)(fd, mode);
-  return only_reads(mode) ? stream_of(fd, mode) : no_stream(EOPNOTSUPP);  // WAL must be announced
+  return only_reads(mode) ? stream_of(fd, mode) : no_stream(EOPNOTSUPP);  // WAL writes must be reported to the agent.
 }
 
 HOOK_AS(FILE*, freopen, (const char* name, const char* mode, FILE* stream)) {
@@ -165,7 +166,7 @@ HOOK_AS(int, __dprintf_chk, (int fd, int, const char* format, ...)) {
   return result;
 }
 
-// --- asynchronous: libc's threads do not come by us ---
+// --- Asynchronous I/O: libc's threads bypass the hooks ---
 
 namespace {
 bool reaches_us(const aiocb* control) { return control != nullptr && g_process.tracked(control->aio_fildes); }
@@ -186,7 +187,7 @@ HOOK_AS(int, lio_listio, (int mode, aiocb* const list[], int count, sigevent* ev
 }
 HOOK_ALIAS(lio_listio64, lio_listio)
 
-// --- to other programs: they would find it empty ---
+// --- Passing descriptors to other programs, which would see an empty file ---
 
 HOOK_AS(int, posix_spawn_file_actions_adddup2, (posix_spawn_file_actions_t* actions, int fd, int to)) {
   return g_process.has_blocks(fd) ? EBADF : REAL(posix_spawn_file_actions_adddup2)(actions, fd, to);
@@ -207,7 +208,7 @@ HOOK_AS(ssize_t, sendmsg, (int socket, const msghdr* message, int flags)) {
   return REAL(sendmsg)(socket, message, flags);
 }
 
-// --- by number ---
+// --- System calls by number ---
 
 HOOK_AS(long, syscall, (long number, ...)) {
   va_list list;

@@ -26,9 +26,10 @@ bool insert_messages(size_t bytes) {
   return true;
 }
 
-// Between its record and the cut of the files, a truncation holds the end of checkpoints off; nothing else does.
+// Returns whether a truncation may be between its WAL record and the truncation of its files. Only such a truncation
+// delays the completion of checkpoints.
 bool may_be_truncating() {
-  constexpr int kDelayComplete = 2;  // DELAY_CHKPT_COMPLETE; 14 has a function of its own for it
+  constexpr int kDelayComplete = 2;  // DELAY_CHKPT_COMPLETE. PostgreSQL 14 has a separate function for it.
   void* (*delaying)(int* count, int type);
   void (*release)(void*);
   symbol(delaying, "GetVirtualXIDsDelayingChkptEnd");

@@ -1,8 +1,9 @@
-// Where a path that PostgreSQL gave leads: what it means here, and the name that libc is to be given.
+// Place resolves a path from PostgreSQL into its meaning for the file layer (`path`) and the name to pass to libc
+// (`name`).
 //
-// The two differ for a tablespace that is reached by its location ("/mnt/fast/PG_15_202209061/5/16384", as a base backup
-// does): the location is only a text, so such a path becomes pg_tblspc/OID/…
-// Cheap for others: one look for "/PG_" in absolute paths that mean nothing here.
+// The name differs from the given path when a tablespace is accessed by its location, as a base backup does
+// ("/mnt/fast/PG_15_202209061/5/16384"). The location holds no files, so such a path is rewritten to pg_tblspc/OID/…
+// For other paths the only extra cost is a search for "/PG_" in unrecognized absolute paths.
 
 #pragma once
 
@@ -23,8 +24,9 @@ class Place {
   bool is_file() const { return is(PathKind::kRelFile) || is(PathKind::kSlruFile); }
   bool is_wal() const { return is(PathKind::kWalFile) || is(PathKind::kWalTemp); }
   bool is_database() const { return is(PathKind::kRelDir) && path.dbnode != 0; }
-  bool is_absolute() const { return absolute_; }  // an absolute path that means nothing here
-  // LOCATION/PG_15_… of a tablespace that is being made: that folder's name, else null. It never exists.
+  bool is_absolute() const { return absolute_; }  // True only for an unrecognized absolute path.
+  // If the path is LOCATION/PG_15_… of a tablespace that is being created, returns the name of that directory, or else
+  // null. The directory is never created at LOCATION.
   const char* new_version_folder() const;
 
  private:

@@ -29,13 +29,14 @@ constexpr uint32_t kTickMicros = 50'000;
 constexpr uint64_t kCancelAfterMicros = 200'000;
 constexpr uint64_t kAgentCheckMicros = 500'000;
 
-// Copied in the constructor: PostgreSQL overwrites the memory behind environ.
+// The constructor copies these, because PostgreSQL overwrites the memory that environ points to.
 constexpr int kAliases = 8;
 char g_aliases[kAliases][PATH_MAX];
 int g_alias_count = 0;
 
 int g_slots_fd = -1;
-bool has_slots_fd() { return g_slots_fd >= 0 && g_process.fds[g_slots_fd].kind == FdKind::kSlots; }  // or somebody closed it
+// False if other code has closed it.
+bool has_slots_fd() { return g_slots_fd >= 0 && g_process.fds[g_slots_fd].kind == FdKind::kSlots; }
 
 struct PostgresSymbols {
   uint64_t (*insert_lsn)() = nullptr;
@@ -45,7 +46,7 @@ struct PostgresSymbols {
   const int* postmaster_pid = nullptr;
   const volatile sig_atomic_t* query_cancel_pending = nullptr;
   const volatile sig_atomic_t* proc_die_pending = nullptr;
-  const volatile sig_atomic_t* transaction_timeout_pending = nullptr;  // from 17 on
+  const volatile sig_atomic_t* transaction_timeout_pending = nullptr;  // Since PostgreSQL 17.
   const volatile sig_atomic_t* shutdown_request_pending = nullptr;
   const volatile uint32_t* crit_section_count = nullptr;
   const volatile uint32_t* interrupt_holdoff_count = nullptr;
@@ -86,10 +87,10 @@ void take_slot() {
   if (!take_free_slot()) refuse("no process slot is free", "lower max_connections");
 }
 
-// Judges the pid in a file's lock. A living owner is the agent or has a process slot.
+// Returns whether the holder of a file's lock has ended. A live holder is the agent or has a process slot.
 bool has_lock_owner_ended(uint32_t pid) {
   const ArenaHeader& header = g_process.arena.header();
-  if (pid == header.agent_pid) return false;  // check_alive() watches it
+  if (pid == header.agent_pid) return false;  // check_alive() monitors the agent.
   for (uint32_t index = 0; index < header.slots_used.load(); ++index) {
     if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_ended(owner))
       return false;
@@ -112,7 +113,8 @@ void add_alias(const char* name, size_t size) {
   g_aliases[g_alias_count++][size] = 0;
 }
 
-// Without them every file would count as one elsewhere: slots and ALTER SYSTEM would be lost.
+// Records the names of the data directory. Without them, every file would count as outside of it, and replication slots
+// and ALTER SYSTEM settings would be lost.
 void learn_names(const char* data_directory, const char* aliases) {
   struct stat folder;
   if (data_directory == nullptr || *data_directory != '/' || (REAL(stat)(data_directory, &folder) != 0 && errno == ENOENT))
@@ -145,12 +147,13 @@ void find_postgres() {
   symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
   if (g_postgres.query_cancel_pending == nullptr || g_postgres.proc_die_pending == nullptr)
     g_postgres.crit_section_count = nullptr;
-  // A commit behind a record that is not complete would be acknowledged (docs/file_layer.md, "WAL").
+  // Without these symbols, a commit that follows an incomplete record would be acknowledged (docs/file_layer.md,
+  // "WAL").
   if (g_postgres.insert_lsn != nullptr && (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
     refuse("this server does not say who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
 }
 
-// The program's calls must reach this library: what a symbol means to everybody is what it means here.
+// Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
 void prove_interception() {
   // The union of what PostgreSQL 14 to 18 use: preadv from 17 on, copy_file_range from 18 on, link until 15, the __x…
   // names in builds for an old libc, the others everywhere.
@@ -173,7 +176,7 @@ void prove_interception() {
 void die_with_parent(pid_t parent) {
   if (!g_process.arena.header().expect_parent) return;
   prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (getppid() != parent) die();  // it ended before we asked
+  if (getppid() != parent) die();  // The parent exited before prctl().
 }
 
 int environment_fd(const char* name) {
@@ -185,7 +188,7 @@ int environment_fd(const char* name) {
   return fd;
 }
 
-// The agent starts us before the data directory is written: compute/postgres_process.h.
+// Waits for the agent, which starts PostgreSQL before it has written the data directory (compute/postgres_process.h).
 void wait_at_gate() {
   const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
   if (gate_fd < 0) return;
@@ -235,7 +238,7 @@ __attribute__((constructor)) void start_process() {
 
 __attribute__((destructor)) void end_process() { leave(); }
 
-// Skips a known name of the data directory; returns what follows its slash, or null.
+// Returns `path` relative to `directory`, or null if it is not in that directory.
 const char* below(const char* path, const char* directory, size_t size) {
   if (strncmp(path, directory, size) != 0 || path[size] != '/') return nullptr;
   path += size;
@@ -243,7 +246,8 @@ const char* below(const char* path, const char* directory, size_t size) {
   return path;
 }
 
-// /proc/self/fd/N/… and /proc/PID/fd/N/…, when that fd is the directory we are in.
+// Returns the relative part of /proc/self/fd/N/… or /proc/PID/fd/N/… if descriptor N is the working directory, or else
+// null.
 const char* below_proc_fd(const char* path) {
   if (strncmp(path, "/proc/", 6) != 0) return nullptr;
   const char* p = path + 6;
@@ -313,11 +317,11 @@ MappedPath map(const char* path) {
 }
 
 int resolve(const EntryKey& file, Cancel cancel) {
-  if (file.kind == EntryKind::kSlruFile) return 0;  // all known since the bootstrap
+  if (file.kind == EntryKind::kSlruFile) return 0;  // All segments are known from the bootstrap.
   const Arena& arena = g_process.arena;
   const EntryKey key = relation_key(file.spcnode, file.dbnode, file.relnode);
   for (;;) {
-    // In this order: entries of relations go once their database is known as a whole.
+    // The order of the checks matters, because relation entries are freed once their whole database is known.
     if (arena.flags_of(key) & kFlagResolved) return 0;
     if (arena.is_database_known(file)) return 0;
     const EntryRef relation = arena.find_or_add(key);
@@ -331,15 +335,15 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
   ArenaHeader& header = g_process.arena.header();
   ProcessSlot& slot = g_process.arena.slot(g_process.slot);
 
-  // A signal handler that came while we waited may have posted, and a handler may have left us for ever: the
-  // ticket tells whether the word still speaks of our request.
+  // A signal handler may post its own request while this one waits, or may abandon this one by never returning. The
+  // ticket shows whether the mail word still refers to this request.
   MailWord posted;
   {
     HeldSignals held;
     uint32_t raw = slot.mail.load(std::memory_order_acquire);
     const MailWord before{raw};
     const auto ticket = static_cast<uint16_t>(before.ticket() + 1);
-    // Idle first, under the new ticket: the agent drops what it may be reading.
+    // First set the word to idle under the new ticket, so that the agent discards any fields that it is reading.
     while (!slot.mail.compare_exchange_weak(raw, MailWord::make(ticket, MailState::kIdle).raw)) {
     }
     slot.kind.store(static_cast<uint32_t>(kind), std::memory_order_relaxed);
@@ -355,7 +359,8 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
   uint64_t started = 0;
   for (;;) {
     const MailWord seen{slot.mail.load(std::memory_order_acquire)};
-    if (seen.ticket() != posted.ticket()) return 0;  // overwritten from a signal handler: look and ask again
+    // A signal handler replaced the request. The caller checks again and retries.
+    if (seen.ticket() != posted.ticket()) return 0;
     if (seen.state() == MailState::kDone) return seen.error();
     futex_wait(slot.mail, seen.raw, kTickMicros);
     check_fence();
@@ -363,9 +368,9 @@ int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void
     check_alive();
     if (cancel == Cancel::kAllowed && is_wanted_out()) {
       if (started == 0) started = now_micros();
-      // PostgreSQL 18 may try a whole batch of reads before it looks at the result of the first.
+      // PostgreSQL 18 may try a whole batch of reads before it checks the result of the first.
       if (now_micros() - started >= kCancelAfterMicros || has_canceled_call()) {
-        slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // nobody waits any more
+        slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // Withdraw the request.
         leave_by_interrupt(caller);
         report_failure_as_interrupt();
         return ECANCELED;
@@ -390,7 +395,7 @@ bool is_wanted_out() {
   return is_pending && *g_postgres.crit_section_count <= critical_sections_of_aio();
 }
 
-// By its description: the numbers differ between versions.
+// Identifies the backend type by its description, because the numbers differ between versions.
 ProcessKind process_kind() {
   static int known_type = -1;
   static ProcessKind known = ProcessKind::kOther;
@@ -426,7 +431,8 @@ int slots_fd() {
 uint64_t insert_position() { return g_postgres.insert_lsn != nullptr ? g_postgres.insert_lsn() : UINT64_MAX; }
 
 bool holds_wal_write_lock() {
-  // lwlocknames.txt and lwlocklist.h of 14 to 18: number 8; LWLOCK_PADDED_SIZE is a PG_CACHE_LINE_SIZE.
+  // The lock is number 8 in lwlocknames.txt and lwlocklist.h of PostgreSQL 14 to 18. LWLOCK_PADDED_SIZE equals
+  // PG_CACHE_LINE_SIZE.
   constexpr size_t kWalWriteLock = 8, kPaddedSize = 128;
   return g_postgres.lwlock_held_by_me != nullptr && g_postgres.main_lwlocks != nullptr && *g_postgres.main_lwlocks != nullptr &&
          g_postgres.lwlock_held_by_me(*g_postgres.main_lwlocks + kWalWriteLock * kPaddedSize);
@@ -434,7 +440,7 @@ bool holds_wal_write_lock() {
 
 void ask_for_checkpoint() {
   constexpr int kImmediate = 4;  // CHECKPOINT_IMMEDIATE in xlog.h of 14 to 17, CHECKPOINT_FAST in 18
-  // A server without a postmaster would make the checkpoint here and now.
+  // A server without a postmaster would run the checkpoint inside this call.
   if (g_postgres.request_checkpoint != nullptr && g_postgres.is_under_postmaster != nullptr && *g_postgres.is_under_postmaster)
     g_postgres.request_checkpoint(kImmediate);
 }
@@ -469,7 +475,7 @@ ShapeLock::ShapeLock(Entry& entry) : entry_(entry) {
     uint32_t owner = 0;
     if (entry_.lock.compare_exchange_strong(owner, g_process.pid, std::memory_order_acquire)) return;
     pthread_sigmask(SIG_SETMASK, &before_, nullptr);
-    // An owner that died inside leaves a half-done change: this PostgreSQL is about to be restarted anyway.
+    // An owner that died with the lock may have left a change half done. PostgreSQL is about to be restarted anyway.
     if (round % 100 == 99 && has_lock_owner_ended(owner) && entry_.lock.load() == owner) die();
     pause_briefly(round);
   }

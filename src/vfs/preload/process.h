@@ -1,11 +1,12 @@
-// One PostgreSQL process as the file layer sees it: its view of the arena, its mailbox, its open files.
+// The file layer's state in one PostgreSQL process: its view of the arena, its mailbox and its open files.
 //
-// Ownership: one global, made by the library's constructor, copied by fork (the child takes its own slot).
-//   Inert (active() false) in a process without HELIUM_VFS_FD: every call goes straight to libc.
-// Errors: errno values; a lost agent or a raised fence ends the process with SIGKILL.
-// Threads: PostgreSQL processes have one. With several, requests of two threads only slow each other down.
-// Signals: handlers may run, and leave for ever, wherever the process waits: nothing is held there.
-//   HeldSignals brackets the short sections where something is.
+// Ownership: There is one global instance. The library's constructor initializes it, and fork copies it (the child
+// takes its own process slot). In a process without HELIUM_VFS_FD, active() is false and every call goes straight to
+// libc.
+// Errors: Errors are errno values. If the agent dies or the fence is set, the process kills itself with SIGKILL.
+// Threads: PostgreSQL processes have one thread. If there are several, their requests only slow each other down.
+// Signals: Wherever the process waits, it holds nothing, so a signal handler may run and need not return. HeldSignals
+// blocks signals in the short sections where something is held.
 
 #pragma once
 
@@ -22,10 +23,10 @@ namespace helium::vfs {
 enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kBell = 5 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
-  uint32_t entry = 0;  // kBlocks: the file. kWal: the segment's number
-  uint32_t life = 0;   // kBlocks: of the file when it was opened
-  bool is_writable = false;  // kBlocks: underneath, none is
-  bool is_temporary = false;  // kNone: a temporary file that is open for writing
+  uint32_t entry = 0;  // For kBlocks, the file's entry. For kWal, the segment number's low half.
+  uint32_t life = 0;   // For kBlocks, the incarnation at open. For kWal, the high half.
+  bool is_writable = false;  // For kBlocks. The underlying descriptor is always read-only.
+  bool is_temporary = false;  // For kNone: a temporary file that is open for writing.
   EntryRef ref() const { return {entry, life}; }
 };
 
@@ -37,8 +38,8 @@ struct Process {
   Arena arena;
   uint32_t slot = 0;
   int cache_fd = -1;
-  int bell_fd = -1;  // of the agent's WAL loop
-  int segments_fd = -1;  // the folder for dynamic shared memory, if there is one
+  int bell_fd = -1;  // The eventfd that wakes the agent's WAL loop.
+  int segments_fd = -1;  // The directory for dynamic shared memory, if there is one.
   uint32_t pid = 0;
   OpenFile fds[kFds];
 
@@ -59,62 +60,69 @@ struct Process {
 };
 extern Process g_process;
 
-// Whether this code is PostgreSQL's own, and not a library's.
+// Returns whether the code at `address` belongs to the PostgreSQL executable, as opposed to a library.
 bool is_of_postgres(const void* address);
-// PostgreSQL ends the query with its own words (57014, 57P01), if it may at this moment. Comes back if not. Never from within
-// another library's frames, and where a lock is held: there PostgreSQL would do nothing, or only half of it.
+// Lets PostgreSQL process its pending interrupt, which ends the query with its own error (57014, 57P01). Returns if
+// that is not safe now: if `caller` is in another library, whose frames must not be skipped, or if interrupts are held
+// off, as they are under a lock.
 void leave_by_interrupt(const void* caller);
 
-// A function or variable of PostgreSQL; null where the program has none.
+// Looks up a function or variable of PostgreSQL. Sets `target` to null if the program does not have it.
 template <typename T>
 void symbol(T& target, const char* name) {
   target = reinterpret_cast<T>(dlsym(RTLD_DEFAULT, name));
 }
 
-// Ends the process if the fence is up. Every call into the file layer begins with it.
+// die() kills this process. check_fence() calls it if the fence is set. Every call into the file layer begins with
+// check_fence().
 [[noreturn]] void die();
 inline void check_fence() {
   if (g_process.arena.header().fence.load(std::memory_order_relaxed) != 0) [[unlikely]]
     die();
 }
-// Also ends the process when the agent is gone. For waits, once per tick.
+// Like check_fence(), but also kills the process if the agent has exited. Waits call it once per tick.
 void check_alive();
 
-// Where a path leads: relative ones are taken from the data directory (PostgreSQL never leaves it), absolute
-// ones are recognized by the directory's names. kPlain for everything that is not ours.
+// Classifies a path. A relative path starts at the data directory, which is always PostgreSQL's working directory. An
+// absolute path is matched against the known names of the data directory. Returns kPlain for all paths that the file
+// layer does not manage.
 MappedPath map(const char* path);
 
-// Makes every fork of the relation that `file` belongs to known. 0, or an errno.
+// Makes every fork of the relation that `file` belongs to known. Returns 0 or an errno.
 int resolve(const EntryKey& file, Cancel cancel);
-// Asks the agent and waits for the answer: 0, or an errno. ECANCELED: somebody wants the query out, and it may.
-// `caller`: a place in PostgreSQL's own program that may be left by its ERROR here (it reads a block, nothing is held, and
-// its own error would leave it in the same way); null: there is none. Then PostgreSQL itself says why the query ends.
-// The entry may stand for something else by then: look again.
+// Sends a request to the agent and waits for the response. Returns 0 or an errno. The entry may have been reused by
+// then, so the caller must check it again.
+//
+// If `cancel` allows it, a query cancel or termination ends the wait with ECANCELED. If `caller` is not null,
+// PostgreSQL may instead raise its own ERROR from inside this call. `caller` must be a return address at which that is
+// safe: PostgreSQL is reading a block, nothing is held, and a read error would unwind the same way.
 int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller = nullptr);
-// Advice, lost when nobody has time.
+// Sends a prefetch hint to the agent. The hint is dropped if the ring is full.
 void hint(uint32_t entry, BlockRange blocks);
 
-// PostgreSQL's insert position, whatever the process; UINT64_MAX where it is not to be had.
+// Returns PostgreSQL's WAL insert position, in any process, or UINT64_MAX if the program does not export it.
 uint64_t insert_position();
-// True in the one process that may write WAL now (it holds WALWriteLock).
+// Returns whether this process holds WALWriteLock, and so is the only one that may write WAL now.
 bool holds_wal_write_lock();
-// Asks PostgreSQL for a checkpoint, and does not wait for it. Where it asks by itself: as who has written WAL.
+// Requests a checkpoint without waiting for it. Call it only after writing WAL, where PostgreSQL itself also requests
+// checkpoints.
 void ask_for_checkpoint();
-// True in a postmaster: it lists directories only to clean up temporary files.
+// Returns true in the postmaster, which lists directories only to clean up temporary files.
 bool is_postmaster();
 
-// Processes that the file layer has to tell from others.
+// The kinds of PostgreSQL process that the file layer treats specially.
 enum class ProcessKind : uint8_t {
   kOther, kWalWriter, kBackgroundWriter, kCheckpointer, kStartup, kArchiver, kIoWorker
 };
 ProcessKind process_kind();
-// Somebody wants this query (or process) out, and an ERROR here is allowed.
+// Returns whether a query cancel or termination is pending and an ERROR is allowed here.
 bool is_wanted_out();
-// This process's own descriptor of cache/blocks: the kernel reads ahead by descriptor. -1 with errno if it is not to be had.
+// Returns this process's descriptor of cache/blocks, or -1 with errno. Each process has its own, because the kernel
+// tracks readahead per open file.
 int slots_fd();
 
-uint64_t now_micros();  // monotonic
-// A short pause in a wait for another process's system call.
+uint64_t now_micros();  // Monotonic clock.
+// Pauses briefly while waiting for another process to finish a system call.
 void pause_briefly(int round);
 
 class HeldSignals {
@@ -132,7 +140,8 @@ class HeldSignals {
   sigset_t before_;
 };
 
-// The right to change a file's shape (create, truncate, remove), with signals held. Waits with signals open.
+// Locks a file against concurrent creation, truncation and removal. Signals are blocked while the lock is held, but not
+// while waiting for it.
 class ShapeLock {
  public:
   explicit ShapeLock(Entry& entry);
@@ -145,9 +154,9 @@ class ShapeLock {
   sigset_t before_;
 };
 
-// After fork() in the child.
+// Initializes the state of the child after fork().
 void become_child(pid_t parent);
-// Gives the slot back; at exit.
+// Releases the process slot at exit.
 void leave();
 
 }  // namespace helium::vfs

@@ -1,4 +1,5 @@
-// PostgreSQL's ereport(ERROR, …) from inside the file layer, for calls whose callers would raise one of their own, with fewer words.
+// Raises PostgreSQL's ereport(ERROR, …) from inside the file layer. It is for calls after which PostgreSQL would
+// otherwise raise a less informative error.
 
 #pragma once
 
@@ -6,7 +7,7 @@
 
 namespace helium::vfs {
 
-// Does not return where PostgreSQL is around us.
+// Does not return when it runs inside PostgreSQL. In other programs it does nothing.
 inline void raise_error(const char (&sqlstate)[6], const char* text) {
   constexpr int kErrorLevel = 21;  // ERROR
   using Start = bool (*)(int, const char*);

@@ -1,7 +1,9 @@
-// A read-only endpoint (HELIUM_VFS_READ_ONLY): PostgreSQL stays in recovery, and nothing that it writes is kept.
+// Support for read-only endpoints (HELIUM_VFS_READ_ONLY), on which PostgreSQL stays in recovery and nothing that it
+// writes is saved.
 //
-// A promoted server would acknowledge commits that reach no safekeeper. So who asks for a promotion is refused, the startup
-// process sees no request for one, and a process that syncs WAL of its own nevertheless ends the compute.
+// A promoted server would acknowledge commits that reach no safekeeper. So requests for a promotion are refused, and
+// the promote signal file is hidden from the startup process. If a process syncs WAL of its own anyway, the compute is
+// terminated.
 // Source: PostgreSQL 14 to 18 xlogfuncs.c (pg_promote), xlogrecovery.c (CheckPromoteSignal), reinit.c.
 
 #pragma once
@@ -10,13 +12,15 @@ namespace helium::vfs {
 
 bool is_read_only();
 
-// Whether this name of the data directory must seem not to exist.
+// Returns whether this file of the data directory must appear not to exist.
 bool is_hidden(const char* name);
-// Before a file is opened for writing: raises PostgreSQL's ERROR, and does not return, for pg_promote() and ALTER SYSTEM.
+// Call it before a file is opened for writing. On a read-only endpoint, it raises PostgreSQL's ERROR for the files of
+// pg_promote() and ALTER SYSTEM, and then does not return.
 void refuse_if_for_primary(const char* name);
-// In place of a sync of WAL: what a standby receives is committed already.
+// Replaces a sync of WAL. There is nothing to wait for, because the WAL that a standby receives is already committed.
 int sync_received_wal();
-// True in the startup process before replay: it lists every database for unlogged relations, which it has none of.
+// Returns true in the startup process before replay begins. It then lists every database to find unlogged relations, of
+// which it has none.
 bool is_before_replay();
 
 }  // namespace helium::vfs

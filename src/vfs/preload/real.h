@@ -1,5 +1,7 @@
-// libc's own functions behind the ones that this library replaces, looked up once.
-// A call before the constructor ran looks up by itself. Threads: any, after the constructor.
+// Pointers to the original libc functions that this library replaces. They are looked up once, by the library's
+// constructor or by the first call if that comes earlier.
+//
+// Threads: Thread-safe after the constructor has run.
 
 #pragma once
 
@@ -33,11 +35,11 @@ namespace helium::vfs::real {
 HELIUM_REAL_FUNCTIONS(X)
 #undef X
 
-// Looks all of them up; ends the process when one is missing.
+// Looks up all functions. Aborts the process if one is missing.
 void look_up_all();
 
 }  // namespace helium::vfs::real
 
-// REAL(open)(path, flags)
+// Calls the original function, for example REAL(open)(path, flags).
 #define REAL(name) \
   (::helium::vfs::real::name##_ptr != nullptr ? void(0) : ::helium::vfs::real::look_up_all(), ::helium::vfs::real::name##_ptr)

@@ -24,8 +24,8 @@ bool in_critical_section() {
 
 bool is_checkpointer() { return process_kind() == ProcessKind::kCheckpointer; }
 
-// Asks for as long as the agent says "soon": then written blocks wait for storage. At a shutdown nobody is left to take the
-// sample that they need but the checkpointer, who waits here.
+// Repeats the request while the agent responds with EAGAIN, which means that written blocks are waiting for storage.
+// Those blocks need a sample. During a shutdown only the checkpointer is left to take it, so it does that here.
 int ask_patiently(MailKind kind, uint32_t what) {
   constexpr uint32_t kPauseMicros = 20'000;
   constexpr int kPausesBeforeCancel = 10;
@@ -45,21 +45,21 @@ bool must_not_fail() { return g_process.active() && (in_critical_section() || is
 
 bool take_from_reserve(uint64_t bytes) {
   const auto take = [bytes] {
-    const HeldSignals held;  // a handler that needs room, too, would wait for our lock
+    const HeldSignals held;  // A signal handler that also needs space would deadlock on the reserve's lock.
     const bool taken = release_wal_reserve(g_process.cache_fd, bytes);
-    g_process.arena.header().disk_full.store(1);  // afterwards: see DiskRoom::settle
+    g_process.arena.header().disk_full.store(1);  // Must come after the release. See DiskRoom::settle().
     return taken;
   };
   if (take()) return true;
   const int saved = errno;
   ask(MailKind::kRoom, {}, blocks_for(bytes),
-      Cancel::kNever);  // WAL was quicker than the agent's look: it fills the reserve if it can
+      Cancel::kNever);  // WAL outran the agent's periodic check. This makes it refill the reserve if it can.
   errno = saved;
   return take();
 }
 
 Need need_of_write(const EntryKey& file, bool stays) {
-  // What replay has written may leave only when replay has gone on.
+  // Replay must not wait for a slot, because the blocks that it has written become evictable only when it advances.
   if (file.kind == EntryKind::kSlruFile || in_critical_section() || process_kind() == ProcessKind::kStartup) return Need::kUrgent;
   return stays ? Need::kStaying : Need::kPassing;
 }

@@ -1,5 +1,7 @@
-// What PostgreSQL's processes do when the compute's disk is full (vfs/disk_room.h says who may grow).
-// Errors: errno. Threads: any.
+// Handles a full disk inside PostgreSQL's processes. vfs/disk_room.h defines which files may grow.
+//
+// Errors: Errors are errno values.
+// Threads: Any thread may call these functions.
 
 #pragma once
 
@@ -10,26 +12,29 @@
 
 namespace helium::vfs {
 
-// Whether a failed write here is worse than an error: a critical section makes a PANIC of it, and without checkpoints no
-// WAL is ever removed.
+// Returns whether a failed write would be worse than an ERROR. In a critical section it is a PANIC, and if the
+// checkpointer fails, no WAL is ever removed.
 bool must_not_fail();
 
-// Gives up room for a write of `bytes` from the reserve for WAL, and keeps others from growing. errno stays.
+// Releases space for a write of `bytes` from the WAL reserve, and marks the disk as full so that other files do not
+// grow. Preserves errno.
 bool take_from_reserve(uint64_t bytes);
 
-// For the block of a write; `stays`: it will not leave the cache again.
+// Returns the priority with which a written block needs a slot. `stays` means that the block will not be evictable.
 Need need_of_write(const EntryKey& file, bool stays);
-// Returns when a slot was free, which another process may have taken by now: 0 or ENOSPC. The need becomes urgent for the
-// checkpointer on a full disk, and in a query that is canceled: PostgreSQL then says so itself. Nothing may be held.
+// Waits until a slot is free, though another process may take it first. Returns 0 or ENOSPC. Raises `need` to urgent
+// for the checkpointer on a full disk, and for a canceled query, which PostgreSQL then ends with its own error. The
+// caller must not hold a block or a file lock.
 int wait_for_slot(Need& need);
 
-inline constexpr int kAsksOnFullDisk = 3;  // of one write: others may be quicker
+inline constexpr int kAsksOnFullDisk = 3;  // Requests per write. Another process may take the space first.
 
-// It failed, and errno says so; or only a part of the `bytes` that it was to write found room.
+// Returns whether a write of `bytes` ran out of space, either by failing with such an errno or by being short.
 bool met_full_disk(long result, uint64_t bytes);
 
-// Does `write` again, all of it, with room from the reserve, for as long as it meets a full disk; but what more than a whole reserve
-// does not help lacks something else, such as inodes.
+// write_with_reserve() repeats the whole `write` with space from the WAL reserve while it runs out of space. It gives
+// up after kTakesMax attempts, which is more than the whole reserve, because then something else is lacking, such as
+// inodes.
 inline constexpr int kTakesMax = 1024;
 template <typename Write>
 auto write_with_reserve(uint64_t bytes, Write write) {
@@ -38,8 +43,9 @@ auto write_with_reserve(uint64_t bytes, Write write) {
   return result;
 }
 
-// The same for files that are neither blocks nor WAL: those who must not fail take from the reserve, others ask for room in the data
-// directory. `fd` -1: none yet.
+// write_plain() is like write_with_reserve() for files that hold neither blocks nor WAL. Only a write that must not
+// fail uses the WAL reserve. Other writes to the data directory request space from the agent. `fd` is -1 if the file is
+// not open yet.
 bool make_plain_room(int fd, uint64_t bytes, int asked);
 template <typename Write>
 auto write_plain(int fd, uint64_t bytes, Write write) {
@@ -56,7 +62,8 @@ inline bool may_write(int fd, off_t offset, uint64_t bytes) {
 // Bounds postgres.log, which ordinary SQL can write faster than the agent rotates it. Returns false if the message may
 // be written to stderr as it is. Otherwise it has written the part that fits, if any.
 bool cut_log_message(const void* message, size_t size);
-// And at the file's position, where a part that found room stays written: the rest follows it.
+// Like write_plain(), for a write at the file's position. After a short write, a process that must not fail continues
+// with the remaining bytes instead of repeating the write.
 ssize_t write_plain_on(int fd, const void* buffer, size_t size);
 
 }  // namespace helium::vfs

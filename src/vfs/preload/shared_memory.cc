@@ -1,5 +1,6 @@
-// PostgreSQL's shared memory goes with its processes, however they end. Stock PostgreSQL removes what a crash left at its next start,
-// by what its data directory says; a compute's is new each time, and 4,096 segments of System V are all that a machine has.
+// Ensures that PostgreSQL's shared memory is released with its processes, however they exit. Stock PostgreSQL removes
+// the segments of a crashed server at its next start, using information in the data directory. That cannot work for a
+// compute, whose data directory is new each time, and a machine has only 4,096 System V segments.
 // Source: PostgreSQL 14 to 18 sysv_shmem.c, dsm_impl.c.
 
 #include <string.h>
@@ -14,7 +15,7 @@ namespace {
 
 bool g_has_first_segment = false;
 
-// Its name in the agent's folder (compute/shared_memory_folder.h), or null.
+// Returns the name of a PostgreSQL segment in the agent's directory (compute/shared_memory_folder.h), or null.
 const char* segment_name(const char* name) {
   constexpr char kPrefix[] = "/PostgreSQL.";
   return g_process.segments_fd >= 0 && strncmp(name, kPrefix, sizeof kPrefix - 1) == 0 ? name + 1 : nullptr;
@@ -22,7 +23,8 @@ const char* segment_name(const char* name) {
 
 }  // namespace
 
-// The postmaster's first is never looked for by its key. Linux keeps a removed segment, and lets it be attached, while anybody has it.
+// Marks the postmaster's first segment as removed right away, which is safe because it is never looked up by its key.
+// Linux keeps a removed segment, and allows attaching it, as long as any process has it attached.
 HOOK_AS(int, shmget, (key_t key, size_t size, int flags)) {
   const int id = REAL(shmget)(key, size, flags);
   if (id < 0 || (flags & IPC_EXCL) == 0 || g_has_first_segment || !is_of_postgres(__builtin_return_address(0))) return id;

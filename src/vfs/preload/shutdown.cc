@@ -27,7 +27,7 @@ bool is_stream_connection(int fd) {
          getpeername(fd, reinterpret_cast<sockaddr*>(&peer), &peer_size) == 0;
 }
 
-// Up to version 15, dblink and postgres_fdw process no interrupts while they connect to a host that does not answer.
+// Up to version 15, dblink and postgres_fdw process no interrupts while they connect to a host that does not respond.
 bool is_connecting(int fd) {
   tcp_info info{};
   socklen_t size = sizeof info;

@@ -14,7 +14,7 @@
 namespace helium::vfs {
 namespace {
 
-// A function that each server exports, by the types of the arguments.
+// Calls a function that every server exports. Its signature is deduced from the argument types.
 template <typename Returned, typename... Arguments>
 Returned call(const char* name, Arguments... arguments) {
   Returned (*function)(Arguments...);
@@ -27,20 +27,20 @@ const char* setting(const char* name) {
   return value != nullptr ? value : "";
 }
 
-// It also raises a flag "shut down", which only assertions look at.
+// PostgreSQL's function also sets a "shut down" flag, which only assertions check.
 void write_cumulative_statistics() {
   void (*write)(int code, uintptr_t);
   symbol(write, "pgstat_before_server_shutdown");
   if (write != nullptr && strcmp(setting("debug_assertions"), "off") == 0) write(0, 0);
 }
 
-// --- pg_stat_statements: its own writer is not exported, and removes the texts ---
+// --- pg_stat_statements: its own writer is not exported, and would delete the query texts ---
 
 struct StatementsLayout {
   uint32_t file_magic;
-  uint32_t version;  // as in the file
+  uint32_t version;  // As stored in the file.
   size_t entry_size;
-  size_t text_at;  // in an entry: u64 offset, i32 length
+  size_t text_at;  // Position in an entry of the query text's u64 offset and i32 length.
 };
 constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256}, {0x20220408, 1500, 360, 336}, {0x20220408, 1600, 360, 336},
                                          {0x20220408, 1700, 408, 368}, {0x20220408, 1800, 432, 392}};
@@ -52,7 +52,7 @@ struct StatementsState {  // pgssSharedState
   std::byte totals[16];
 };
 
-// Null: its entries are not of that layout.
+// Returns the extension's hash table, or null if its entries do not have this layout.
 void* attach_statements(const StatementsLayout& layout) {
   constexpr int kElementsAndBlobs = 0x08 | 0x20;
   constexpr size_t kSizesAt = 800;  // HASHHDR.keysize, entrysize
@@ -70,7 +70,7 @@ void* attach_statements(const StatementsLayout& layout) {
   return nullptr;
 }
 
-// With its zero byte.
+// Copies a query text, including its terminating zero.
 bool copy_text(int texts, off_t offset, int32_t length, FILE* out) {
   char buffer[8192];
   for (int64_t left = int64_t{length} + 1; left > 0;) {
@@ -83,7 +83,7 @@ bool copy_text(int texts, off_t offset, int32_t length, FILE* out) {
   return length >= 0;
 }
 
-// Under the shared lock entries and texts stand still; counters go on.
+// Under the shared lock, the set of entries and their texts do not change, but the counters may.
 bool dump_statements(const StatementsLayout& layout, const StatementsState& state, void* table, FILE* out) {
   constexpr int kShared = 1, kTries = 200;
   for (int round = 0; !call<bool>("LWLockConditionalAcquire", state.lock, kShared); pause_briefly(round++))
@@ -92,7 +92,7 @@ bool dump_statements(const StatementsLayout& layout, const StatementsState& stat
   const uint32_t head[] = {layout.file_magic, layout.version, static_cast<uint32_t>(call<long>("hash_get_num_entries", table))};
   fwrite(head, sizeof head, 1, out);
   bool is_whole = true;
-  void* scan[8];  // room for a HASH_SEQ_STATUS
+  void* scan[8];  // Space for a HASH_SEQ_STATUS.
   call<void>("hash_seq_init", &scan, table);
   while (const auto* entry = call<const std::byte*>("hash_seq_search", &scan)) {
     fwrite(entry, layout.entry_size, 1, out);
@@ -111,7 +111,7 @@ void write_statements() {
   if (layout == std::end(kLayouts) || strcmp(setting("pg_stat_statements.save"), "on") != 0) return;
   bool found = false;
   const auto* state = call<const StatementsState*>("ShmemInitStruct", "pg_stat_statements", sizeof(StatementsState), &found);
-  if (!found || state->lock == nullptr) return;  // somebody has set that without the library
+  if (!found || state->lock == nullptr) return;  // The setting exists, but the library is not loaded.
   static void* const table = attach_statements(*layout);
   FILE* const out = table != nullptr ? REAL(fopen)(kPartial, "we") : nullptr;
   if (out == nullptr) return;

@@ -44,7 +44,7 @@ bool read_whole(const char* name, std::string& content) {
   return good;
 }
 
-// What the first refused setting is refused for.
+// The reason for refusing the first refused setting. It is empty if none is refused.
 struct Refusal {
   char text[1024] = {};
 };
@@ -93,14 +93,16 @@ int publish_copy() {
   return result;
 }
 
-// Before PostgreSQL renames its file: what fails here, for want of room above all, is an ERROR with nothing in force.
+// Writes the copy before PostgreSQL renames its file. A failure here, most likely a full disk, is then an ERROR that
+// leaves no new setting in effect.
 int prepare_copy() {
   std::string content;
   return read_whole(kTemporary, content) ? write_copy(content) : -1;
 }
 
 int keep_file() {
-  if (REAL(access)(kTemporary, F_OK) == 0) return 0;  // about to be replaced: it was kept when it was set
+  // The file is about to be replaced, and was saved when it was written.
+  if (REAL(access)(kTemporary, F_OK) == 0) return 0;
   std::string content, copy;
   if (!read_whole(kFile, content)) return -1;
   if (read_whole(kKept, copy) && copy == content) return 0;
@@ -111,7 +113,7 @@ int keep_file() {
 }  // namespace
 
 bool sync_system_settings(int fd, int& result) {
-  if (g_process.arena.header().auxiliary_ready.load() == 0) return false;  // no agent that would read it
+  if (g_process.arena.header().auxiliary_ready.load() == 0) return false;  // No agent would read the copy.
   const int saved = errno;
   char link[64], target[4096];
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);

@@ -20,7 +20,8 @@ constexpr size_t kPageAddressAt = 8;  // xlp_pageaddr
 constexpr size_t kContinuedAt = 16;   // xlp_rem_len
 constexpr size_t kShortPageHeader = 24, kLongPageHeader = 40, kRecordHeader = 24;
 constexpr uint64_t kWalPerCheckpoint = kWalReserveBytes / 8;
-constexpr uint64_t kWalPerRing = 512 * 1024;  // a bulk load writes page by page, and waits for none of them
+// Wake the agent at this interval too, because a bulk load writes WAL without syncing it.
+constexpr uint64_t kWalPerRing = 512 * 1024;
 
 uint64_t segment_start(const OpenFile& file) {
   return (uint64_t{file.life} << 32 | file.entry) * g_process.arena.header().wal_segment_bytes;
@@ -31,22 +32,23 @@ ssize_t write_at(int fd, const iovec* iov, int count, off_t offset) {
   return REAL(pwritev)(fd, iov, count, offset);
 }
 
-// If somebody has closed the bell, the agent still looks several times a second.
+// Wakes the agent if it sleeps. If other code has closed the eventfd, the agent still polls several times a second.
 void ring_bell(const ArenaHeader& header) {
   constexpr uint64_t kOnce = 1;
   if (header.wal_seq_waiters.load() != 0 && g_process.file(g_process.bell_fd).kind == FdKind::kBell)
     REAL(write)(g_process.bell_fd, &kOnce, sizeof kOnce);
 }
 
-// PostgreSQL writes whole pages out of its buffers in shared memory; the last one may still grow.
+// Records where the last written page is in PostgreSQL's WAL buffers. PostgreSQL writes whole pages, and the last one
+// may still receive more data.
 void remember_last_page(ArenaHeader& header, const iovec* iov, int count, ssize_t put, uint64_t upto) {
   const bool pages = count == 1 && put >= ssize_t{kWalPageSize} && upto % kWalPageSize == 0 && holds_wal_write_lock();
   header.wal_page_address.store(pages ? reinterpret_cast<uint64_t>(iov[0].iov_base) + static_cast<uint64_t>(put) - kWalPageSize : 0);
   header.wal_page_lsn.store(upto - kWalPageSize);
 }
 
-// Where in a page of the WAL buffers the first record is of which nothing has been copied yet; kWalPageSize if there is none.
-// PostgreSQL zeroes a page before it is used, and no record has a header of zeros.
+// Returns the offset, in a page of the WAL buffers, of the first record of which nothing has been copied yet, or
+// kWalPageSize if there is none. PostgreSQL zeroes a page before it is used, and no record has an all-zero header.
 uint64_t first_record_not_begun(const char* page, size_t page_header) {
   constexpr char kBlank[kRecordHeader] = {};
   const auto aligned_length_at = [&](uint64_t at) {
@@ -57,15 +59,18 @@ uint64_t first_record_not_begun(const char* page, size_t page_header) {
   for (uint64_t at = page_header + aligned_length_at(kContinuedAt); at < kWalPageSize; at += aligned_length_at(at)) {
     const uint64_t left = kWalPageSize - at;
     if (memcmp(page + at, kBlank, left < kRecordHeader ? left : kRecordHeader) == 0) return at;
-    if (aligned_length_at(at) < kRecordHeader) break;  // half copied, or damaged
+    if (aligned_length_at(at) < kRecordHeader) break;  // Partly copied, or damaged.
   }
   return kWalPageSize;
 }
 
-// Writes the last page once more, with what PostgreSQL has copied into it meanwhile. Only under WALWriteLock: nobody else
-// writes it, and PostgreSQL does not count the page as written yet, so its buffer still holds it. The insert position stays
-// that of the first write: it is what the sync promises. But a record that is not begun lies behind the flush target, and its
-// inserter may be waiting for our lock (AdvanceXLInsertBuffer): the promise ends there. False: the page is not to be had.
+// Writes the last page again, including whatever PostgreSQL has copied into it meanwhile. Returns false if the page is
+// no longer available or cannot be written. The caller must hold WALWriteLock. Then no other process writes the page,
+// and its buffer still holds it, because PostgreSQL does not count it as written yet.
+//
+// The published insert position, up to which the sync guarantees durability, stays that of the first write. The
+// exception is a record of which nothing has been copied. Such a record lies after the flush target, and its inserter
+// may be waiting for WALWriteLock (AdvanceXLInsertBuffer). So the position is lowered to its start.
 bool write_last_page_again(int fd) {
   ArenaHeader& header = g_process.arena.header();
   const uint64_t address = header.wal_page_address.load(), lsn = header.wal_page_lsn.load();
@@ -85,8 +90,9 @@ bool write_last_page_again(int fd) {
   return true;
 }
 
-// As long as the agent allows (compute/spin_policy.h), and only one process: the others wait for its lock. A spin is in vain, too,
-// if the answer came while somebody else had the core: it would have woken a sleeper.
+// Spins until the agent responds, for as long as the agent allows (compute/spin_policy.h). Only the holder of
+// WALWriteLock spins, and the others wait for that lock. A spin also counts as wasted if the response came while
+// another process had the core, because a sleeping process would have been woken instead.
 void spin_for_answer(ArenaHeader& header, uint64_t seq) {
   const uint32_t micros = header.spin_micros.load(std::memory_order_relaxed);
   if (micros == 0 || !holds_wal_write_lock() || process_kind() == ProcessKind::kWalWriter) return;
@@ -102,7 +108,8 @@ void spin_for_answer(ArenaHeader& header, uint64_t seq) {
 ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
   const bool moves = offset < 0;
   if (moves) offset = REAL(lseek)(fd, 0, SEEK_CUR);
-  // All that this write has to bring was complete before it: it lies below the insert position of now.
+  // Every record that this write must flush was complete before the write, so it lies below the current insert
+  // position.
   if (g_process.has_wal(fd)) g_process.arena.header().wal_insert_upto.store(insert_position());
   uint64_t bytes = 0;
   for (int i = 0; i < count; ++i) bytes += iov[i].iov_len;
@@ -110,7 +117,7 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
   if (put <= 0) return put;
   if (moves) REAL(lseek)(fd, offset + put, SEEK_SET);
 
-  if (!g_process.has_wal(fd)) return put;  // a segment in the making
+  if (!g_process.has_wal(fd)) return put;  // A segment that is still being created.
   ArenaHeader& header = g_process.arena.header();
   const uint64_t upto = segment_start(g_process.file(fd)) + static_cast<uint64_t>(offset + put);
   uint64_t known = header.wal_written_upto.load(std::memory_order_relaxed);
@@ -120,7 +127,8 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
   header.wal_seq.fetch_add(1);
   const auto crosses = [&](uint64_t step) { return upto / step != (upto - static_cast<uint64_t>(put)) / step; };
   if (crosses(kWalPerRing)) ring_bell(header);
-  // Only a checkpoint removes WAL: on a full disk none waits for max_wal_size, which may be far more than the reserve.
+  // Only a checkpoint removes WAL. On a full disk, request one without waiting for max_wal_size, which may be far
+  // larger than the reserve.
   if (crosses(kWalPerCheckpoint) && header.disk_full.load(std::memory_order_relaxed) != 0) ask_for_checkpoint();
   return put;
 }
@@ -128,7 +136,8 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
 int sync_wal(int fd) {
   if (is_read_only()) return sync_received_wal();
   ArenaHeader& header = g_process.arena.header();
-  if (segment_start(g_process.file(fd)) >= header.wal_written_upto.load()) return 0;  // a new segment, still empty
+  // A new segment that is still empty.
+  if (segment_start(g_process.file(fd)) >= header.wal_written_upto.load()) return 0;
   uint64_t wanted = header.wal_seq.load();
   header.wal_syncs.fetch_add(1, std::memory_order_relaxed);
   if (header.flushed_seq.load() >= wanted) return 0;
@@ -143,7 +152,8 @@ int sync_wal(int fd) {
     const uint64_t flushed = header.flushed_seq.load();
     if (flushed >= wanted) break;
     if (header.unclear_seq.load() >= wanted) {
-      // Who does not hold the lock syncs a name (durable_rename) or changes wal_sync_method, and promises no commit.
+      // A process without the lock is syncing a rename (durable_rename) or changing wal_sync_method, so no commit
+      // depends on this sync.
       if (!holds_wal_write_lock()) break;
       if (round != 0) pause_briefly(round);
       ++round;
@@ -156,7 +166,7 @@ int sync_wal(int fd) {
   }
   header.flushed_waiters.fetch_sub(1);
   if (!refused) return 0;
-  errno = EIO;  // PANIC: better than a commit that nobody has
+  errno = EIO;  // This causes a PANIC, which is better than acknowledging a commit that is not stored.
   return -1;
 }
 

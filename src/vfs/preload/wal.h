@@ -1,6 +1,7 @@
-// Files of pg_wal: writes are counted and announced to the agent, a sync waits for the quorum. Segments in the
-// making (xlogtemp.PID) are only kept from meeting a full disk.
-// Errors: as the system call; a write that meets a full disk takes room from the reserve and tries again.
+// Handles the files of pg_wal. Writes are counted and reported to the agent, and a sync waits for the safekeeper
+// quorum. Segments that are still being created (xlogtemp.PID) only get the protection against a full disk.
+//
+// Errors: Those of the system call. A write that runs out of space takes some from the WAL reserve and retries.
 
 #pragma once
 
@@ -11,7 +12,7 @@
 
 namespace helium::vfs {
 
-// `offset` < 0: at the file's position.
+// A negative `offset` means the file's current position.
 ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset);
 int sync_wal(int fd);
 

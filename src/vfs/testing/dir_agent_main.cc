@@ -1,11 +1,13 @@
-// vfs_dir_agent: stock PostgreSQL on a data directory that is filled, block by block, from a stopped cluster.
+// vfs_dir_agent is a test agent (see testing/run_postgres.py). It runs stock PostgreSQL on a data directory that is
+// filled, block by block, from a stopped cluster.
 //
 //   vfs_dir_agent REMOTE WORK LIBRARY [--delay MICROS] [--export DIR] -- postgres ARGS…
 //
-// Makes WORK/pgdata (REMOTE without blocks) and WORK/cache, runs the program in WORK/pgdata with LIBRARY loaded and
-// acknowledges WAL at once. While WORK/hold exists, storage answers no page. SIGTERM and SIGINT are passed on. When the program ends, --export writes a complete
-// data directory, made of the cache and, where it has no block, of REMOTE: stock PostgreSQL must find it in
-// order. Ends with the program's status. For tests: testing/run_postgres.py.
+// It creates WORK/pgdata (REMOTE without block files) and WORK/cache, runs the program in WORK/pgdata with LIBRARY
+// loaded, and acknowledges WAL immediately. While WORK/hold exists, storage returns no pages. SIGTERM and SIGINT are
+// forwarded to the program. When the program exits, --export writes a complete data directory, with blocks from the
+// cache where present and from REMOTE otherwise. Stock PostgreSQL must find that directory consistent. The exit status
+// is that of the program.
 
 #include <errno.h>
 #include <fcntl.h>
@@ -51,19 +53,19 @@ pid_t spawn(const Options& options, const CacheServer& cache) {
   _exit(127);
 }
 
-// The whole data directory as PostgreSQL saw it last.
+// Writes the whole data directory as PostgreSQL last saw it.
 Status export_directory(CacheServer& cache, PageSource& source, const Options& options) {
   const std::string& to = options.export_dir;
   fs::copy(options.work + "/pgdata", to, fs::copy_options::recursive);
   fs::permissions(to, fs::perms::owner_all);
-  // What nobody ever looked at is as storage has it: make it known, then everything is in the cache's books.
+  // Relations that were never accessed are unchanged, so copy them from storage. The cache knows all others.
   for (const auto& item : fs::directory_iterator(options.remote + "/base"))
     for (const auto& file : fs::directory_iterator(item.path())) {
       const std::string relative = fs::relative(file.path(), options.remote).string();
       const MappedPath path = map_path(relative.c_str());
       if (path.kind != PathKind::kRelFile || path.sub == 1) continue;
       const pg::RelTag rel{path.spcnode, path.dbnode, path.relnode, static_cast<pg::Fork>(path.sub)};
-      if (!fs::exists(to + "/base/" + std::to_string(path.dbnode))) continue;  // dropped
+      if (!fs::exists(to + "/base/" + std::to_string(path.dbnode))) continue;  // The database was dropped.
       if (!cache.inspector().is_known(rel)) fs::copy_file(file.path(), to + "/" + relative);
     }
   for (const auto& file : fs::directory_iterator(options.remote + "/global")) {

@@ -55,14 +55,14 @@ void DirectorySource::ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t r
   if (delay_micros.load() > 0) usleep(static_cast<unsigned>(delay_micros.load()));
   ForkSizes sizes;
   for (int fork = 0; fork < pg::kForkCount; ++fork)
-    if (fork != static_cast<int>(pg::Fork::kFsm))  // a compute starts without free space maps
+    if (fork != static_cast<int>(pg::Fork::kFsm))  // A compute starts without free space maps.
       sizes[static_cast<size_t>(fork)] = fork_blocks(directory_, {spcnode, dbnode, relnode, static_cast<pg::Fork>(fork)});
   schedule(Question::kSizes, [=] { done(sizes); });
 }
 
 void DirectorySource::ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) {
   RelSizes rels;
-  if (dbnode != 0 && spcnode != pg::kDefaultTablespace) return done(rels);  // it has no tablespaces
+  if (dbnode != 0 && spcnode != pg::kDefaultTablespace) return done(rels);  // Other tablespaces are not listed.
   const std::string folder = dbnode == 0 ? "global" : "base/" + std::to_string(dbnode);
   std::error_code error;
   for (const auto& item : fs::directory_iterator(directory_ + "/" + folder, error)) {

@@ -1,7 +1,8 @@
-// DirectorySource: a PageSource backed by the data directory of a stopped cluster. For tests.
+// DirectorySource is a PageSource for tests that reads from the data directory of a stopped cluster.
 //
-// Versions do not exist here: whatever LSN is asked for, the answer is the file. Delays and errors can be injected.
-// Threads: any; it answers before it returns, unless `schedule` says otherwise.
+// It has no page versions, and returns the file's contents regardless of the requested LSN. Delays and errors can be
+// injected.
+// Threads: Thread-safe. It responds before the call returns, unless `schedule` defers the response.
 
 #pragma once
 
@@ -23,20 +24,20 @@ class DirectorySource : public PageSource {
                  PagesDone done) override;
   bool serves(Lsn lsn) override { return lsn.bytes() <= served_lsn.load(); }
 
-  // Every SLRU segment of the directory, with its size in pages.
+  // Returns every SLRU segment of the directory, with its size in pages.
   std::vector<std::pair<pg::SlruSegment, uint32_t>> slru_segments() const;
 
-  // Runs the answer to a question, now or later.
+  // `schedule` runs the response to a request, either immediately or later.
   enum class Question : uint8_t { kSizes, kListing, kAwaited, kAhead };
   using Answer = std::function<void()>;
   std::function<void(Question, const Answer&)> schedule = [](Question, const Answer& answer) { answer(); };
-  // Called before each answer; what it returns, if anything, is the answer.
+  // Called before each page is read. If it returns an error, that error is the response.
   std::function<std::optional<Error>(const BlockFile& file, uint32_t blkno)> before_page;
   std::atomic<int> delay_micros = 0;
   std::atomic<int> rel_infos = 0;
   std::atomic<int> pages = 0;
-  std::atomic<uint64_t> served_lsn = 0;     // who raises it keeps the directory up to date
-  std::atomic<uint64_t> newest_wanted = 0;  // highest not_modified_since of any page
+  std::atomic<uint64_t> served_lsn = 0;     // A test that raises it must keep the directory up to date.
+  std::atomic<uint64_t> newest_wanted = 0;  // The highest not_modified_since of any page request.
 
  private:
   Result<ByteView> read_page(const BlockFile& file, uint32_t blkno, MutableByteView page);
@@ -44,7 +45,7 @@ class DirectorySource : public PageSource {
   const std::string directory_;
 };
 
-// Copies everything but relation files and SLRU segments: what a compute's bootstrap makes of a cluster.
+// Copies everything except relation files and SLRU segments, which is what a compute's bootstrap provides.
 Status copy_without_blocks(const std::string& from, const std::string& to);
 
 }  // namespace helium::vfs::testing

@@ -28,14 +28,14 @@ std::string answer(long got) {
   return std::to_string(got) + (got > 0 ? " " + std::to_string(static_cast<unsigned char>(g_block[0])) : "");
 }
 
-// Reads by a second descriptor, and closes it.
+// Reads through a second descriptor, and closes it.
 std::string by_fd(int fd) {
   if (fd < 0) return answer(-1);
   const std::string said = answer(pread(fd, g_block, kBlock, 0));
   close(fd);
   return said;
 }
-// And what it left of the file.
+// Appends the result of reading the file afterwards.
 std::string and_after(std::string said, int fd) { return std::move(said) + ", " + answer(pread(fd, g_block, kBlock, 0)); }
 std::string by_stream(FILE* stream) {
   if (stream == nullptr) return answer(-1);
@@ -44,7 +44,7 @@ std::string by_stream(FILE* stream) {
   return said;
 }
 
-// What moved into the other end of a pipe or into a file.
+// Reads the data that was transferred into a pipe or a file.
 std::string by_copy(long moved, int from) {
   if (moved < 0) return answer(-1);
   return answer(read(from, g_block, kBlock));
@@ -68,7 +68,7 @@ std::string by_aio(int fd, bool listed) {
   return answer(aio_return(&control));
 }
 
-// `cat` with the file as its input; its error is what we want to hear of.
+// Runs `cat` with the file as its input. The test expects it to fail.
 std::string by_spawned(int fd, bool by_actions) {
   int out[2];
   if (pipe2(out, O_CLOEXEC) != 0) return answer(-1);
@@ -124,7 +124,7 @@ std::string by_message(int fd) {
   return by_fd(received);
 }
 
-// What a child between vfork and exec closes is its own.
+// Checks that closing descriptors between vfork and exec affects only the child.
 std::string behind_vfork(int fd) {
   const pid_t child = vfork();
   if (child == 0) {
@@ -136,7 +136,7 @@ std::string behind_vfork(int fd) {
   return answer(pread(fd, g_block, kBlock, 0));
 }
 
-// The number of a descriptor that was closed in a wholesale way belongs to another file now.
+// Checks that a descriptor number can be reused for another file after closefrom() or close_range().
 std::string behind_close(int fd, bool from) {
   const int plain = scratch();
   const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 700);

@@ -1,5 +1,5 @@
-// Every way that libc offers to read a file's first block, for the program of preload_test.cc.
-// The answer: "8192 97" (bytes, the first one), what another program or process said of it, or -errno.
+// Reads a file's first block in each of the ways that libc offers, for the program that preload_test.cc runs. The
+// result is the byte count and the first byte ("8192 97"), the outcome in another program or process, or -errno.
 
 #pragma once
 
@@ -7,7 +7,7 @@
 
 namespace helium::vfs::testing {
 
-// `fd` is open on `path`. "what?" for a way that does not exist.
+// `fd` must be open on `path`. Returns "what?" for an unknown `way`.
 std::string read_by(const std::string& way, int fd, const std::string& path);
 
 }  // namespace helium::vfs::testing

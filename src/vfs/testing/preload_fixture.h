@@ -1,5 +1,5 @@
-// For tests: testing/preload_program plays PostgreSQL; this process is the agent, with a directory as storage whose answers can be
-// held back.
+// A test fixture in which testing/preload_program simulates PostgreSQL and the test process is the agent. Storage is a
+// directory whose responses can be held back.
 
 #pragma once
 
@@ -26,7 +26,7 @@ using testing::DirectorySource;
 
 inline std::string errno_answer(int error) { return std::to_string(-error); }
 
-// A gate in front of storage: while closed, answers wait.
+// Holds back storage's responses while it is closed.
 class Gate {
  public:
   void close() {
@@ -57,7 +57,7 @@ class Gate {
   int waiting_ = 0;
 };
 
-// One process with the library loaded.
+// A child process that runs the test program with the library loaded.
 class Program {
  public:
   explicit Program(const std::string& pgdata, const CacheServer& cache) {
@@ -128,9 +128,9 @@ class Preload : public ::testing::Test {
     for (const char* folder : {"remote/base/5", "remote/global", "remote/pg_xact", "pgdata/base/5", "pgdata/global",
                                "pgdata/pg_wal", "pgdata/pg_tblspc", "pgdata/pg_xact", "cache"})
       fs::create_directories(root_ + "/" + folder);
-    put_remote("base/5/100", 40, 'a');      // blocks of a, b, c …
+    put_remote("base/5/100", 40, 'a');      // Blocks filled with a, b, c …
     put_remote("base/5/100_vm", 1, 'v');
-    put_remote("base/5/200_init", 2, 'i');  // an unlogged relation
+    put_remote("base/5/200_init", 2, 'i');  // An unlogged relation.
     put_remote("base/5/200", 9, 'x');
     put_remote("base/5/300", 0, 0);
     put_remote("pg_xact/0000", 3, 'p');
@@ -181,7 +181,7 @@ class Preload : public ::testing::Test {
   std::unique_ptr<CacheServer> cache_;
 };
 
-// Opens and gives the fd as text, for the next command.
+// Opens a file, and returns the descriptor as text for use in later commands.
 inline std::string opened(Program& p, const std::string& path, const std::string& how = "rw") {
   const std::string answer = p("open " + path + " " + how);
   EXPECT_GE(std::stoi(answer), 0) << "open " << path;

@@ -1,41 +1,47 @@
-// A program that knows nothing of the file layer and does what PostgreSQL does with files. The test that runs it
-// with libhelium_vfs.so loaded writes one command per line and gets one line back:
+// A test program that accesses files as PostgreSQL does, without knowing about the file layer. A test runs it with
+// libhelium_vfs.so loaded, sends one command per line, and receives one line in response:
 //
-//   open PATH r|rw|create|excl|trunc   fd, or -errno
-//   read FD BLKNO [COUNT]              bytes, then the first byte of each block ("8192 97")
-//   write FD BLKNO BYTE [COUNT]        bytes written
-//   part FD OFFSET BYTE SIZE           a write inside a block
-//   next FD SIZE                       read() at the position: bytes and the first one
-//   put FD BYTE SIZE                   write() at the position
-//   allocate FD BLOCKS                 posix_fallocate from the front
-//   critical N                         so deep in critical sections
+//   open PATH r|rw|create|excl|trunc   returns the fd, or -errno
+//   read FD BLKNO [COUNT]              returns the byte count and the first byte of each block ("8192 97")
+//   write FD BLKNO BYTE [COUNT]        returns the number of bytes written
+//   part FD OFFSET BYTE SIZE           writes part of a block
+//   next FD SIZE                       read() at the file's position; returns the byte count and the first byte
+//   put FD BYTE SIZE                   write() at the file's position
+//   allocate FD BLOCKS                 posix_fallocate from offset 0
+//   critical N                         sets the nesting depth of critical sections
 //   size FD | stat PATH | access PATH | unlink PATH | truncate FD BLOCKS | cut PATH BLOCKS | close FD
-//   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD | copy FROM TO | slurp PATH
-//   advise FD BLKNO | lsn N            the insert position that writes carry from now on
-//   be KIND | running N… | prepared N  "walwriter" and "background writer" sleep between commands; the transactions that errands find
-//   truncating N                       so many transactions hold the end of a checkpoint off
-//   replay BEGUN DONE                  is in recovery, with these positions
-//   page FD BLKNO PATH | torn FD BLKNO writes a file's 8 kB; writes from memory that ends too soon
-//   sizes FD PATH                      by fstat, statx and a stream's end
-//   storm PATH BLOCKS FIRST STEP SECONDS   see below: the number of errors found
-//   churn FOLDER FIRST COUNT BLOCKS   files made, written, read and removed, one after the other: the number of errors found
-//   databases FIRST COUNT              folders of databases, made and removed with a file in each: the number of errors found
-//   late FOLDER FIRST COUNT SECONDS   works on such files with descriptors that it keeps: the number of errors found
-//   speed FD COUNT                     CPU nanoseconds per read of block 0
-//   fsync PATH | rename FROM TO | append PATH TEXT   plain files
-//   checkpoints                        how many were asked for since the last question
-//   walsender 0|1 | wal                be one; the records inserted since the last question, as hex, and "flushed N"
-//   walpage FD LSN BYTE | copied BYTE | lock 0|1   writes a page out of the WAL buffers; changes it there only; WALWriteLock
-//   walword OFFSET VALUE               changes four bytes of that page, in the buffers only
-//   cancel PENDING CRITICAL HOLDOFF    somebody wants the query out; counts of sections where it may not be
+//   sync FD | ls PATH | mkdir PATH | rmdir PATH | symlink TARGET PATH | readlink PATH | chmod PATH | map FD
+//   copy FROM TO | slurp PATH | advise FD BLKNO
+//   lsn N                              sets the WAL insert position
+//   be KIND                            sets the backend type; "walwriter" and "background writer" sleep between commands
+//   running N… | prepared N            sets the transactions that a sample finds
+//   truncating N                       sets the number of transactions that delay the end of a checkpoint
+//   replay BEGUN DONE                  enters recovery, with these replay positions
+//   page FD BLKNO PATH                 writes the first 8 kB of the file PATH as a block
+//   torn FD BLKNO                      writes a block from a buffer whose end is inaccessible
+//   sizes FD PATH                      returns the size according to fstat, statx and the end of a stream
+//   storm PATH BLOCKS FIRST STEP SECONDS   see storm(); returns the number of errors
+//   churn FOLDER FIRST COUNT BLOCKS    creates, writes, reads and removes files in turn; returns the number of errors
+//   databases FIRST COUNT              creates and removes databases with one file each; returns the number of errors
+//   late FOLDER FIRST COUNT SECONDS    keeps using descriptors of the files of "churn"; returns the number of errors
+//   speed FD COUNT                     returns the CPU nanoseconds per read of block 0
+//   fsync PATH | rename FROM TO | append PATH TEXT   for plain files
+//   checkpoints                        returns the number of checkpoints requested since the last such command
+//   walsender 0|1                      sets am_walsender
+//   wal                                returns "flushed N" and, in hex, the records inserted since the last such command
+//   walpage FD LSN BYTE                writes a page from the WAL buffers
+//   copied BYTE                        changes the last byte of that page, only in the buffers
+//   walword OFFSET VALUE               changes four bytes of that page, only in the buffers
+//   lock 0|1                           releases or takes WALWriteLock
+//   cancel PENDING CRITICAL HOLDOFF    sets QueryCancelPending, CritSectionCount and InterruptHoldoffCount
 //   way NAME FD PATH                   reads the first block in one of the ways of other_ways.h
 //   write2 FD BLKNO BYTE FLAGS         pwritev2
-//   syncall FD                         fsync, fdatasync, sync_file_range, syncfs: what each says
+//   syncall FD                         returns the results of fsync, fdatasync, sync_file_range and syncfs
 //   event NAME                         reports this wait event of class IO from now on
 //   traced OPERATION FD                makes one call between two SIGUSR1s, for a test that single-steps it
-//   forked COMMAND…                    does it in a child process
+//   forked COMMAND…                    runs the command in a child process
 //
-// It also plays PostgreSQL's part of the symbols that the library looks for.
+// The program also provides stand-ins for the PostgreSQL symbols that the library looks up.
 
 #include <dirent.h>
 #include <errno.h>
@@ -108,16 +114,16 @@ void* GetVirtualXIDsDelayingChkpt(int* count, int) { return *count = g_truncatin
 void pfree(void* memory) { free(memory); }
 #pragma GCC visibility pop
 
-// PostgreSQL's interrupts: an ERROR leaves the present command.
+// PostgreSQL's interrupts. An ERROR aborts the current command.
 __attribute__((visibility("default"))) volatile sig_atomic_t QueryCancelPending = 0, ProcDiePending = 0;
 __attribute__((visibility("default"))) volatile uint32_t CritSectionCount = 0, InterruptHoldoffCount = 0, QueryCancelHoldoffCount = 0;
 __attribute__((visibility("default"))) void ProcessInterrupts() { siglongjmp(g_error, 1); }
 
-// The only lock that is ever held is WALWriteLock, which is number 8 of 128 bytes each.
+// The only lock that is ever held is WALWriteLock. It is number 8, and each lock takes 128 bytes.
 __attribute__((visibility("default"))) char* MainLWLockArray = g_lwlocks;
 __attribute__((visibility("default"))) bool LWLockHeldByMe(void* lock) { return lock == g_lwlocks + 8 * 128 && g_holds_wal_write_lock; }
 
-// Of WAL insertion, only what is registered counts; each record moves the insert position by one.
+// WAL insertion only records the registered data. Each record advances the insert position by one.
 __attribute__((visibility("default"))) bool am_walsender = false;
 __attribute__((visibility("default"))) void XLogBeginInsert() { g_record.clear(); }
 __attribute__((visibility("default"))) void XLogRegisterData(const char* data, uint32_t size) { g_record.append(data, size); }
@@ -134,7 +140,8 @@ __attribute__((visibility("default"))) uint64_t XLogInsert(uint8_t rmgr, uint8_t
 __attribute__((visibility("default"))) void XLogFlush(uint64_t lsn) { g_flushed = lsn; }
 
 __attribute__((visibility("default"))) bool IsUnderPostmaster = true;
-__attribute__((visibility("default"))) void RequestCheckpoint(int flags) { g_checkpoints += flags == 4; }  // immediate, not waited for
+// Immediate, without waiting.
+__attribute__((visibility("default"))) void RequestCheckpoint(int flags) { g_checkpoints += flags == 4; }
 }
 
 namespace {
@@ -168,8 +175,9 @@ double now(clockid_t clock = CLOCK_MONOTONIC) {
   return static_cast<double>(t.tv_sec) + static_cast<double>(t.tv_nsec) * 1e-9;
 }
 
-// Owns every STEP-th block from FIRST on: writes the insert position into them and reads them back, as one
-// backend after another would. Every word of a block must hold the version written last. Storage gets each version first.
+// Writes and reads every STEP-th block from FIRST on, as a series of backends would. Each write fills the block with
+// the insert position as its version, and goes to storage first. Every word of a block that is read must hold the
+// version written last.
 int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t step, double seconds) {
   const int fd = open(path.c_str(), O_RDWR), storage = open(("../remote/" + path).c_str(), O_RDWR);
   if (fd < 0 || storage < 0) return 1000000 + errno;
@@ -199,11 +207,11 @@ int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t ste
   return errors;
 }
 
-// What a block of file `number` may hold: zeros before it was written, then only this.
+// Returns the byte with which the blocks of file `number` are filled. Before the first write they hold zeros.
 char byte_of(uint32_t number) { return static_cast<char>(number % 251 + 1); }
 std::string numbered(const std::string& folder, uint32_t number) { return folder + "/" + std::to_string(number); }
 
-// As CREATE and DROP do it, again and again.
+// Repeatedly creates and removes files, as CREATE and DROP do.
 int churn(const std::string& folder, uint32_t first, uint32_t count, uint32_t blocks) {
   int errors = 0;
   const auto expect = [&errors](bool is_right) { errors += !is_right; };
@@ -236,7 +244,7 @@ int make_databases(uint32_t first, uint32_t count) {
   return errors;
 }
 
-// Opens files that churn() makes, and goes on using them after they are gone, when others have taken their place.
+// Opens files that churn() creates, and keeps using them after they are removed and their entries are reused.
 int late(const std::string& folder, uint32_t first, uint32_t count, double seconds) {
   struct Kept {
     int fd = -1;
@@ -248,7 +256,7 @@ int late(const std::string& folder, uint32_t first, uint32_t count, double secon
     Kept& one = kept[rand_r(&seed) % std::size(kept)];
     if (one.fd < 0 || rand_r(&seed) % 64 == 0) {
       if (one.fd >= 0) close(one.fd);
-      // Whichever is there at this moment.
+      // Open whichever file exists at this moment.
       const std::string names = list(folder);
       const uint32_t number = static_cast<uint32_t>(atol(names.c_str()));
       one = {number >= first && number < first + count ? open(numbered(folder, number).c_str(), O_RDWR) : -1, number};
@@ -484,7 +492,7 @@ std::string run(std::istringstream& in) {
   }
   if (verb == "churn" || verb == "late") {
     uint32_t first, number;
-    double last;  // blocks, seconds
+    double last;  // BLOCKS for "churn", SECONDS for "late".
     in >> path >> first >> number >> last;
     return std::to_string(verb == "churn" ? churn(path, first, number, static_cast<uint32_t>(last)) : late(path, first, number, last));
   }
@@ -517,7 +525,7 @@ std::string run(std::istringstream& in) {
   return "what?";
 }
 
-// As PostgreSQL's processes sleep.
+// Sleeps in epoll_wait, as PostgreSQL's background processes do.
 void wait_for_command() {
   if (g_kind != "walwriter" && g_kind != "background writer") return;
   epoll_event event{EPOLLIN, {}};

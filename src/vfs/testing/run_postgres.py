@@ -122,7 +122,7 @@ def run_workload(cluster):
     expect("its index works", cluster.psql("set enable_seqscan=off", "select a from volatile where a = 77"), "77")
     cluster.tool("pgbench", "-c", "4", "-j", "2", "-t", "400", "-n", "postgres")
     cluster.psql("create temp table t as select generate_series(1, 50000) a", "select count(*) from t")
-    if cluster.version() == 14:  # always copies files, and knows no word for it
+    if cluster.version() == 14:  # PostgreSQL 14 always copies files, and has no STRATEGY option.
         cluster.psql("create database by_log", "create database by_copy", "create database short_lived")
     else:
         cluster.psql("create database by_log strategy wal_log", "create database by_copy strategy file_copy",
@@ -170,7 +170,7 @@ def use_tablespaces(cluster):
 
 def cancel_a_read(root, cluster):
     """A query whose block does not come can be canceled, and the backend lives on."""
-    cluster.psql("explain select count(*) from kept")  # the catalogs are here now
+    cluster.psql("explain select count(*) from kept")  # This loads the catalogs into the cache.
     hold = f"{root}/work/hold"
     open(hold, "w").close()
     started = time.monotonic()

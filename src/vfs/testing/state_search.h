@@ -1,6 +1,6 @@
-// StateSearch: every state that a model can reach, each once, in whatever order.
+// StateSearch enumerates every reachable state of a model exactly once, in no particular order.
 //
-// State: plain bytes without padding, since states are compared as bytes. Threads: one.
+// `State` must be plain data without padding, because states are compared as bytes. The class is not thread-safe.
 
 #pragma once
 
@@ -17,7 +17,7 @@ template <typename State>
 class StateSearch {
  public:
   void visit(const State& state) {
-    // 128 bits of hash stand for the state: a collision among some millions has odds of 1e-24.
+    // A 128-bit hash stands in for the state. Among a few million states, the odds of a collision are 1e-24.
     const uint64_t low = std::_Hash_bytes(&state, sizeof state, 1);
     const uint64_t high = std::_Hash_bytes(&state, sizeof state, 2);
     if (seen_.insert({low, high}).second) queue_.push_back(state);
