@@ -1,8 +1,8 @@
 // Keeps two facts about a branch outside control.db, so that an old copy of control.db cannot undo them silently.
 //
 // `branch_records/BRANCH_ID.timeline` names the timeline that the last restore or reset gave the branch.
-// `branch_records/BRANCH_ID.expiry` has the branch's expiry in Unix milliseconds (0: none), once an earlier one was
-// changed. For operators: docs/restored_state.md. Blocking; safe from any thread.
+// `branch_records/BRANCH_ID.expiry` holds the branch's expiry in Unix milliseconds (0 for none), and exists once an
+// earlier expiry has been changed. See docs/restored_state.md. The functions block and are thread safe.
 
 #pragma once
 

@@ -33,8 +33,8 @@ void give_ids_and_times(ClusterConfig& config) {
   }
 }
 
-// What a config.json of an earlier format has counts until the next store() has moved it; where that was cut short, control.db is
-// newer.
+// Merges the tenants from an old-format config.json, which stay valid until the next store() moves them to control.db.
+// If that move was interrupted, control.db is newer and takes precedence.
 void import_tenants(const ClusterConfig& in_file, ClusterConfig& config) {
   if (config.tenants.empty() && config.deletions.empty()) {
     config.default_tenant = in_file.default_tenant;
@@ -54,7 +54,7 @@ Result<Cluster> Cluster::at_default_place() {
   std::error_code error;
   fs::path folder = fs::absolute(shown, error).lexically_normal();
   if (error) return fail(ErrorCode::kIo, fmt::format("find '{}': {}", shown, error.message()));
-  if (!folder.has_filename()) folder = folder.parent_path();  // "dir/" is "dir"
+  if (!folder.has_filename()) folder = folder.parent_path();  // Strip a trailing slash.
   if (::access((folder / "config.json").c_str(), F_OK) != 0 && errno == EACCES)
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is another user's: run helium as its owner, perhaps with sudo", shown));
   return Cluster(std::move(folder), std::move(shown));
@@ -75,7 +75,7 @@ Result<ClusterLock> Cluster::take_lock() const {
   is_untouched_ = false;
   HELIUM_ASSIGN(Fd lock, open_file(folder_ / "lock", O_CREAT | O_RDWR));
   std::error_code ignored;
-  fs::permissions(folder_, fs::perms::owner_all, ignored);  // earlier releases left it open to everybody
+  fs::permissions(folder_, fs::perms::owner_all, ignored);  // Earlier releases left it open to all users.
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + kLockTimeout;
   bool said = false;
@@ -116,7 +116,8 @@ Status Cluster::refresh() {
 }
 
 Status Cluster::read(bool was_untouched) {
-  const bool is_as_stored = was_untouched && !has_earlier_format();  // whose tenants were added to those of state_
+  // With the earlier format, `config` also holds tenants that state_ does not have.
+  const bool is_as_stored = was_untouched && !has_earlier_format();
   is_untouched_ = false;
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
   if (text != file_text_ || text.empty()) {
@@ -127,7 +128,7 @@ Status Cluster::read(bool was_untouched) {
   }
   HELIUM_TRY(open_state(has_earlier_format()));
   staged_.clear();
-  std::vector<TenantConfig> room = std::move(config.tenants);  // copying into it allocates next to nothing
+  std::vector<TenantConfig> room = std::move(config.tenants);  // Reuse the vector, so that reloading rarely allocates.
   config = in_file_;
   config.tenants = std::move(room);
   HELIUM_TRY(state_->load(config, is_as_stored));
@@ -136,7 +137,7 @@ Status Cluster::read(bool was_untouched) {
     for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})
       HELIUM_TRY(config.find_pageserver(id));
   }
-  set_own_cluster(identity());  // our requests name it from now on
+  set_own_cluster(identity());  // From now on, this process's requests name the cluster.
   become_control(*this);
   return {};
 }
@@ -156,10 +157,11 @@ Status Cluster::open_state(bool may_create) {
   return {};
 }
 
-// control.db first: no tenant names a pageserver that has left, and none that is being imported is lost.
+// Writes control.db before config.json. After a crash in between, no tenant refers to a removed pageserver, and no
+// tenant from an old-format config.json is lost.
 Status Cluster::store() {
   may_die_here();
-  if (!state_) {  // a new cluster, perhaps over what an interrupted init left
+  if (!state_) {  // This is a new cluster, possibly with leftovers of an interrupted init.
     ClusterConfig left;
     HELIUM_TRY(open_state(true));
     HELIUM_TRY(state_->load(left));

@@ -1,7 +1,7 @@
-// Where a cluster lies on disk, what its files are called, and the lock for changes to it.
+// Cluster represents a cluster's directory on disk: its file names, its stored state, and the lock that guards changes.
 //
-// The folder is .helium in the current directory, or $HELIUM_REPO_DIR. Paths here are absolute; `shown` is the
-// folder as the user knows it, for messages. Not thread safe.
+// The directory is $HELIUM_REPO_DIR, or else .helium in the current directory. All paths are absolute, except that
+// shown() returns the directory as the user specified it, for messages. Not thread safe.
 
 #pragma once
 
@@ -21,7 +21,7 @@
 
 namespace helium::cluster {
 
-// Other processes poll the file's lock; other threads of this one sleep until it is their turn.
+// Holds the cluster lock. Other processes poll the file lock, and other threads of this process block on the mutex.
 struct ClusterLock {
   std::unique_lock<std::timed_mutex> turn;
   Fd file;
@@ -29,48 +29,49 @@ struct ClusterLock {
 
 class Cluster {
  public:
-  // What exists on disk. kNotFound when there is no cluster: says how to get one.
+  // Loads the existing cluster. If there is none, returns kNotFound with a hint on how to create one.
   static Result<Cluster> open();
-  // For init: nothing is read.
+  // Locates the cluster directory without reading its state. Used by init.
   static Result<Cluster> at_default_place();
 
   const std::filesystem::path& folder() const { return folder_; }
   const std::string& shown() const { return shown_; }
   bool exists() const { return std::filesystem::exists(config_file()); }
 
-  // Makes the change under the cluster's lock, on what is on disk at that moment, and stores it durably. Whatever
-  // `change` returns as an error leaves the file as it was. `then` hears how storing went, still under the lock.
+  // Takes the cluster lock, reloads the state, applies `change`, and stores the result durably. If `change` returns an
+  // error, nothing is stored. Otherwise `then` is called with the result of storing, while the lock is still held.
   Status update(const std::function<Status(ClusterConfig&)>& change, const std::function<void(const Status&)>& then = {});
-  // Held until the result is destroyed. kTimeout when another command keeps it.
+  // Takes the cluster lock until the result is destroyed. Returns kTimeout if another command holds it for too long.
   Result<ClusterLock> take_lock() const;
-  // Writes what has changed of `config` since load(), and what was staged, without taking the lock. Tenants and branches that are
-  // new get their ids and times.
+  // Writes the changes made to `config` since load(), and the staged documents. Does not take the lock. Assigns ids and
+  // creation times to new tenants and branches.
   Status store();
   Status load();
-  // The same for who does not hold the lock, in a time that does not grow with the number of branches. It counts on a rule:
-  // tenants in `config` are changed only under the lock.
+  // Like load(), but for callers that do not hold the lock, and in a time that does not grow with the number of
+  // branches. It relies on the rule that the tenants in `config` are modified only under the lock.
   Status refresh();
-  bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }  // until the next store()
-  // Of a cluster that was loaded or stored.
+  // True if config.json still holds the tenants. The next store() moves them to control.db.
+  bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }
+  // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
   void stage(Document document) { staged_.push_back(std::move(document)); }
-  // Called behind each commit of this process. Set it first thing in main.
+  // Called after each commit of this process. Set it at the start of main().
   static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
 
   DaemonFiles pageserver_files(uint64_t id) const;
   DaemonFiles safekeeper_files(uint64_t id) const;
   DaemonFiles broker_files() const;
   DaemonFiles endpoint_files(const std::string& name) const;
-  // Where layers and finished WAL go; nullopt: nowhere.
+  // Returns the object store for layers and finished WAL, or nullopt if the cluster has none.
   std::optional<StoreLocation> object_store() const {
     if (config.object_store == "none") return std::nullopt;
     return StoreLocation{config.object_store.empty() ? (folder_ / "object_store").string() : config.object_store, config.s3};
   }
   std::filesystem::path endpoints_folder() const { return folder_ / "endpoints"; }
 
-  // What its processes are told, and say to each other.
+  // Returns the identity that the cluster's processes are started with and include in their requests.
   ClusterIdentity identity() const { return {config.cluster_id, folder_.string()}; }
-  // A cluster of an earlier release gets its id. Call under the lock.
+  // Assigns an id to a cluster that an earlier release created without one. The caller must hold the lock.
   Status ensure_id();
 
   ClusterConfig config;
@@ -84,16 +85,16 @@ class Cluster {
 
   std::filesystem::path folder_;
   std::string shown_;
-  std::string file_text_;  // config.json as it was read, and what it says
+  std::string file_text_;  // The text of config.json as last read. in_file_ is its decoded form.
   ClusterConfig in_file_;
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
-  mutable bool is_untouched_ = false;  // the tenants of `config` are those that state_ has read or written last
+  mutable bool is_untouched_ = false;  // True if the tenants in `config` equal those that state_ last read or wrote.
 };
 
-// A program that was built beside this one. kNotFound says how to build it.
+// Returns the path of a program in the same directory as this executable. The kNotFound error explains how to build it.
 Result<std::filesystem::path> sibling_program(std::string_view name);
-// This process goes on as that program; returns only when that fails.
+// Replaces this process with a program from the same directory. Returns only on failure.
 Status become_sibling(std::string_view name, std::vector<std::string> arguments);
 
 }  // namespace helium::cluster

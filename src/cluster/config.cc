@@ -19,7 +19,8 @@ namespace {
 
 using nlohmann::json;
 
-// Inside this file malformed text travels as an exception, as the JSON library throws it; decode_config ends it.
+// Reports malformed text within this file. It is an exception because the JSON library also throws. decode_config()
+// catches both.
 struct Malformed : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
@@ -55,7 +56,7 @@ TimelineConfig decode_timeline_config(const json& in) {
   return timeline;
 }
 
-// {"host": …, "port": …} below "advertised", if it is there.
+// Decodes the optional field "advertised": {"host": …, "port": …}.
 std::optional<HostPort> decode_advertised(const json& daemon) {
   if (!daemon.contains("advertised")) return std::nullopt;
   const json& in = daemon.at("advertised");

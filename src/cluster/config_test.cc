@@ -1,4 +1,4 @@
-// Goal: what was remembered is remembered; damage is told, not crashed on.
+// Goal: a configuration survives encoding and decoding, and damaged input gives an error instead of a crash.
 
 #include "cluster/config.h"
 
@@ -41,7 +41,7 @@ ClusterConfig sample() {
 
 TEST(Config, RoundTrip) {
   ClusterConfig config = sample();
-  config.forget_tenant(config.tenants[0].id);  // those are control.db's
+  config.forget_tenant(config.tenants[0].id);  // Tenants are stored in control.db.
   config.control = {{1, 2, "0.0.0.0", true}, 3, 4, 5, 6};
   config.proxy = {{7, 8}, "db.example", "/cert", "/key"};
   const Result<ClusterConfig> decoded = decode_config(encode_config(config));

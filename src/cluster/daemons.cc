@@ -36,8 +36,8 @@ struct Started {
   uintmax_t log_from = 0;
 };
 
-constexpr auto kDaemonSilence = std::chrono::seconds(1);  // longer waits are announced
-constexpr int kNewsIntervalMs = 500;  // so often one that says when it is ready is asked what it waits for
+constexpr auto kDaemonSilence = std::chrono::seconds(1);  // A longer wait prints a message.
+constexpr int kNewsIntervalMs = 500;  // Interval between status requests while waiting on a daemon's ready pipe.
 constexpr int kPortAttempts = 3;
 
 Status wait_for_ports(const Daemon& daemon) {
@@ -49,7 +49,7 @@ bool has_a_taken_port(const Daemon& daemon) {
   return !std::ranges::all_of(daemon.ports, [](const auto& port) { return is_port_free(port.first); });
 }
 
-// Which cluster it belongs to: every process refuses those of another one.
+// Passes the cluster's identity to the daemon, so that it can reject requests from other clusters.
 void add_cluster(const Cluster& cluster, Daemon& daemon) {
   const ClusterIdentity identity = cluster.identity();
   if (!identity.is_known()) return;
@@ -68,8 +68,8 @@ Result<Started> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
   return started;
 }
 
-// The line that a program which cannot go on says at its end ("compute_ctl: …"): the log before it adds nothing. Empty when
-// it says more than a line.
+// Extracts the final error line of a program that failed ("compute_ctl: …"), which makes the remaining log
+// unnecessary. Returns an empty string if there is none, or if the message has more than one line.
 std::string last_words(const std::string& tail) {
   for (const char* program : {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
     const std::string begin = fmt::format("  {}: ", program);
@@ -81,11 +81,13 @@ std::string last_words(const std::string& tail) {
   }
   return "";
 }
-// Says what a start waits for: after kPatience, and again when that is something else.
+// Prints what a starting daemon is waiting for, once the reason has lasted for kPatience. Prints again for a new
+// reason.
 class WaitNews {
  public:
   void look(const std::string& name, const std::string& waits_for) {
-    const std::string what = waits_for.substr(0, waits_for.find(" ("));  // how it fails at each of them may change often
+    // Ignore the details in parentheses, which may change often.
+    const std::string what = waits_for.substr(0, waits_for.find(" ("));
     const auto now = std::chrono::steady_clock::now();
     if (what != what_) {
       what_ = what;
@@ -201,7 +203,7 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
   }
   daemon.ports = {{pg, daemon.name}, {http, daemon.name + "'s HTTP"}};
   daemon.status = http;
-  // Memberships name safekeepers by their addresses.
+  // Memberships record the safekeepers' addresses, so the port can change only while there are no tenants.
   daemon.remedy = config.tenants.empty()
                       ? fmt::format("stop that program, or change the safekeeper's port in '{}/config.json'", cluster.shown())
                       : fmt::format("stop that program, or put another safekeeper in the place of this one: 'helium safekeeper "
@@ -242,7 +244,8 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
     if (answer && waits_for != nullptr) wait_news.look(name, waits_for(*answer));
     if (has_exited(pid)) return fail(with_log(name + " ended while it started", files, log_from));
     if (readiness == Readiness::kFailed) {
-      while (!has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);  // it says why last
+      // Wait for the exit, because the process logs the reason last.
+      while (!has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);
       return fail(with_log(name + " failed to start", files, log_from));
     }
     if (std::chrono::steady_clock::now() >= deadline) {
@@ -268,7 +271,7 @@ Status await_start(const Daemon& daemon, Result<Started> launched) {
     Status ready = wait_until_ready(daemon.name, launched->pid, daemon.status, daemon.files, launched->log_from, kStartTimeout,
                                     [](const std::string&) { return Readiness::kReady; });
     if (ready) break;
-    // An outgoing connection may have taken its port between our look and its start.
+    // Retry if an outgoing connection took the port between the check and the launch.
     if (attempt == kPortAttempts || !has_exited(launched->pid) || !has_a_taken_port(daemon)) return ready;
     HELIUM_TRY(wait_for_ports(daemon));
     launched = launch(daemon);
@@ -285,7 +288,8 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
     keep_first(*done_without, std::move(status));
     return Status();
   };
-  std::vector<std::pair<const Daemon*, std::optional<pid_t>>> able;  // with the pid of one that runs
+  // Daemons whose ports are usable, with the pid if already running.
+  std::vector<std::pair<const Daemon*, std::optional<pid_t>>> able;
   for (const Daemon& daemon : daemons) {
     const std::optional<pid_t> running = find_daemon(daemon);
     const Status has_ports = running ? Status() : wait_for_ports(daemon);
@@ -305,10 +309,10 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without) {
 Status replace_daemon(Daemon daemon) {
   const std::optional<pid_t> old = find_daemon(daemon);
   if (!old) return start_daemons({daemon});
-  const std::string aside = daemon.files.pid_file.string() + ".old";  // the lock on it goes along
+  const std::string aside = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
   if (::rename(daemon.files.pid_file.c_str(), aside.c_str()) != 0) return fail_errno("put the pid file aside", errno);
   daemon.arguments.push_back("--take-over");
-  Fd ready_pipe;  // its port cannot tell: the old one answers there
+  Fd ready_pipe;  // The port cannot show readiness, because the old process responds on it.
   const Result<Started> started = launch(daemon, &ready_pipe);
   pollfd word{ready_pipe.get(), POLLIN, 0};
   if (started && ::poll(&word, 1, static_cast<int>(kStartTimeout.count())) == 1 && (word.revents & POLLIN) != 0) {
@@ -325,14 +329,14 @@ Status replace_daemon(Daemon daemon) {
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
-    find_daemon(daemon);  // gives a lost one its pid file back
+    find_daemon(daemon);  // Recreates the pid file if it was lost.
     signalled.push_back(signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
   }
   Status status;
   for (size_t i = 0; i < daemons.size(); ++i) {
     const Daemon& daemon = daemons[i];
     if (!signalled[i]) {
-      wait_until_stopped(daemon.files.pid_file, Timeout(0));  // takes a stale pid file away
+      wait_until_stopped(daemon.files.pid_file, Timeout(0));  // Removes a stale pid file.
       say("{} is not running", daemon.name);
     } else if (wait_until_stopped(daemon.files.pid_file, mode == StopMode::kFast ? kStopTimeout : kKillTimeout, daemon.name)) {
       say("{} stopped", daemon.name);

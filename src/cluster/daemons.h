@@ -1,6 +1,7 @@
-// The storage daemons of a cluster: how each is started, known to be ready, and stopped.
+// Describes the storage daemons of a cluster, and starts them, waits until they are ready, and stops them.
 //
-// Several start at once; what is printed keeps the order of the list. Functions print progress on stdout.
+// Several daemons start concurrently, but the output keeps the order of the list. The functions print progress on
+// stdout.
 
 #pragma once
 
@@ -17,48 +18,50 @@ namespace helium::cluster {
 enum class StopMode { kFast, kImmediate };
 
 struct Daemon {
-  std::string name;       // "safekeeper 1": in messages
-  std::string announced;  // "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
-  std::string program;    // found beside our own
+  std::string name;       // The name in messages, such as "safekeeper 1".
+  // Printed at the start, such as "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
+  std::string announced;
+  std::string program;    // The executable's name, in the same directory as this program.
   std::vector<std::string> arguments;
   DaemonFiles files;
-  std::vector<std::pair<HostPort, std::string>> ports;  // what it listens on, and what for
-  HostPort status;                                      // answers /v1/status when it is ready
-  std::string remedy;                                   // what to do about a port that another program has
-  bool is_dispensable = false;                          // one of several pageservers: other tenants do without it
-  std::function<Status(std::vector<std::string>& argv)> admit;  // before each launch, if it needs credentials
+  std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
+  HostPort status;                                      // Responds to /v1/status once the daemon is ready.
+  std::string remedy;                                   // Advice for the user if another program uses one of the ports.
+  bool is_dispensable = false;  // True for one of several pageservers, because other tenants do not need it.
+  std::function<Status(std::vector<std::string>& argv)> admit;  // If set, called before each launch to add credentials.
 };
 
-// The cluster outlives what these return.
+// `cluster` must outlive the Daemon objects that these functions return.
 Daemon broker_daemon(const Cluster& cluster);
 Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver);
-// kNotFound for an id that the cluster does not have; names those that it has.
+// Returns kNotFound, listing the existing ids, if the cluster has no such safekeeper.
 Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id);
-// Broker, pageservers, safekeepers: the order of `helium start`.
+// Returns the broker, the pageservers and the safekeepers, in the order in which `helium start` starts them.
 std::vector<Daemon> storage_daemons(const Cluster& cluster);
 
-// Its process, found by the pid file or by its port.
+// Returns the pid of the running daemon, found through its pid file or its port.
 std::optional<pid_t> find_daemon(const Daemon& daemon);
-// It has ended, and no stop has taken its pid file away.
+// Returns true if the daemon has exited but its pid file remains. A regular stop removes that file.
 bool has_crashed(const Daemon& daemon);
 
-// Returns when all answer. Those that run already are left alone. An error names the daemon and brings the last
-// lines of its log; the others stay up. With `done_without` the error of a dispensable one goes there, and ends nothing.
+// Starts the daemons that are not running yet, and returns when they respond. An error names the daemon and includes
+// the last lines of its log. The other daemons keep running. If `done_without` is given, the error of a dispensable
+// daemon is stored there and does not fail the call.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without = nullptr);
 
-// Starts another process, which takes the ports of the running one over. Call under the cluster's lock.
+// Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.
 Status replace_daemon(Daemon daemon);
 
-// Fast: SIGTERM, and SIGKILL after a long wait would be wrong: kTimeout says what to do. Immediate: SIGKILL, from
-// which every daemon recovers. One that does not run is fine.
+// Stops the daemons that are running. kFast sends SIGTERM and never escalates to SIGKILL. If a daemon takes too long,
+// the result is kTimeout with advice. kImmediate sends SIGKILL, from which every daemon can recover.
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode);
 
-// Prints where it runs; kUnavailable when it does not, or does not answer.
+// Prints the daemon's pid and addresses. Returns kUnavailable if it is not running or does not respond.
 Status print_daemon_status(const Daemon& daemon);
 
-// Waits until GET /v1/status on `status` is answered and `is_ready(body)` says so. Ends early when the process does.
-// `body` is the answer's text. What it waits for according to `waits_for(body)`, if anything, is said once that lasts.
-// Errors carry the last lines of the log, from `log_from` on.
+// wait_until_ready() polls GET /v1/status at `status` until `is_ready` returns kReady for the response body. It fails
+// early if the process exits. If `waits_for` keeps returning the same reason for the delay, that reason is printed
+// once. Errors include the last lines of the log, starting no earlier than byte `log_from`.
 enum class Readiness { kNotYet, kReady, kFailed };
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
                         uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),

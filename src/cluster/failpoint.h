@@ -1,5 +1,6 @@
-// For tests: a command dies, as by `kill -9`, at one of its steps. HELIUM_CLI_DIES_AT_STEP=N names the step, from 1 on. A step
-// is a request to a daemon, a daemon's start or a write to .helium; it counts before and behind it.
+// A failpoint for tests: the command kills itself with SIGKILL at the step that HELIUM_CLI_DIES_AT_STEP=N selects,
+// counted from 1. Each request to a daemon, start of a daemon, and write to .helium counts twice, once before and once
+// after it.
 
 #pragma once
 

@@ -14,7 +14,8 @@ Daemon front_daemon(const Cluster& cluster, const std::string& name, const Front
   daemon.announced = fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
   daemon.arguments = {"--dir", cluster.folder().string()};
   daemon.files = {cluster.folder(), cluster.folder() / (name + ".pid"), cluster.folder() / (name + ".log")};
-  daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};  // it has no keys to check tokens with
+  // The proxy has no keys to verify tokens, so its status port is on loopback only.
+  daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};
   daemon.ports = {{address, name}, {daemon.status, name + "'s metrics"}};
   daemon.remedy = fmt::format("stop that program, or change the port under \"{}\" in '{}/config.json'", name, cluster.shown());
   return daemon;

@@ -1,18 +1,19 @@
-// The daemons that face users: the control plane with its API, and the proxy.
+// Describes the user-facing daemons: the control plane with its API, and the proxy.
 #pragma once
 
 #include "cluster/daemons.h"
 
 namespace helium::cluster {
 
-// "control", then "proxy".
+// Returns the daemons "control" and "proxy", in that order.
 std::vector<Daemon> front_daemons(const Cluster& cluster);
-std::vector<Daemon> all_daemons(const Cluster& cluster);  // storage first
-// Where one does not run, and nobody chose its ports, those that are taken are exchanged, and that is said. Call under the lock.
+std::vector<Daemon> all_daemons(const Cluster& cluster);  // The storage daemons come first.
+// Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
+// change. The caller must hold the cluster lock.
 Status move_taken_front_ports(Cluster& cluster);
 
 std::string api_url(const ClusterConfig& config);
-// Where this machine reaches it.
+// Returns the address at which clients on this machine reach the daemon.
 HostPort local_address(const FrontPorts& front);
 
 }  // namespace helium::cluster

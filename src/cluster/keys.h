@@ -1,4 +1,5 @@
-// A cluster's keys, as commands and helium_control use them (docs/security.md). Blocking; safe from any thread.
+// Access to a cluster's keys for commands and helium_control (docs/security.md). The functions block and are thread
+// safe.
 
 #pragma once
 
@@ -8,18 +9,20 @@
 namespace helium::cluster {
 
 inline std::filesystem::path keys_folder(const Cluster& cluster) { return cluster.folder() / "keys"; }
-// Empty with authentication off.
+// Returns the path of the holder's credentials, or an empty path if authentication is off.
 std::filesystem::path credentials_file(const Cluster& cluster, const std::string& holder);
 
-// cloud_admin's password is $HELIUM_ADMIN_PASSWORD, or a random one. Says where it is kept.
+// Creates the cluster's keys and prints how to find cloud_admin's password. The password is $HELIUM_ADMIN_PASSWORD, or
+// else random.
 Status create_keys(const Cluster& cluster);
-// Errors say what to do, also with authentication off.
+// Opens the keyring. Fails if authentication is off. Errors include advice for the user.
 Result<auth::Keyring> open_keys(const Cluster& cluster);
 
-// This process speaks as the control plane from now on. Without the keys it cannot: it can still stop the cluster, and no more.
+// Makes this process authenticate as the control plane from now on. If the keys are missing, the process can still stop
+// the cluster, but nothing else.
 void become_control(const Cluster& cluster);
 
-// Gives a storage daemon that is about to be launched its credentials, and adds them to its arguments.
+// Issues credentials for a storage daemon that is about to be launched, and adds them to its arguments.
 Status admit_daemon(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv);
 
 }  // namespace helium::cluster

@@ -1,4 +1,4 @@
-// Checks of what people type: names of endpoints and branches, settings. Pure.
+// Validates user input: names of endpoints and branches, and settings. Does no I/O.
 
 #pragma once
 
@@ -13,18 +13,19 @@ namespace helium::cluster {
 
 inline constexpr size_t kNameLengthMax = 63;
 
-// An endpoint's name is a folder's name, and a branch's name often becomes one: letters, digits, '_', '-' and '.',
-// beginning with a letter, a digit or '_'. kInvalid names the character that is wrong. `what`: "endpoint".
+// Checks a name that may become a directory name, as an endpoint's does and a branch's often does. It may contain
+// letters, digits, '_', '-' and '.', and must begin with a letter, a digit or '_'. The kInvalid error names the
+// offending character. `what` is the kind of object for the message, such as "endpoint".
 Status check_name(std::string_view what, std::string_view name);
 
-// A name that never becomes a file's: any text without control characters. kInvalid.
+// Checks a name that never becomes a file name. Any text without control characters is allowed. Fails with kInvalid.
 Status check_label(std::string_view what, std::string_view name, size_t bytes_max = 256);
 
-// "work_mem=64MB" becomes {"work_mem", "64MB"}; blanks around both are dropped. kInvalid without '=' or with a
-// name that PostgreSQL could not have ("shared buffers").
+// Parses "work_mem=64MB" into {"work_mem", "64MB"}, trimming blanks around both parts. Returns kInvalid if there is no
+// '=', or if the name is not valid in PostgreSQL ("shared buffers").
 Result<std::pair<std::string, std::string>> parse_setting(std::string_view text);
 
-// "a, b and c"; "none yet" for an empty list.
+// Joins names as "a, b and c". Returns "none yet" for an empty list.
 std::string join_names(const std::vector<std::string>& names);
 
 }  // namespace helium::cluster

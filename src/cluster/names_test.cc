@@ -1,4 +1,4 @@
-// Goal: what people type is either taken or refused with the reason.
+// Goal: user input is either accepted, or rejected with the reason.
 
 #include "cluster/names.h"
 

@@ -1,5 +1,5 @@
-// Says "Waiting for … ..." once, if what follows takes longer than a second. Lives as long as the wait.
-// It is silent within another one of its thread, which knows better what is going on; and in a daemon, which nobody watches.
+// Notice prints "Waiting for WHAT ..." once if it still exists after one second. Keep one in scope during a slow call.
+// It prints nothing in a daemon, or if its thread already has a Notice, since the outer one describes the work better.
 
 #pragma once
 

@@ -1,4 +1,4 @@
-// Lines on stdout. Each is flushed: people and scripts watch commands that take a while.
+// Prints lines for the user. Each line is flushed, because people and scripts follow the output of slow commands.
 
 #pragma once
 
@@ -12,7 +12,7 @@
 
 namespace helium::cluster {
 
-// A daemon sets it first thing in main: then all of this goes to its log.
+// If true, all output goes to the log instead. A daemon sets it at the start of main().
 inline bool speaks_to_log = false;
 
 template <typename... Args>
@@ -22,14 +22,14 @@ void say(fmt::format_string<Args...> format, Args&&... args) {
   std::fflush(stdout);
 }
 
-// Progress, for people: on stderr, so that what a command answers stays by itself.
+// Prints a progress message on stderr, so that stdout carries only the command's result.
 template <typename... Args>
 void tell(fmt::format_string<Args...> format, Args&&... args) {
   if (speaks_to_log) return log::info(fmt::format(format, std::forward<Args>(args)...));
   fmt::print(stderr, "{}\n", fmt::format(format, std::forward<Args>(args)...));
 }
 
-// Of several steps that do not wait for one another, the first error is the command's own; others are said.
+// Collects the results of independent steps. Stores the first error in `first`, and prints later errors.
 inline void keep_first(Status& first, Status next) {
   if (next) return;
   if (first) {

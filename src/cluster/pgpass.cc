@@ -43,7 +43,8 @@ std::string with_admin_password(const std::string& pgpass, const HostPort& endpo
   std::istringstream lines(pgpass);
   for (std::string line; std::getline(lines, line);) {
     if (line == ours) return pgpass;
-    if (line != "# " + ours) changed += (line.starts_with(where) ? "# " : "") + line + "\n";  // it may be that password's last copy
+    // Comment out an old line instead of deleting it, because it may be the last copy of that password.
+    if (line != "# " + ours) changed += (line.starts_with(where) ? "# " : "") + line + "\n";
   }
   return changed;
 }
@@ -57,10 +58,11 @@ std::string without_admin_password(const std::string& pgpass, const HostPort& en
 Status change_pgpass(const std::function<std::string(const std::string&)>& change) {
   std::error_code error;
   const std::filesystem::path file =
-      std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass_file(), error), error);  // a link stays
+      // Resolve symlinks, so that the write does not replace a link.
+      std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass_file(), error), error);
   if (error) return fail_errno("find it", error.value());
   HELIUM_ASSIGN(const Fd folder, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
-  // Whoever may read the folder can lock it for ever.
+  // Wait at most about a second, because any user who can read the directory could hold its lock forever.
   for (int ms = 0; ms < 1000 && ::flock(folder.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   std::string before;

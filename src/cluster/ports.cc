@@ -23,22 +23,22 @@ namespace fs = std::filesystem;
 
 constexpr std::array<std::string_view, 7> kOurPrograms{"helium_control", "helium_proxy", "storage_broker", "pageserver",
                                                        "safekeeper",     "compute_ctl",  "postgres"};
-constexpr auto kOurPatience = std::chrono::seconds(3);  // one that is just ending
+constexpr auto kOurPatience = std::chrono::seconds(3);  // The program may be about to exit.
 constexpr auto kConnectionPatience = std::chrono::seconds(10);
 constexpr auto kPortSilence = std::chrono::seconds(1);
 
 struct PortSocket {
-  std::string inode;  // "0": of nobody any more
+  std::string inode;  // "0" if no process owns the socket any more.
   bool listens = false;
 };
 
-// The socket whose local port this is; one that listens is preferred.
+// Finds a socket with this local port, preferring a listening one.
 std::optional<PortSocket> find_socket(uint16_t port) {
   std::optional<PortSocket> found;
   for (const char* table : {"/proc/net/tcp", "/proc/net/tcp6"}) {
     std::ifstream file(table);
     std::string line;
-    std::getline(file, line);  // the heading
+    std::getline(file, line);  // Skip the heading.
     while (std::getline(file, line)) {
       std::istringstream fields(line);
       std::string slot, local, remote, state, queues, timer, retransmits, uid, timeout, inode;
@@ -65,7 +65,7 @@ bool has_socket(const fs::path& process, const std::string& link) {
   return false;
 }
 
-// Every process that has this socket, the lowest pid first: a server before its children.
+// Returns every process that has this socket open. The lowest pid comes first, usually a server before its children.
 std::set<pid_t> processes_with(const std::string& inode) {
   std::set<pid_t> pids;
   const std::string link = fmt::format("socket:[{}]", inode);
@@ -79,14 +79,15 @@ std::set<pid_t> processes_with(const std::string& inode) {
   return pids;
 }
 
-// How long it may be worth waiting for: a server of somebody else stays.
+// Returns how long to wait for the holder of a port. Another program's server is not expected to release it.
 std::chrono::seconds patience_with(const std::optional<PortUser>& user) {
   if (user && !user->listens) return kConnectionPatience;
   const bool is_foreign = user && user->pid != 0 && user->folder.empty();
   return is_foreign ? std::chrono::seconds(0) : kOurPatience;
 }
 
-// Far quicker than the kernel's table of sockets. A socket that does not listen is in the way of no server that starts meanwhile.
+// Checks for a listener with bind(), which is much faster than reading the kernel's socket table. The probe never
+// listens, so it cannot block a server that starts at the same time.
 bool may_have_listener(uint16_t port) {
   const Fd probe(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   const int one = 1;
@@ -154,7 +155,7 @@ std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& 
   std::error_code error;
   const bool is_here = fs::equivalent(link_target(user->pid, "cwd"), files.folder, error);
   std::string running = fs::path(link_target(user->pid, "exe")).filename().string();
-  running = running.substr(0, running.find(' '));  // "pageserver (deleted)": it was built anew
+  running = running.substr(0, running.find(' '));  // A rebuilt executable appears as "pageserver (deleted)".
   if (error || !is_here || running != program) return std::nullopt;
   if (!adopt_daemon(user->pid, files)) return std::nullopt;
   return running_pid(files.pid_file);

@@ -1,7 +1,7 @@
-// Who has a port on this machine.
+// Finds out which process uses a TCP port on this machine.
 //
-// Some of our default ports lie where the kernel takes local ports for outgoing connections: such a connection may have one
-// for a moment, or for as long as it lives. So a taken port is waited for, and whoever has it is named.
+// Some default ports lie in the kernel's ephemeral range, so an outgoing connection may hold one briefly or for its
+// whole lifetime. The functions therefore wait for a port that is in use, and errors name the process that holds it.
 
 #pragma once
 
@@ -18,23 +18,26 @@ namespace helium::cluster {
 
 bool is_port_free(const HostPort& address);
 
-// Who has the port; pid 0 when it cannot be seen (another user's process, another container, a connection that has ended).
+// The process that holds a port. `pid` is 0 if it is not visible, because it belongs to another user or container, or
+// the connection has been closed.
 struct PortUser {
   pid_t pid = 0;
   std::string command;
-  std::string folder;    // where one of Helium's own programs works: that is whose it is
-  bool listens = false;  // or it is the local end of an outgoing connection
+  std::string folder;    // For one of Helium's programs, its working directory, which identifies its cluster.
+  bool listens = false;  // False if the port is the local end of an outgoing connection.
 };
 std::optional<PortUser> find_port_user(uint16_t port);
-// "'nginx' (pid 4711)", "'pageserver' (pid 77) in '/x/.helium/pageserver_1'", "an outgoing connection of 'psql' (pid 12)".
+// Describes the user of a port, for example "'nginx' (pid 4711)", "'pageserver' (pid 77) in '/x/.helium/pageserver_1'"
+// or "an outgoing connection of 'psql' (pid 12)".
 std::string describe(const std::optional<PortUser>& user);
 
-// Waits some seconds for a port that a connection or one of Helium's programs has, and says so after one. kExists when it stays
-// taken: names who has the port and what we want it for; `remedy` says what else can be done ("stop that program, or …").
+// Waits a few seconds for a port that a connection or one of Helium's programs holds, and prints a message after one
+// second. Returns kExists if the port stays in use. The error names the holder, `purpose`, and the advice in `remedy`
+// ("stop that program, or …").
 Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view remedy);
 
-// A daemon that runs in its folder on its port without a pid file that says so gets one: it is found from then on.
-// Then as running_pid().
+// Like running_pid(), but also finds a daemon without a valid pid file if it runs in its directory and listens on its
+// port. In that case it writes a new pid file.
 std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& files, uint16_t port);
 
 }  // namespace helium::cluster

@@ -41,21 +41,21 @@ struct ProcessStat {
   uint64_t threads = 0;
   uint64_t start_ticks = 0;
 
-  // A zombie may be just the first thread of a process that is being killed: its ports are free when the last has gone.
+  // The main thread can be a zombie while other threads are still exiting. The ports are free only after the last one.
   bool has_ended() const { return (state == 'Z' || state == 'X') && threads <= 1; }
   bool is_exiting() const {
-    constexpr uint64_t kExiting = 0x4;  // PF_EXITING of the kernel's sched.h
+    constexpr uint64_t kExiting = 0x4;  // PF_EXITING in the kernel's sched.h.
     return (flags & kExiting) != 0;
   }
 };
 
-// /proc/PID/stat: "PID (name) STATE …"; the name may hold anything, so count from its last ')'.
+// Parses /proc/PID/stat: "PID (name) STATE …". The name may contain anything, so fields are counted from the last ')'.
 std::optional<ProcessStat> read_stat(pid_t pid) {
   const Result<std::string> text = read_text_file(fmt::format("/proc/{}/stat", pid));
   if (!text) return std::nullopt;
   const size_t name_end = text->rfind(')');
   if (name_end == std::string::npos) return std::nullopt;
-  std::vector<std::string_view> fields;  // fields[0] is field 3 of proc(5): the state
+  std::vector<std::string_view> fields;  // fields[0] is field 3 in proc(5), the state.
   std::string_view rest = std::string_view(*text).substr(name_end + 1);
   while (!rest.empty()) {
     const size_t begin = rest.find_first_not_of(" \n");
@@ -79,10 +79,10 @@ std::optional<ProcessStat> read_stat(pid_t pid) {
   return stat;
 }
 
-// /proc/PID/status: a SIGKILL that was sent and has not been taken yet.
+// Returns true if /proc/PID/status shows a pending SIGKILL.
 bool is_being_killed(pid_t pid) {
   const Result<std::string> text = read_text_file(fmt::format("/proc/{}/status", pid));
-  if (!text) return true;  // gone meanwhile
+  if (!text) return true;  // The process is already gone.
   for (const std::string_view name : {"\nSigPnd:\t", "\nShdPnd:\t"}) {
     const size_t at = text->find(name);
     if (at == std::string::npos) continue;
@@ -117,12 +117,12 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
   return pid > 1 ? std::optional(pid) : std::nullopt;
 }
 
-// Made before the fork: nothing is allocated behind it.
+// Prepared before the fork, because the child must not allocate.
 struct DaemonPaths {
   const char* folder;
   const char* pid_file;
   char* const* environment;
-  int ready_fd;  // or -1
+  int ready_fd;  // -1 if there is no ready pipe.
 };
 
 std::mutex spawned_mutex;
@@ -135,7 +135,8 @@ std::vector<char*> c_strings(const std::vector<std::string>& texts) {
   return pointers;
 }
 
-// PostgreSQL's user can read the environment of the programs that step down to it.
+// Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
+// programs that drop privileges to that user.
 bool is_secret_from(std::string_view program, std::string_view variable) {
   const std::string_view name = variable.substr(0, variable.find('='));
   const bool opens_store = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
@@ -145,7 +146,7 @@ bool is_secret_from(std::string_view program, std::string_view variable) {
 
 std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
   std::vector<std::string> variables{
-      fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // it keeps it small
+      fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // The daemon rotates this file.
   if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
@@ -155,7 +156,7 @@ std::vector<std::string> daemon_environment(std::string_view program, const Daem
   return variables;
 }
 
-// Pid files need not survive a power loss: no process does.
+// Writes a file without syncing it. Pid files need not survive a power loss, because the processes do not either.
 Status write_small_file(const fs::path& path, std::string_view content) {
   HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_CREAT | O_TRUNC | O_WRONLY));
   return pwrite_all(file, as_bytes(content), 0);
@@ -168,7 +169,7 @@ struct flock whole_file(short type) {
   return lock;
 }
 
-// Writes our pid without allocating. False with errno.
+// Writes this process's pid without allocating. On failure, returns false with errno set.
 bool write_own_pid(int file) {
   char text[24];
   char* begin = text + sizeof(text);
@@ -178,8 +179,9 @@ bool write_own_pid(int file) {
   return ftruncate(file, 0) == 0 && write(file, begin, size) == static_cast<ssize_t>(size);
 }
 
-// Between fork and exec. The descriptor stays open and the lock stays ours when the program begins. Somebody who takes a
-// stale file away holds it for a moment, and may remove it under our hands. False with errno: EAGAIN when another has it.
+// Locks and writes the pid file between fork and exec. The descriptor and the lock survive the exec. Retries because a
+// process that removes a stale file locks it briefly, and may unlink it after it was opened here. On failure, returns
+// false with errno set, to EAGAIN if another daemon holds the file.
 bool take_pid_file(const char* path) {
   constexpr int kAttempts = 200;
   constexpr timespec kPause{0, 5'000'000};
@@ -211,7 +213,8 @@ bool take_pid_file(const char* path) {
   return false;
 }
 
-// What the child does between fork and exec: async-signal-safe calls only. Reports errno through `report`.
+// Runs in the child between fork and exec, so it makes only async-signal-safe calls. Writes errno to `report` on
+// failure.
 [[noreturn]] void run_child(char* const* argv, const DaemonPaths& paths, int log_fd, int input_fd, int report) {
   setsid();
   dup2(input_fd, STDIN_FILENO);
@@ -221,8 +224,9 @@ bool take_pid_file(const char* path) {
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);
   signal(SIGPIPE, SIG_DFL);
-  // Nothing of ours may live on in a daemon: a pipe of the caller's shell would never see its end. But the cluster's lock
-  // stays with us until then: should our parent die, the next command sees us with our pid file, not on the way to it.
+  // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. They close only at
+  // exec, so the child keeps the cluster lock until it has its pid file. If the parent dies, the next command therefore
+  // cannot miss this daemon.
   syscall(SYS_close_range, 3U, ~0U, CLOSE_RANGE_CLOEXEC);
   if (paths.ready_fd >= 0) fcntl(paths.ready_fd, F_SETFD, 0);
   if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execve(argv[0], argv, paths.environment);
@@ -231,12 +235,12 @@ bool take_pid_file(const char* path) {
   _exit(127);
 }
 
-// Who holds the lock of a pid file: a daemon from its first moment on.
+// Returns the process that holds the lock on a pid file. A daemon holds it from before its exec.
 std::optional<pid_t> lock_holder(const fs::path& pid_file) {
   const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return std::nullopt;
   struct flock lock = whole_file(F_WRLCK);
-  // A read lock is somebody's who takes a stale file away.
+  // A read lock belongs to a process that is removing a stale file.
   if (fcntl(file->get(), F_GETLK, &lock) != 0 || lock.l_type != F_WRLCK) return std::nullopt;
   return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
 }
@@ -258,13 +262,13 @@ bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
          fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
 }
 
-// Of an earlier release, or adopted.
+// Checks the identity file of a daemon that holds no lock, because it is from an earlier release or was adopted.
 bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
   const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
   return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);
 }
 
-// The file of a process that has ended; not one that a new process took meanwhile.
+// Removes the pid file of a process that has exited, unless a new process has taken it in the meantime.
 void remove_pid_file(const fs::path& pid_file) {
   const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
   if (!file) return;
@@ -325,7 +329,7 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
   const Fd error_in(ends[0]);
   Fd error_out(ends[1]);
-  // Small enough for memory, and no pipe that both sides could wait on.
+  // Use memory files for stdin and stdout. The data is small, and pipes could deadlock.
   const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
   if (!stdin_file || !stdout_file) return fail_errno("make a file in memory", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
@@ -359,8 +363,8 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
 
 Status adopt_daemon(pid_t pid, const DaemonFiles& files) {
   const std::optional<ProcessStat> stat = read_stat(pid);
-  if (!stat) return {};  // it ended meanwhile
-  // The identity first: a pid file without one is not believed.
+  if (!stat) return {};  // The process has already exited.
+  // Write the identity first, because an unlocked pid file is not trusted without one.
   HELIUM_TRY(write_small_file(identity_file(files.pid_file), describe_identity(pid, stat->start_ticks)));
   return write_small_file(files.pid_file, fmt::format("{}\n", pid));
 }
@@ -389,7 +393,7 @@ bool has_exited(pid_t pid) {
 bool signal_daemon(const fs::path& pid_file, int signal) {
   const std::optional<pid_t> candidate = running_pid(pid_file);
   if (!candidate) return false;
-  // Hold the process first, then look whether it is the right one: the pid cannot change hands in between.
+  // Open a pidfd first and then verify the process, so that the pid cannot be reused between the check and the signal.
   const Fd handle(static_cast<int>(syscall(SYS_pidfd_open, *candidate, 0)));
   if (running_pid(pid_file) != candidate) return false;
   if (!holds_lock_in_directory(pid_file, *candidate) && !directory_owner_may_signal(pid_file, *candidate)) return false;
@@ -402,9 +406,9 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
   const auto deadline = begin + timeout;
   bool said = name.empty();
   auto pause = std::chrono::milliseconds(1);
-  // Not for its successor, which a client may wake at once.
+  // Wait only for the current process, not for a successor that a client may wake immediately.
   for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
-    if (has_exited(*pid)) break;  // reaps it, should it be our own child
+    if (has_exited(*pid)) break;  // This also reaps it if it is a child of this process.
     const auto now = std::chrono::steady_clock::now();
     if (now >= deadline) return false;
     if (!said && now >= begin + std::chrono::seconds(1)) {
@@ -423,7 +427,7 @@ std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
   const Result<Fd> log = open_untrusted_file(log_file, O_RDONLY);
   struct stat status {};
   if (!log || ::fstat(log->get(), &status) != 0) return "";
-  if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // it was rotated meanwhile
+  if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // The log was rotated in the meantime.
   std::string text = read_file_tail(*log, kBytesMax, from);
   // The text is printed on the operator's terminal.
   std::ranges::replace_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; }, '?');

@@ -1,13 +1,14 @@
-// Daemons as local processes: started in sessions of their own, found again through pid files, stopped by pid.
+// Runs daemons as local processes. Each starts in its own session, is found through its pid file, and is stopped by
+// pid.
 //
-// A pid file is locked (fcntl) by the process that it names, from before its program begins until it ends. So whoever
-// starts it may be killed at any moment: a daemon that runs is found, and two never run from one file. The kernel says
-// who holds the lock, whatever the file says; the number in it is for people. Nobody but the holder's end releases it.
+// A daemon holds an fcntl lock on its pid file from before exec until it exits. Even if the starting process is killed
+// at any moment, a running daemon can therefore be found, and two daemons never share a pid file. The kernel reports
+// the lock's holder, so the number in the file is only for people. Only the holder's exit releases the lock.
 //
-// Daemons of an earlier release hold no lock. FILE.identity says when such a process started (clock ticks since boot,
-// from /proc/PID/stat) and in which boot, so that a pid that came to belong to somebody else is never signalled.
-// In a directory of another user, that file is believed only for a process of the same user.
-// A zombie counts as ended: in containers nobody may reap it.
+// Daemons of an earlier release hold no lock. For them, FILE.identity records the boot id and the start time (clock
+// ticks since boot, from /proc/PID/stat), so that a reused pid is never signalled. In another user's directory, that
+// file is trusted only for a process of the same user. A zombie counts as exited, because in a container it may never
+// be reaped.
 
 #pragma once
 
@@ -27,47 +28,48 @@
 namespace helium::cluster {
 
 struct DaemonFiles {
-  std::filesystem::path folder;    // its working directory
+  std::filesystem::path folder;    // The daemon's working directory.
   std::filesystem::path pid_file;
-  std::filesystem::path log_file;  // stdout and stderr, appended
+  std::filesystem::path log_file;  // stdout and stderr are appended to this file.
 };
 
-// Starts argv[0] with `argv`, detached from the terminal; the child locks and writes the pid file, then becomes the
-// program. It is our child: see has_exited(). `input`: its stdin, else there is nothing to read. Errors: kExists when
-// another process holds the pid file; kIo. `ready` becomes the end of a pipe that is readable once the daemon is ready, or has
-// ended (base/readiness.h).
+// Starts argv[0] with `argv`, detached from the terminal. The child locks and writes the pid file, then execs. It
+// remains a child of this process (see has_exited()). Its stdin is `input`, or /dev/null by default. `ready` receives
+// the end of a pipe that becomes readable when the daemon is ready or has exited (base/readiness.h). Errors: kExists if
+// another process holds the pid file, otherwise kIo.
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input = {},
                            Fd* ready = nullptr);
-// For a process that lives long: those of its daemons that have ended are no zombies any more.
+// Reaps the spawned daemons that have exited. A long-running process calls this to avoid zombies.
 void reap_daemons();
 
-// Runs a short program to its end, with `input` on its stdin. Errors: kIo when it cannot be run.
+// run_program() runs a short program to completion with `input` on its stdin. It returns kIo if it cannot run it.
 struct ProgramResult {
-  int status = 0;     // its exit status; 128 and a signal's number if one ended it
-  std::string error;  // what it wrote on stderr
-  std::string output;  // and on stdout
+  int status = 0;     // The exit status, or 128 plus the signal number if it was killed.
+  std::string error;  // What the program wrote to stderr.
+  std::string output;  // What the program wrote to stdout.
 };
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input);
 
-// The process that the file was written for, if it still runs. One that was killed a moment ago is waited for until it is
-// gone, with all that it held (10 s at most: then it counts as running).
+// Returns the pid of the process that owns the pid file, if it is still running. If the process is being killed, waits
+// until it is gone and has released its resources. After 10 s of waiting, it counts as running.
 std::optional<pid_t> running_pid(const std::filesystem::path& pid_file);
 
-// True when it ended (or is a zombie). Reaps our own children.
+// Returns true if the process has exited or is a zombie. Reaps it if it is a child of this process.
 bool has_exited(pid_t pid);
 
-// A daemon that runs, but not by its pid file (which somebody removed, or whose writer was killed): it gets one by which
-// it is found. `pid` must be the daemon's.
+// Writes a pid file for a running daemon that has none, because the file was removed or its writer was killed. The
+// caller must have verified that `pid` is the daemon.
 Status adopt_daemon(pid_t pid, const DaemonFiles& files);
 
-// Signals the process of the pid file; false when it does not run (any more).
+// Signals the process that owns the pid file. Returns false if it is not running.
 bool signal_daemon(const std::filesystem::path& pid_file, int signal);
 
-// Waits until the process of the pid file has ended, then removes the file. False when `timeout` passed first. With a
-// `name` it says after a second what it waits for.
+// Waits until the process that owns the pid file has exited, then removes the file. Returns false on timeout. If `name`
+// is given, prints a message after one second of waiting.
 bool wait_until_stopped(const std::filesystem::path& pid_file, Timeout timeout, const std::string& name = "");
 
-// The last lines of a log, from byte `from` on; "" when there is none. JSON log lines are kept as they are.
+// Returns the last lines of a log, starting no earlier than byte `from`, or "" if there is no log. JSON lines are not
+// reformatted.
 std::string log_tail(const std::filesystem::path& log_file, uintmax_t from, size_t lines);
 
 }  // namespace helium::cluster

@@ -1,4 +1,4 @@
-// Goal: a daemon is found and stopped by its pid file, and nobody else ever is.
+// Goal: a daemon is found and stopped through its pid file, and no other process is ever signalled.
 
 #include "cluster/process.h"
 
@@ -52,15 +52,15 @@ TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
   const DaemonFiles other{folder_, folder_ / "other.pid", folder_ / "other.log"};
   const Result<pid_t> bystander = spawn_daemon({"/bin/sleep", "60"}, other);
   ASSERT_TRUE(bystander);
-  // The daemon's file now names the bystander: who holds its lock counts.
+  // The daemon's pid file now names the bystander, but the holder of the lock takes precedence.
   write(files_.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(files_.pid_file), *daemon);
-  // Nobody holds it, and the number was given out again.
+  // No process holds the lock, and the pid has been reused.
   const DaemonFiles stale{folder_, folder_ / "stale.pid", folder_ / "stale.log"};
   write(stale.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(stale.pid_file), std::nullopt);
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
-  // The same of an earlier release: that pid, another start time.
+  // A stale pid file of an earlier release has the same pid but a different start time.
   write(fs::path(stale.pid_file) += ".identity", std::to_string(*bystander) + " started 1 boot x\n");
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
   EXPECT_FALSE(has_exited(*bystander));
@@ -68,8 +68,8 @@ TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
   EXPECT_TRUE(wait_until_stopped(other.pid_file, std::chrono::seconds(5)));
 }
 
-// Goal: a daemon is found though its starter was killed right behind the fork. Method: the starter is a process of its own
-// that ends as soon as the daemon exists, having written nothing.
+// Goal: a daemon is found even if its starter was killed right after the fork. Method: the starter is a separate
+// process that dies as soon as the daemon exists, without writing anything.
 TEST_F(ProcessTest, IsFoundThoughItsStarterWasKilled) {
   const pid_t starter = fork();
   ASSERT_GE(starter, 0);
@@ -97,7 +97,7 @@ TEST_F(ProcessTest, ASecondOneOfTheSamePidFileIsRefused) {
   EXPECT_EQ(running_pid(files_.pid_file), *first);
 }
 
-// What a daemon starts inherits the descriptor, not the lock: a child that outlives it does not count as it.
+// A daemon's children inherit the descriptor but not the lock, so a child that outlives it is not taken for the daemon.
 TEST_F(ProcessTest, ItsChildrenDoNotCountAsTheDaemon) {
   ASSERT_TRUE(spawn_daemon({"/bin/sh", "-c", "sleep 5 & echo $! > child; exec sleep 60"}, files_));
   pid_t child = 0;
@@ -160,10 +160,11 @@ TEST_F(ProcessTest, AZombieCountsAsEnded) {
   EXPECT_EQ(running_pid(files_.pid_file), std::nullopt);
 }
 
-// Goal: whoever starts a daemon anew right after 'kill -9' is not told that it runs. Method: a process that needs a while to
-// give its memory back.
+// Goal: right after 'kill -9', a daemon is not reported as running. Method: use a process that takes a while to release
+// its memory.
 TEST_F(ProcessTest, AProcessThatWasKilledAMomentAgoCountsAsEnded) {
-  const Result<pid_t> pid = spawn_daemon({"/usr/bin/tail", "/dev/zero"}, files_);  // looks for a line's end, and keeps all
+  // tail buffers all input while it searches for a newline.
+  const Result<pid_t> pid = spawn_daemon({"/usr/bin/tail", "/dev/zero"}, files_);
   ASSERT_TRUE(pid);
   constexpr uint64_t kPages = 5'000;
   uint64_t size = 0, resident = 0;

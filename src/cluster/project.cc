@@ -8,7 +8,7 @@
 namespace helium::cluster {
 
 std::string readable_id(std::string_view prefix, std::string_view seed) {
-  // Never to be changed: ids of endpoints are derived, not stored.
+  // Never change these lists, because endpoint ids are derived from them and are not stored.
   constexpr const char* kQualities[] = {"bold", "calm", "cool", "deep", "early", "fair", "green", "high",
                                         "late", "mild", "pale", "quiet", "red",  "soft", "warm",  "wide"};
   constexpr const char* kThings[] = {"bird", "cloud", "dawn", "field", "hill", "lake", "leaf", "moon",

@@ -22,7 +22,8 @@ Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
   file_ = file;
   Status opened = open_as(file_, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0));
   if (opened) return may_create ? run("PRAGMA journal_mode = WAL") : opened;
-  if (opened.error().code == ErrorCode::kNoSpace) {  // for the index of the log: a reader can have that in memory
+  // There is no space for the WAL index, but a reader can keep it in memory.
+  if (opened.error().code == ErrorCode::kNoSpace) {
     std::string uri = "file:";
     for (const unsigned char c : file_) uri += fmt::format("%{:02X}", c);
     if (open_as(uri + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)) return {};
@@ -36,8 +37,8 @@ Status Sqlite::open_as(const std::string& name, int flags) {
   if (sqlite3_open_v2(name.c_str(), &db_, flags | SQLITE_OPEN_NOMUTEX, nullptr) != SQLITE_OK) return fail(last_error());
   constexpr int kPauseMicros = 500, kPauses = 60'000;
   sqlite3_busy_handler(db_, [](void*, int count) -> int { return usleep(kPauseMicros), count < kPauses; }, nullptr);
-  // Commands are short: none pays for a checkpoint at its end, nor for a long log at its beginning. The daemon writes over the
-  // old log, which is quicker to sync than a file that grows.
+  // Commands are short, so they should pay neither for a checkpoint on close nor for a long WAL on open. The daemon
+  // overwrites the old WAL instead of truncating it, because that is faster to sync than a growing file.
   sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
   sqlite3_wal_hook(
       db_,
@@ -96,7 +97,7 @@ Status Sqlite::transaction(bool writes, const std::function<Status()>& work) {
   HELIUM_TRY(run(writes ? "BEGIN IMMEDIATE" : "BEGIN"));
   Status done = work();
   if (done) done = run("COMMIT");
-  if (!done) (void)run("ROLLBACK");  // some errors have done that
+  if (!done) (void)run("ROLLBACK");  // This may fail, because some errors have already rolled back.
   return done;
 }
 

@@ -1,6 +1,6 @@
-// A connection to an SQLite database whose commits are durable, and which several processes use. Not thread safe.
+// A connection to an SQLite database that several processes share. Commits are durable. Not thread safe.
 //
-// Errors: kNoSpace, kCorrupt, kTimeout when another writer does not end, else kIo.
+// Errors: kNoSpace, kCorrupt, kTimeout if another writer blocks for too long, and otherwise kIo.
 #pragma once
 
 #include <filesystem>
@@ -19,12 +19,12 @@ namespace helium::cluster {
 
 using SqlValue = std::variant<int64_t, std::string>;
 
-// Columns are taken from left to right.
+// One result row. Each call returns the next column, from left to right.
 class SqlRow {
  public:
   explicit SqlRow(sqlite3_stmt* statement) : statement_(statement) {}
   int64_t number();
-  std::string_view text();  // lives as long as the row
+  std::string_view text();  // The view is valid as long as the row.
 
  private:
   sqlite3_stmt* statement_;
@@ -37,15 +37,16 @@ class Sqlite {
   Sqlite(const Sqlite&) = delete;
   ~Sqlite() { close(); }
 
-  // On a full disk it may be open for reading only: see can_write().
+  // Opens the database. On a full disk it may be opened read-only (see can_write()).
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const;
 
-  // One statement, which stays prepared: what varies goes into `values`, one for each '?'.
+  // Runs one statement and keeps it prepared. Pass the varying parts in `values`, one for each '?'.
   Status run(const std::string& sql, const std::vector<SqlValue>& values = {}, const std::function<void(SqlRow)>& each_row = {});
-  // The whole database at one moment, with what is only in its log, as the content of one file.
+  // Returns a consistent copy of the whole database, including changes that are only in its WAL, as the bytes of one
+  // file.
   Result<Bytes> image();
-  // All of `work` or, after any error, none.
+  // Runs `work` in a transaction, and rolls it back on any error.
   Status transaction(bool writes, const std::function<Status()>& work);
 
  private:

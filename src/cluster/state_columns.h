@@ -1,6 +1,6 @@
-// Which field of a tenant or timeline is which column of control.db, and how values are written there. Pure.
+// Maps the fields of tenants and timelines to columns of control.db, and encodes their values. Does no I/O.
 //
-// Columns and not JSON, since each command reads all timelines.
+// They are stored in columns instead of JSON for speed, because every command reads all timelines.
 #pragma once
 
 #include <fmt/format.h>
@@ -58,7 +58,7 @@ void visit_columns(TimelineConfig& timeline, Visit&& column) {
   column("meant_to_replace", branch.meant_to_replace);
 }
 
-// What has several parts is words with blanks between them; what is absent, no word.
+// Encodes fields as column values. A compound value becomes space-separated words, and an absent value becomes no word.
 struct ColumnWriter {
   std::vector<SqlValue> values;
 
@@ -86,7 +86,7 @@ struct ColumnWriter {
 
 class ColumnReader {
  public:
-  // `damage` gets the name of a column that cannot be read.
+  // `damage` receives the name of a column that cannot be parsed.
   ColumnReader(SqlRow row, std::string& damage) : row_(row), damage_(damage) {}
 
   void operator()(const char*, std::integral auto& value) { value = row_.number(); }

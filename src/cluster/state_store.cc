@@ -9,7 +9,8 @@ namespace {
 
 constexpr int64_t kStateFormatVersion = 1;
 
-// Both tables have a row's tenant and the revision that wrote it, then the columns of T. Rows keep the order that they came in.
+// The SQL for the tenants or timelines table. Each row has the revision that wrote it, its tenant, and the columns of
+// T. Rows keep their insertion order.
 template <typename T>
 struct Table {
   explicit Table(const char* name) {
@@ -21,7 +22,8 @@ struct Table {
     });
     create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name, columns);
     index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
-    select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);  // '+': by that index
+    // The '+' makes SQLite use the revision index.
+    select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);
     replace = fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})", name,
                           places.substr(3));
     remove = fmt::format("DELETE FROM {} WHERE tenant = ? AND id = ?", name);
@@ -38,7 +40,7 @@ std::vector<SqlValue> row_of(int64_t revision, const TenantId& tenant, const T& 
   return std::move(writer.values);
 }
 
-// Calls act(before, after) for each of both lists, with null for what is missing; for the new ones last.
+// Calls act(before, after) for each element of either list, with null for a missing side. New elements come last.
 template <typename T, typename Act>
 Status pair_up(const std::vector<T>& before, const std::vector<T>& after, Act act) {
   size_t next = 0;
@@ -47,7 +49,8 @@ Status pair_up(const std::vector<T>& before, const std::vector<T>& after, Act ac
   return {};
 }
 
-// `differences`: all by which the two differ, if that is known. Mostly one timeline of thousands is new or has changed.
+// Copies the tenants, the default tenant and the deletions. If `differences` is set, it lists all differences between
+// the two, which avoids a full copy. Usually only one of thousands of timelines is new or changed.
 void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optional<StateChanges>& differences) {
   to.default_tenant = from.default_tenant;
   to.deletions = from.deletions;
@@ -104,7 +107,7 @@ Status StateStore::read_changes(std::optional<StateChanges>& changes) {
   int64_t newest = 0, known = std::exchange(revision_, 0);
   HELIUM_TRY(db_.run("SELECT * FROM cluster", {}, [&](SqlRow row) {
     newest = row.number();
-    if (row.number() > known) known = 0;  // a row that was removed leaves no trace
+    if (row.number() > known) known = 0;  // Reread everything after a removal, because a removed row leaves no trace.
     ColumnReader column(row, damage);
     column("default_tenant", stored_.default_tenant);
     column("deletions", stored_.deletions);

@@ -1,7 +1,8 @@
-// control.db: tenants and timelines, and documents for all else (docs/formats/control_db.md).
+// StateStore reads and writes control.db, which holds tenants, timelines, and JSON documents for everything else
+// (docs/formats/control_db.md).
 //
-// It keeps a copy of the tenants, so that it reads only the rows that others have changed, and writes only those that we have.
-// Not thread safe; any number of them may be open on one file. Errors: those of sqlite.h, and kTooNew.
+// It caches the tenants, so it reads only the rows that other writers changed and writes only the rows that the caller
+// changed. Not thread safe, but any number of stores may be open on one file. Errors: those of sqlite.h, and kTooNew.
 #pragma once
 
 #include <limits>
@@ -13,16 +14,16 @@ namespace helium::cluster {
 
 struct Document {
   std::string kind, id;
-  std::string owner;   // a tenant's id, with which it goes; or empty
-  std::string body;    // JSON; to store an empty one is to remove it
-  int64_t number = 0;  // given by the store: rises, and is never given again
+  std::string owner;   // A tenant id, or empty. The document is deleted with that tenant.
+  std::string body;    // JSON. Storing an empty body removes the document.
+  int64_t number = 0;  // Assigned by the store. Numbers increase and are never reused.
 };
 
-// These have a timeline's id as theirs, and go with it.
+// Documents of these kinds use a timeline id as their id, and are deleted with that timeline.
 inline constexpr const char* kCatalogKind = "catalog";
 inline constexpr const char* kRemovedEndpointsKind = "removed_endpoints";
 
-// What a commit has changed. Of something new there is no `before`, of something removed no `after`.
+// The changes of one commit. A new timeline has no `before`, and a removed one has no `after`.
 struct StateChanges {
   struct Timeline {
     TenantId tenant;
@@ -37,34 +38,35 @@ class StateStore {
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const { return db_.can_write(); }
 
-  // Tenants, the default one and deletions. `is_untouched`: the tenants of `config` are as the last load() or store() left them,
-  // so only what others have changed is copied.
+  // Loads the tenants, the default tenant and the deletions. If `is_untouched` is set, the tenants in `config` must be
+  // as the last load() or store() left them, and only the changes of other writers are copied.
   Status load(ClusterConfig& config, bool is_untouched = false);
-  // The same, with `documents`, in one commit. kExists when somebody has stored since load().
+  // Stores the tenants, the default tenant, the deletions and `documents` in one commit. Returns kExists if another
+  // writer has stored since load().
   Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
 
-  // A file that can take the place of control.db. Its pages are checked first.
+  // Checks the database's pages, then returns the bytes of a file that can replace control.db.
   Result<Bytes> image();
 
-  // kNotFound.
+  // Returns kNotFound if there is no such document.
   Result<Document> find(const std::string& kind, const std::string& id);
-  // The newest first, from below a number on.
+  // Lists documents with a number less than `below`, newest first.
   Result<std::vector<Document>> list(const std::string& kind, const std::string& owner, int64_t limit = -1,
                                      int64_t below = std::numeric_limits<int64_t>::max());
   Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
   Status put(const std::vector<Document>& documents);
-  // Those whose body has a number below `least` in this field.
+  // Removes the documents whose JSON field `field` holds a number less than `least`.
   Status remove_below(const std::string& kind, const std::string& field, int64_t least);
 
  private:
   Status create_tables();
-  Status read_changes(std::optional<StateChanges>& changes);  // none: all was read anew
+  Status read_changes(std::optional<StateChanges>& changes);  // `changes` stays empty if everything was reread.
   Status write_changes(const ClusterConfig& config, StateChanges& changes);
   Status write_documents(const std::vector<Document>& documents);
   Result<std::vector<Document>> select(const std::string& condition, const std::vector<SqlValue>& values);
 
   Sqlite db_;
-  int64_t revision_ = 0;  // of `stored_`
+  int64_t revision_ = 0;  // The revision that `stored_` reflects.
   ClusterConfig stored_;
 };
 

@@ -1,4 +1,5 @@
-// Goal: what one process stores, another loads, and a change costs its own rows only; earlier formats move in; damage is told.
+// Goal: one process loads what another stored, a change writes only its own rows, earlier formats are migrated, and
+// damage is reported.
 #include "cluster/state_store.h"
 
 #include <gmock/gmock.h>
@@ -96,7 +97,7 @@ TEST_F(StateTest, WhoCopiesOnlyWhatHasChangedSeesWhatANewcomerSees) {
     } else {
       const ClusterLock lock = one.take_lock().value();
       ASSERT_TRUE(one.load() && (!change(one.config) || one.store()));
-      (void)change(one.config);  // and never stored
+      (void)change(one.config);  // This change is never stored.
     }
     Cluster& other = clusters[random() % clusters.size()];
     ASSERT_TRUE(other.refresh());
@@ -123,7 +124,7 @@ TEST_F(StateTest, TenantsOfAnEarlierFormatMoveInThoughThatIsCutShort) {
   earlier.update(nlohmann::json::parse(R"({"format_version": 2, "default_tenant_id": "0123456789abcdef0123456789abcdef",
     "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": [{"timeline_id": "ff23456789abcdef0123456789abcdef",
       "branch_name": "main", "start_lsn": "0/8", "pg_version": 15, "system_id": "7", "generation": 1, "members": [1], "confirmed_by": []}]}]})"));
-  for (const uint32_t generation : {1, 2}) {  // the second time: as if it had died between the two files
+  for (const uint32_t generation : {1, 2}) {  // The second round simulates a crash between writing the two files.
     ASSERT_TRUE(write_durable(folder_ / "config.json", as_bytes(earlier.dump())));
     Cluster cluster = Cluster::open().value();
     ASSERT_EQ(cluster.config.tenants.size(), 1u);

@@ -1,4 +1,4 @@
-// "Did you mean": what somebody who typed an unknown word may have wanted. Pure.
+// Computes "did you mean" suggestions for a mistyped word. Does no I/O.
 
 #pragma once
 
@@ -8,16 +8,16 @@
 
 namespace helium::cluster {
 
-// How many letters must be added, taken away, replaced or swapped with their neighbour to come from one to the other.
+// Returns the number of insertions, deletions, substitutions and swaps of adjacent letters that turn `a` into `b`.
 size_t edit_distance(std::string_view a, std::string_view b);
 
-// Those of `candidates` that are a slip of the finger away from `word`, or that begin with it; the nearest first, at most 3.
+// Returns up to 3 candidates that are a small edit distance from `word` or begin with it, closest first.
 std::vector<std::string> similar_words(std::string_view word, const std::vector<std::string>& candidates);
 
-// Of commands by their whole path ("timeline branch"): those that are similar, and those whose last word it is.
+// Returns the command paths (such as "timeline branch") that are similar to `word` or have it as their last word.
 std::vector<std::string> similar_commands(std::string_view word, const std::vector<std::string>& paths);
 
-// "'a'", "'a' or 'b'", "'a', 'b' or 'c'".
+// Formats words as "'a'", "'a' or 'b'", or "'a', 'b' or 'c'".
 std::string join_alternatives(const std::vector<std::string>& words);
 
 }  // namespace helium::cluster

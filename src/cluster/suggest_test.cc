@@ -1,4 +1,4 @@
-// Goal: a slip of the finger is understood, and what is not alike is not suggested.
+// Goal: typos get a suggestion, and dissimilar words do not.
 
 #include "cluster/suggest.h"
 
