@@ -27,7 +27,8 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
 namespace {
 
 constexpr const char* kKeyKind = "api_key";
-constexpr const char* kKeyUseKind = "api_key_use";  // apart, so that noting a use cannot bring a revoked key back
+// A separate document, so that recording a use cannot recreate a revoked key.
+constexpr const char* kKeyUseKind = "api_key_use";
 constexpr size_t kKeysMax = 1000;
 
 std::string key_digest(std::string_view text) { return auth::to_base64(Sha256().add(as_bytes(text)).finish()); }
@@ -72,7 +73,8 @@ Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
-        {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});  // the disk may be full
+        // Ignore errors, because the disk may be full.
+        {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});
   return key;
 }
 

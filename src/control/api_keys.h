@@ -1,4 +1,5 @@
-// API keys. control.db has their SHA-256, which is enough for 192 random bits; the text is shown once.
+// Manages API keys. control.db stores only their SHA-256, which is sufficient for keys of 192 random bits. The secret
+// itself is shown once.
 #pragma once
 
 #include "cluster/cluster.h"
@@ -8,19 +9,19 @@ namespace helium::control {
 struct ApiKey {
   int64_t id = 0;
   std::string name;
-  bool is_read_only = false;  // changes nothing, and sees no password
-  std::string project;        // the only one that it knows of; empty: all
+  bool is_read_only = false;  // A read-only key cannot change anything or read passwords.
+  std::string project;        // The only project that the key can access. Empty for all projects.
   cluster::UnixMillis created_at = 0, used_at = 0;
   std::string used_from;
-  cluster::UnixMillis expires_at = 0;  // 0: never
+  cluster::UnixMillis expires_at = 0;  // 0 if the key never expires.
 
   bool has_expired(cluster::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }
 };
 
-// Its text; `key` gets its id and its time.
+// Creates a key and returns its secret. Sets the id and the creation time in `key`.
 Result<std::string> create_api_key(const cluster::Cluster& cluster, ApiKey& key);
-// Notes its use, once a minute. kNotFound for any text that is no key. An expired key is returned: the caller refuses
-// it.
+// Looks up a key by its secret, and records its use at most once a minute. Returns kNotFound if the secret matches no
+// key. An expired key is returned, and the caller must reject it.
 Result<ApiKey> authenticate(const cluster::Cluster& cluster, std::string_view text, const std::string& address);
 Result<std::vector<ApiKey>> list_api_keys(const cluster::Cluster& cluster);
 Result<ApiKey> revoke_api_key(const cluster::Cluster& cluster, const std::string& id);

@@ -99,7 +99,8 @@ Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::
   HELIUM_TRY(check_label("branch", name));
   if (tenant.find_branch(name) != nullptr || (name != timeline.branch.id && timeline_of(tenant, name) != nullptr))
     return fail(ErrorCode::kExists, fmt::format("branch '{}' already exists: choose another name", name));
-  tenant.project.default_branch = default_branch(tenant).branch.id;  // it may have gone by its name so far
+  // Pin the default branch by id, because so far it may have been chosen by its name.
+  tenant.project.default_branch = default_branch(tenant).branch.id;
   give_name(tenant, timeline, name);
   return {};
 }
@@ -140,7 +141,7 @@ Status order_restore(TenantConfig& tenant, Operation& operation, TimelineId targ
   TimelineConfig &old = *tenant.find_timeline(target), &fresh = tenant.timelines.back();
   HELIUM_TRY(order_swap(operation, old, fresh));
   if (offshoot.ancestor != target) HELIUM_TRY(check_may_have_children(*tenant.find_timeline(offshoot.ancestor)));
-  // Until the swap the new timeline has the branch that the old one gets by it.
+  // Until the swap, the new timeline carries the branch record that the swap will give to the old timeline.
   fresh.branch.is_closed = true;
   if (!keep_as.empty()) return rename_branch(tenant, fresh, keep_as);
   if (has_listed_children(tenant, old))
@@ -154,7 +155,7 @@ Status order_swap(Operation& operation, const TimelineConfig& target, const Time
   for (const TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_unprotected(*each));
     take_branch(operation, "create_branch", *each);
-    if (each == &other && other.creation) continue;  // born closed
+    if (each == &other && other.creation) continue;  // A new timeline is created closed.
     operation.steps.push_back({StepKind::kClose, each->id});
     operation.steps.push_back({StepKind::kStopEndpoints, each->id});
   }
@@ -178,7 +179,8 @@ Status order_recovery(TenantConfig& tenant, Operation& operation, TimelineConfig
   if (!branch.deleted) return refuse_branch(timeline, "is not deleted");
   if (branch.is_purging) return refuse_branch(timeline, "is deleted for good");
   take_branch(operation, "apply_config", timeline);
-  (void)rename_branch(tenant, timeline, std::exchange(branch.label, ""));  // if its name is taken, it keeps its id as one
+  // If the name is taken, the branch keeps its id as its name.
+  (void)rename_branch(tenant, timeline, std::exchange(branch.label, ""));
   branch.deleted = {};
   branch.expires_at = 0;
   return {};

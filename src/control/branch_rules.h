@@ -1,18 +1,18 @@
-// What may be done with projects and branches, and in which steps. Pure.
+// The rules for changing projects and branches, and the steps that each change takes. Does no I/O.
 //
-// An order_…() changes the tenant and fills in the operation; both are then stored together, or, after an error, neither.
-// Errors: kInvalid, kExists, kNotAllowed, kLocked.
+// Each order_…() function modifies the tenant and fills in the operation. The caller then stores both together, or
+// neither after an error. Errors: kInvalid, kExists, kNotAllowed, kLocked.
 #pragma once
 
 #include "control/operation.h"
 
 namespace helium::control {
 
-// By a branch's id, deleted or not; null if there is none.
+// Returns the timeline of the branch with this id, even if the branch is deleted, or null if there is none.
 TimelineConfig* timeline_of(TenantConfig& tenant, std::string_view branch_id);
-// The one that was chosen; else "main", or the oldest.
+// Returns the branch that was set as the default, or else "main", or else the oldest one.
 const TimelineConfig& default_branch(const TenantConfig& tenant);
-// The listed branch that it was made from, if there is one.
+// Returns the listed branch that `timeline` was created from, or null if there is none.
 const TimelineConfig* parent_of(const TenantConfig& tenant, const TimelineConfig& timeline);
 
 Status check_may_start(const TenantConfig& tenant, const TimelineConfig& timeline);
@@ -21,31 +21,33 @@ Status check_may_have_children(const TimelineConfig& timeline);
 
 Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::string& name);
 Status set_default_branch(TenantConfig& tenant, const TimelineConfig& timeline);
-// Together, since they exclude each other. 0: it does not expire.
+// Sets protection and expiry together, because they exclude each other. An `expires_at` of 0 means no expiry.
 Status set_lifetime(const TenantConfig& tenant, TimelineConfig& timeline, bool is_protected, UnixMillis expires_at, Instant now);
 void mark_deleted(TenantConfig& tenant, TimelineConfig& timeline, Instant now);
 
-// A new timeline, and where it leaves its ancestor.
+// Describes a new timeline and its branch point.
 struct Offshoot {
   TimelineId id, ancestor;
   Creation creation;
 };
-// The new one is the tenant's last, and goes by its id.
+// Plans the creation of a branch or snapshot. The new timeline is appended to the tenant, with its branch id as its
+// name.
 Status order_branch(TenantConfig& tenant, Operation& operation, const Offshoot& offshoot, bool as_snapshot = false);
-// The branch moves to the offshoot. What it was gets the name `keep_as`; without one it is a deleted branch.
+// Plans moving the branch of `target` to the new timeline `offshoot`. The old timeline gets the name `keep_as`, or
+// becomes a deleted branch if `keep_as` is empty.
 Status order_restore(TenantConfig& tenant, Operation& operation, TimelineId target, const Offshoot& offshoot,
                      const std::string& keep_as, Instant now);
-// The branch of `target`, with its endpoints, moves to `other`, and the other way round.
+// Plans exchanging the branches of `target` and `other`. Each branch takes its endpoints along.
 Status order_swap(Operation& operation, const TimelineConfig& target, const TimelineConfig& other);
 Status order_deletion(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline, Instant now);
 Status order_recovery(TenantConfig& tenant, Operation& operation, TimelineConfig& timeline);
 Status order_project_deletion(TenantConfig& tenant, Operation& operation, Instant now);
 Status order_project_recovery(TenantConfig& tenant, Operation& operation);
 
-// What time has brought about.
+// An expiry or purge that has become due.
 struct Chore {
-  bool purges = false;  // or a branch has expired
-  TimelineId timeline;  // none: the project
+  bool purges = false;  // True for a purge, false for the expiry of a branch.
+  TimelineId timeline;  // Unset if the task applies to the whole project.
   friend bool operator==(const Chore&, const Chore&) = default;
 };
 std::vector<Chore> due_chores(const TenantConfig& tenant, Instant now, int64_t recovery_ms);

@@ -26,7 +26,8 @@ constexpr Timeout kCatalogLook = std::chrono::seconds(5), kCatalogWork = std::ch
 
 bool is_awaited(const Catalog& catalog) { return catalog.creates || catalog.clears_passwords || catalog.sets_passwords; }
 
-// Notes the verifier that PostgreSQL has at `lsn`. If it is not the known one, the API's password is no longer valid.
+// Records the verifier that PostgreSQL has at `lsn`. If it differs from the known one, the API's password is no longer
+// valid.
 void note_verifier(Role& role, const std::string& verifier, Lsn lsn, UnixMillis now) {
   const bool is_changed = verifier != role.verifier;
   if (is_changed) {
@@ -51,7 +52,7 @@ json change_json(const CatalogChange& change) {
   return item;
 }
 
-// What PostgreSQL has after the request, if there is one, with what `known` adds to it.
+// Sends `request` to the agent, if there is one, and returns PostgreSQL's resulting catalog merged into `known`.
 Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary, Catalog known,
                                 const json& request = {}) {
   HELIUM_ASSIGN(
@@ -62,14 +63,15 @@ Result<Catalog> ask_for_catalog(const Cluster& cluster, const Endpoint& primary,
   return merge_catalog(std::move(known), response, unix_millis());
 }
 
-// What the primary left when it fell asleep. The copy does not count if another primary has been seen since.
+// Merges into `known` the catalog copy that the primary saved when it suspended. Ignores a copy that is older than
+// `known`, which happens if another primary has run since.
 Catalog with_copy_of_sleep(const Cluster& cluster, const Endpoint& primary, const Catalog& known) {
   const std::filesystem::path path = cluster.endpoint_files(primary.name).folder / wire::kCatalogCopy;
   const std::string copy = read_foreign_file(path, wire::kCatalogCopyBytes);
   const std::string head = to_string(primary.timeline) + "\n";
   struct stat file {};
   if (!copy.starts_with(head) || ::lstat(path.c_str(), &file) != 0) return known;
-  // Its changes get the time of the copy. With the present time they would win over later changes on other branches.
+  // Date the changes by the copy's mtime. With the current time they would override later changes on other branches.
   const UnixMillis now = unix_millis();
   const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
   const UnixMillis written =
@@ -97,7 +99,7 @@ json first_start_request(const Catalog& wanted, const Catalog& present) {
   return {{"changes", changes}, {"id", wanted.first_start_id}, {"is_first_start", true}};
 }
 
-// `is_change`: what was seen is stored even if somebody else has stored an observation in the meantime.
+// Stores `seen`. Unless `is_change` is set, does nothing if another observation was stored since `known` was loaded.
 Status store_catalog(Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& seen,
                      bool is_change) {
   if (seen == known) return {};
@@ -109,7 +111,8 @@ Status store_catalog(Cluster& cluster, const Endpoint& primary, const Catalog& k
   });
 }
 
-// True for a protected branch and for its snapshots. A snapshot from before the protection has the branch's passwords.
+// Returns true for a protected branch and its snapshots. Even a snapshot taken before the branch became protected has
+// the branch's passwords.
 bool holds_protected_data(const TenantConfig& tenant, const TimelineId& id) {
   const Branch& source = tenant.find_timeline(id)->branch;
   const std::string& origin = source.is_snapshot() ? source.meant_to_replace : source.id;
@@ -118,7 +121,8 @@ bool holds_protected_data(const TenantConfig& tenant, const TimelineId& id) {
   });
 }
 
-// The child of a protected branch gets new passwords for the API's roles and for owners of databases, and no others.
+// On the child of a protected branch, roles with an API password and database owners get a new password. All other
+// roles lose theirs.
 Status replace_protected_password(const Cluster& cluster, const TenantConfig& tenant, const Catalog& catalog,
                                   const std::string& name, Role& role) {
   const auto is_its = [&](const auto& each) { return each.second.owner == name; };
@@ -128,8 +132,8 @@ Status replace_protected_password(const Cluster& cluster, const TenantConfig& te
   return {};
 }
 
-// What the timeline that a restore replaces has now. That is also stored with the next store(), because the timeline
-// loses its endpoint and cannot be asked again.
+// Returns the current catalog of the timeline that a restore replaces. Also stages it for the next store(), because the
+// timeline loses its endpoint and cannot be queried again.
 Result<Catalog> observe_replaced(Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, id.timeline));
   HELIUM_ASSIGN(Catalog seen, observe_catalog(cluster, id));
@@ -146,7 +150,8 @@ Result<CatalogChange> decode_change(std::string_view text) { return decode_docum
 
 Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline) {
   HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, kCatalogKind, to_string(timeline)));
-  if (catalog.sets_passwords && catalog.first_start_id.empty()) {  // an earlier release did not say which
+  // An earlier release did not mark which roles are pending.
+  if (catalog.sets_passwords && catalog.first_start_id.empty()) {
     for (auto& [name, role] : catalog.roles) role.is_pending = !role.verifier.empty();
   }
   return catalog;
@@ -154,7 +159,7 @@ Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline)
 
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now) {
   try {
-    // A name has the bytes of the database in which it was given: what is no UTF-8 is replaced.
+    // Names use the encoding of the database in which they were created, so replace bytes that are not valid UTF-8.
     const json in = json::parse(json::parse(json_text(response)).get<std::string>());
     HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
     Catalog seen{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn, .seen_lsn = known.seen_lsn};
@@ -163,7 +168,7 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMi
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
       item.at("can_login").get_to(role.can_login);
       item.at("oid").get_to(role.oid);
-      // An agent of an earlier release sends none.
+      // An agent from an earlier release sends no verifier.
       note_verifier(role, item.value("verifier", role.verifier), lsn, now);
       seen.roles.emplace(name, std::move(role));
     }
@@ -176,7 +181,7 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMi
     }
     if (seen != known) seen.seen_lsn = lsn.bytes();
     return seen;
-  } catch (const json::exception&) {  // its text may quote a verifier
+  } catch (const json::exception&) {  // Drop the exception's text, which may quote a verifier.
     return fail(ErrorCode::kCorrupt, "the endpoint's list of roles and databases is malformed");
   }
 }
@@ -208,7 +213,7 @@ bool has_unseen_verifier(const Catalog& catalog) {
 }
 
 bool keeps_password(const Role& in_use, const Role& of_source) {
-  if (in_use.verifier.empty() && !in_use.is_set_by_sql) return false;  // it never had one
+  if (in_use.verifier.empty() && !in_use.is_set_by_sql) return false;  // The role never had a password.
   return !of_source.is_set_by_sql || of_source.updated_at <= in_use.updated_at;
 }
 

@@ -1,4 +1,4 @@
-// Goal: the copy of roles follows PostgreSQL, and remembers since when it has each verifier.
+// Goal: the stored copy of the roles follows PostgreSQL, and records the LSN at which each verifier was first observed.
 
 #include "control/catalog.h"
 

@@ -1,4 +1,4 @@
-// Values as the JSON bodies of control.db's documents. Errors: kCorrupt, and those of the store.
+// Converts values to and from the JSON bodies of documents in control.db. Errors: kCorrupt, and those of StateStore.
 #pragma once
 
 #include <fmt/format.h>
@@ -11,7 +11,7 @@ namespace helium::control {
 
 using namespace cluster;
 
-// Bytes that are no UTF-8 are replaced.
+// Serializes JSON, replacing bytes that are not valid UTF-8.
 inline std::string json_text(const nlohmann::json& value) {
   return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
@@ -25,7 +25,7 @@ Result<T> decode_document(std::string_view what, std::string_view body) {
   }
 }
 
-// T() if there is none.
+// Loads and decodes a document. Returns T() if it does not exist.
 template <typename T>
 Result<T> load_document(const Cluster& cluster, const std::string& kind, const std::string& id) {
   const Result<Document> found = cluster.state().find(kind, id);

@@ -18,13 +18,13 @@ namespace {
 
 constexpr Timeout kSuspendPatience = std::chrono::seconds(30), kWakePatience = std::chrono::seconds(25);
 
-// For tests: HELIUM_CONTROL_DIES_AT="before swap", "after start".
+// A failpoint for tests, selected by values like HELIUM_CONTROL_DIES_AT="before swap" or "after start".
 void may_die(std::string_view when, StepKind kind) {
   static const char* const wanted = std::getenv("HELIUM_CONTROL_DIES_AT");
   if (wanted != nullptr && wanted == fmt::format("{} {}", when, step_name(kind))) raise(SIGKILL);
 }
 
-// The long part is outside of the lock.
+// Creates the timeline if it is unfinished. The slow request to the pageserver runs without the cluster lock.
 Result<Lsn> ensure_timeline(Cluster& cluster, const TenantTimelineId& id) {
   const TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr || !timeline->creation) return Lsn();
@@ -35,7 +35,9 @@ Result<Lsn> ensure_timeline(Cluster& cluster, const TenantTimelineId& id) {
   return made.start_lsn;
 }
 
-// Without a majority of safekeepers a compute cannot write its last record, and need not. Nor can a frozen one hold a branch.
+// Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
+// compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
+// branch.
 Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   const bool can_commit = endpoints.empty() || check_safekeeper_majority(cluster.config);
   if (can_commit && stop_computes(cluster, endpoints, StopMode::kFast, kSuspendPatience)) return {};
@@ -47,7 +49,7 @@ Status end_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoin
   return ended;
 }
 
-// None of them can start any more.
+// Stops and destroys endpoints. The caller must already have made it impossible to start them.
 Status remove_endpoints(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   for (const Endpoint& endpoint : endpoints) (void)remember_catalog(cluster, endpoint);
   HELIUM_TRY(end_computes(cluster, endpoints));
@@ -83,7 +85,8 @@ Status put_endpoint(Cluster& cluster, const std::string& registration) {
 Status suspend_endpoint(Cluster& cluster, const Endpoint& endpoint) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
   if (endpoint.writes() && compute_state(cluster, endpoint) == ComputeState::kRunning) (void)sync_catalog(cluster, endpoint);
-  // Unless it is busy, it leaves a copy of its roles then, and no stranger can wake it.
+  // Request a sleep first. Unless the agent is busy, it then saves a copy of its roles, so that unauthenticated clients
+  // cannot wake it.
   if (find_compute(cluster, endpoint)) (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(end_computes(cluster, {endpoint}));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -99,7 +102,7 @@ Status end_points_in_time(const Cluster& cluster, const Endpoint& disabled) {
   return end_computes(cluster, points);
 }
 
-// The position that the agent reports: what a primary has committed, or what a standby has replayed.
+// Returns the LSN that the agent reports: what a primary has committed, or what a standby has replayed.
 Result<Lsn> reported_lsn(const Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const std::string body, ask_compute(cluster, endpoint));
   nlohmann::json status = nlohmann::json::parse(body, nullptr, false);
@@ -136,10 +139,11 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   HELIUM_TRY(wake_endpoint(cluster, step.endpoint));
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
-  HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));  // it may have got other ports
+  // The start may have changed its ports.
+  HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));
   Status changed = sync_catalog(cluster, running, change);
   if (changed) wait_for_standbys(cluster, running);
-  // This is PostgreSQL's refusal. It is shown whole, because names of the tenant's objects may look like paths.
+  // This error is PostgreSQL's. It is shown in full, because names of the tenant's objects may look like paths.
   if (!changed && changed.error().code == ErrorCode::kExists) changed.error().code = kConflict;
   return made_public(std::move(changed));
 }
@@ -207,7 +211,8 @@ Status wake_endpoint(Cluster& cluster, const std::string& name) {
   if (ends && !wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakePatience))
     return fail(ErrorCode::kTimeout, "the endpoint is still stopping");
   const Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
-  // An agent that does not answer any more looks like one that does not answer yet; and one may be killed while it starts.
+  // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
+  // during its start.
   return started || started.error().code != ErrorCode::kInternal ? started : start_one_endpoint(cluster, name, WhenServed::kRefuse);
 }
 

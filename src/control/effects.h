@@ -1,5 +1,5 @@
-// What steps do outside: to storage, to endpoints' folders and to their agents. Each may be repeated. Blocking; each takes the
-// cluster's lock where it needs it, and loads the cluster anew.
+// Performs the side effects of operation steps on storage, endpoint directories and agents. Each effect is safe to
+// repeat. The functions block. Where necessary, they take the cluster lock and reload the cluster.
 #pragma once
 
 #include "control/endpoints.h"
@@ -7,16 +7,18 @@
 
 namespace helium::control {
 
-// The operation's next step; the result is for conclude_step().
+// Performs the operation's next step. Pass the result to conclude_step().
 Result<Lsn> perform_step(Cluster& cluster, const Operation& operation);
 
-// Returns when it takes connections, with the passwords that the API tells. Of several threads one starts it.
+// Starts the endpoint if necessary, and returns when it accepts connections with the passwords that the API reports. If
+// several threads call this at once, only one starts the endpoint.
 Status wake_endpoint(Cluster& cluster, const std::string& name);
 
-// The step that makes an endpoint so. Ports are found when it is performed.
+// Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);
-// What is deleted loses its endpoints, with their ports and caches; a recovery makes them anew, under the same ids. Of a timeline
-// or, without one, of the project. Call with the order.
+// Stages the registrations of a timeline's endpoints, or of the project's if `id` has no timeline. A deletion removes
+// the endpoints with their ports and caches, and recover_endpoints() recreates them under the same ids. Call it while
+// submitting the deletion, so that both are in one commit.
 void remember_endpoints(Cluster& cluster, const TenantTimelineId& id);
 Status recover_endpoints(Cluster& cluster, const TenantTimelineId& id, Operation& operation);
 

@@ -33,7 +33,7 @@ Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vect
   auth::Claims claims{endpoint.writes() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
   uint64_t seen = 0;
   if (endpoint.writes()) {
-    // The counter of starts and the safekeepers may both have been put back in time, so the pageserver counts too.
+    // The start counter and the safekeepers may both have been restored from older copies, so check the pageserver too.
     const uint64_t term = pageserver_history(cluster.config, claims.timeline).value_or(PageserverHistory()).latest_term;
     seen = std::max(latest_start_at_safekeepers(cluster.config, claims.timeline), term / wire::kTermsPerStart);
   }

@@ -1,4 +1,5 @@
-// What authentication adds to an endpoint's life (docs/security.md). With authentication off: nothing. Blocking.
+// Manages the credentials of endpoints (docs/security.md). With authentication off, there are none. The functions
+// block.
 
 #pragma once
 
@@ -7,19 +8,24 @@
 
 namespace helium::control {
 
-// For an agent that is about to be launched: a new start number, its credentials, which are added to its arguments, and its
-// line in the user's password file. Call under the cluster's lock, so that starts are numbered in the order of their launches.
+// Prepares the launch of an agent: assigns a new start number, issues credentials and adds them to `argv`, and updates
+// the user's password file. The caller must hold the cluster lock, so that start numbers follow the order of launches.
 Status admit_compute(const Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
-// What its agent is called with: its own token, for the user whose its folder is.
+// Returns the credentials for requests to the endpoint's agent: the agent's own token, restricted to a process of the
+// user who owns the endpoint's directory.
 Result<auth::Pass> agent_pass(const Cluster& cluster, const std::string& name);
-// Before its folder goes.
+// Removes the endpoint's credentials and its line in the password file. Call it before removing the endpoint's
+// directory.
 void forget_credentials(const Cluster& cluster, const std::string& name);
-// A safekeeper has promised a later start than this primary's last, and so takes no WAL of it.
+// Returns true if a safekeeper has voted for a later start than this primary's last one, and so rejects its WAL.
 bool is_outbid(const Cluster& cluster, const Endpoint& endpoint);
 
-// An endpoint.json decides what the next token opens, and lies in a folder of PostgreSQL's user: it counts only as our own file.
+// Reads an endpoint.json. The file determines what the next token grants access to, but PostgreSQL's user owns its
+// directory. With authentication on, it is therefore accepted only if the cluster's owner or this process's user owns
+// it.
 Result<std::string> read_registration(const Cluster& cluster, const std::filesystem::path& path);
-// Before authentication is turned on: agents of earlier releases gave theirs away.
+// Rewrites all registrations so that this user owns them, because agents of earlier releases gave them to PostgreSQL's
+// user. Call it before turning authentication on.
 Status reclaim_registrations(const Cluster& cluster);
 
 }  // namespace helium::control

@@ -22,7 +22,8 @@ constexpr Timeout kEndpointFastStopTimeout = std::chrono::seconds(60);
 constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(10);
 constexpr Timeout kFencedEndTimeout = std::chrono::seconds(10);
 
-// The timeline exists everywhere. Call under the lock.
+// Ensures that the endpoint's timeline exists at the pageserver and, unless the endpoint is static, at the safekeepers.
+// The caller must hold the cluster lock.
 Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.writes()) HELIUM_TRY(check_safekeeper_majority(cluster.config));
   HELIUM_TRY(finish_creation(cluster, endpoint.tenant, endpoint.timeline));
@@ -36,7 +37,7 @@ Status prepare_timeline(Cluster& cluster, const Endpoint& endpoint) {
   return endpoint.mode == EndpointMode::kStatic ? Status() : create_at_safekeepers(cluster, tenant->id, *timeline);
 }
 
-// Refuses to start an endpoint on state that was put back in time (docs/restored_state.md).
+// Refuses to start an endpoint on state that was restored from an older copy (docs/restored_state.md).
 Status check_state_is_current(const Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
@@ -55,7 +56,7 @@ Status check_state_is_current(const Cluster& cluster, const Endpoint& endpoint) 
   return checked || checked.error().code == ErrorCode::kExists ? checked : Status();
 }
 
-// It is the one that 'helium start' starts: a branch has one writer.
+// Marks the endpoint to be started by 'helium start', and unmarks the branch's other primaries.
 Status want(const Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage) {
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.is_rival_of(endpoint) || !other.wanted) continue;
@@ -70,7 +71,8 @@ std::string connection_string(const Cluster& cluster, const Endpoint& endpoint) 
   return fmt::format("postgresql://cloud_admin@{}:{}/postgres", cluster.config.host, endpoint.pg_port);
 }
 
-// One endpoint serves a branch. Who has it now must be ended knowingly; who cannot be reached stops nobody.
+// Fails if another primary serves the branch, unless `take_over` is set. A failed or unreachable primary does not block
+// the start.
 Status check_holders(const Endpoint& endpoint, const std::vector<Holder>& holders, bool take_over) {
   for (const Holder& holder : holders) {
     const std::string& other = holder.endpoint.name;
@@ -87,21 +89,22 @@ Status check_holders(const Endpoint& endpoint, const std::vector<Holder>& holder
   return {};
 }
 
-// One that has not been elected yet would take the branch back when it is. All others end by our election, and not before.
+// Stops the other primaries that are still starting, because one of them could take the branch back by a later
+// election. The remaining ones keep running until this endpoint wins its election.
 Status stop_starting(const Cluster& cluster, const Endpoint& endpoint, const std::vector<Holder>& holders) {
   std::vector<Endpoint> starting;
   for (const Holder& holder : holders) {
     if (holder.state == ComputeState::kStarting) starting.push_back(holder.endpoint);
   }
   if (starting.empty()) return {};
-  HELIUM_TRY(try_endpoint(cluster, endpoint));  // one that cannot start ends nobody
+  HELIUM_TRY(try_endpoint(cluster, endpoint));  // Do not stop the others for an endpoint that cannot start.
   return stop_computes(cluster, starting, StopMode::kImmediate, kEndpointImmediateStopTimeout);
 }
 
-// It has won an election: who served the branch ends by that.
+// Called after `endpoint` has won its election. Waits for the previous primaries to exit, and reports the takeover.
 void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const std::vector<Holder>& holders) {
   for (const Holder& holder : holders) {
-    if (holder.state == ComputeState::kStarting) continue;  // it was stopped
+    if (holder.state == ComputeState::kStarting) continue;  // stop_starting() has already stopped it.
     note_taker(cluster, holder.endpoint, endpoint.name);
     if (!holder.serves()) continue;
     if (wait_until_stopped(cluster.endpoint_files(holder.endpoint.name).pid_file, kFencedEndTimeout)) {
@@ -111,19 +114,22 @@ void tell_of_the_ended(const Cluster& cluster, const Endpoint& endpoint, const s
           endpoint.name);
     }
   }
-  if (!holders.empty()) forget_roles_of_rivals(cluster, endpoint);  // one may have fallen asleep meanwhile
+  // One of them may have suspended and saved its roles in the meantime.
+  if (!holders.empty()) forget_roles_of_rivals(cluster, endpoint);
 }
 
-// The new agent has killed older primaries already, except those that hold no primary lock: an earlier release started them.
+// Kills the PostgreSQL of replaced primaries that do not respond. The new agent has already killed the others, but not
+// those that an earlier release started without a primary lock.
 void kill_replaced_primaries(const Cluster& cluster, const std::vector<Holder>& holders, const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < holders.size(); ++i) {
-    // Another agent of that endpoint is a later start, which may have taken the branch back.
+    // A different agent pid means a later start of that endpoint, which may have taken the branch back.
     if (holders[i].state == ComputeState::kSilent && find_compute(cluster, holders[i].endpoint) == agents[i])
       kill_postgres_of(cluster, holders[i].endpoint);
   }
 }
 
-// It has the branch, unless it was stopped meanwhile; it may have been changed, too.
+// Sets the autostart flag after a takeover, unless the endpoint was stopped in the meantime. Reloads the registration,
+// which may have changed too.
 Status want_if_it_runs(Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -139,7 +145,7 @@ std::vector<std::string> agent_flags(StartWarmth warmth) {
   return flags;
 }
 
-// `begun` is set before others may end for its sake.
+// Starts the endpoint. Sets `begun` before any other primary can be ended for this start.
 Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_served, StartWarmth warmth,
                 std::optional<Endpoint>& begun) {
   constexpr int kPortAttempts = 3;
@@ -176,7 +182,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
         HELIUM_TRY(take_ports(cluster, endpoint));
         make_room_to_launch(cluster, endpoint);
         takes_over |= !holders.empty();
-        // Until it has the branch, another one is wanted.
+        // During a takeover, the previous primary keeps the autostart flag until this one has the branch.
         HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : want(cluster, endpoint, storage));
         begun = endpoint;
         HELIUM_TRY(stop_starting(cluster, endpoint, holders));
@@ -188,7 +194,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
     tell_primaries_of(cluster, endpoint);
     const Status ready = wait_for_compute(cluster, endpoint, compute);
     if (!ready) {
-      compute.leash.reset();  // it ends, unless it was elected
+      compute.leash.reset();  // Closing the pipe makes the agent exit, unless it was already elected.
       wait_until_stopped(cluster.endpoint_files(name).pid_file, kFencedEndTimeout);
     }
     if (ready) kill_replaced_primaries(cluster, holders, holder_agents);
@@ -201,7 +207,7 @@ Status bring_up(Cluster& cluster, const std::string& name, WhenServed when_serve
       if (endpoint.writes()) tell_standbys_of(cluster, endpoint);
       return {};
     }
-    // An outgoing connection may have taken its port between our look and its start.
+    // Retry if an outgoing connection took the port between the check and the launch.
     const bool port_was_taken = !find_compute(cluster, endpoint) && !is_port_free({cluster.config.host, endpoint.pg_port});
     if (!port_was_taken || attempt == kPortAttempts) return ready;
   }
@@ -233,7 +239,7 @@ Status start_one_endpoint(Cluster& cluster, const std::string& name, WhenServed 
 }
 
 Status start_endpoints(Cluster& cluster, const std::vector<std::string>& names) {
-  // Primaries first: a standby would have to start anew for one whose settings were raised.
+  // Start primaries first, because a standby must restart if its primary starts with higher settings.
   std::vector<std::string> in_turn = names;
   std::ranges::stable_partition(in_turn, [&](const std::string& name) { return load_endpoint(cluster, name).value_or(Endpoint()).writes(); });
   Status first;
@@ -248,7 +254,7 @@ Status end_compute(const Cluster& cluster, const std::string& name, StopMode mod
     HELIUM_TRY(stop_computes(cluster, {endpoint}, mode, kEndpointFastStopTimeout));
     return check_stopped_cleanly(cluster, {endpoint});
   }
-  wait_until_stopped(cluster.endpoint_files(name).pid_file, Timeout(0));  // takes a stale pid file away
+  wait_until_stopped(cluster.endpoint_files(name).pid_file, Timeout(0));  // Removes a stale pid file.
   say("endpoint {} is not running", name);
   return {};
 }
@@ -265,7 +271,8 @@ void start_the_ended(Cluster& cluster, const Endpoint& endpoint) {
       if (state == ComputeState::kSilent || state == ComputeState::kStopping || !is_outbid(cluster, other)) continue;
       if (!end_compute(cluster, other.name, StopMode::kImmediate)) continue;
     }
-    const Status stored = store_endpoint(cluster, other, *storage);  // safekeepers may have been replaced since it started
+    // Safekeepers may have been replaced since its last start.
+    const Status stored = store_endpoint(cluster, other, *storage);
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
     say("{}", launched ? fmt::format("Endpoint '{}' is started again", other.name) : launched.error().full_text());
   }

@@ -44,9 +44,9 @@ namespace fs = std::filesystem;
 using nlohmann::json;
 
 constexpr Timeout kEndpointStartTimeout = std::chrono::seconds(120);
-constexpr const char* kFencedFile = "fenced";        // compute_ctl leaves it behind
-constexpr const char* kElectedFile = "elected";      // so does one that was to take a branch over, and did
-constexpr const char* kTakerFile = "taken_over_by";  // ours: who started on its branch while it ran
+constexpr const char* kFencedFile = "fenced";        // Written by compute_ctl when it is fenced.
+constexpr const char* kElectedFile = "elected";      // Written by compute_ctl when it wins a takeover election.
+constexpr const char* kTakerFile = "taken_over_by";  // Written by note_taker(). Names the endpoint that took over.
 
 fs::path registration_file(const Cluster& cluster, const std::string& name) {
   return cluster.endpoints_folder() / name / "endpoint.json";
@@ -63,7 +63,8 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
   return names;
 }
 
-// Those that `wanted` takes, by name, as they stand in their files. A file is read again only when it may have changed.
+// Returns the registrations that match `wanted`, sorted by name, without applying follow_branch(). Files are cached,
+// and reread only if they may have changed.
 std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
   using Stamp = std::tuple<ino_t, time_t, long>;
   static std::mutex mutex;
@@ -79,7 +80,8 @@ std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::func
     known.insert(before.extract(file));
     auto& [stamp, endpoint] = known[file];
     if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
-      const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;  // it may change again within one tick of the clock
+      // Do not cache a recent file, which could change again without a new ctime.
+      const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;
       endpoint = decode_endpoint(read_registration(cluster, file).value_or(""));
       if (endpoint) endpoint->name = entry->path().filename();
       stamp = is_young || !endpoint ? Stamp() : now;
@@ -90,7 +92,8 @@ std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::func
   return found;
 }
 
-// It belongs to the branch, which a reset or restore gives to another timeline; but an LSN means something on one timeline only.
+// An endpoint follows its branch when a reset or restore moves it to another timeline. A static endpoint does not,
+// because its LSN is meaningful on only one timeline.
 bool belongs_to(const Endpoint& endpoint, const TimelineConfig& timeline) {
   if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
   return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name : endpoint.branch_id == timeline.branch.id;
@@ -134,7 +137,8 @@ json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
   return fields;
 }
 
-// A standby finds out by itself which of them runs.
+// Returns the agent addresses of all primaries of a standby's timeline. The standby finds out itself which one is
+// running.
 std::vector<std::string> primary_apis_for(const Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
@@ -289,7 +293,7 @@ const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const Time
 
 namespace {
 
-// What compute_ctl reads.
+// Returns the endpoint.json text that compute_ctl reads.
 Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
   const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   const TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
@@ -300,7 +304,7 @@ Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& en
   }
   HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   TimelineConfig described = *timeline;
-  // Its WAL begins with its first endpoint's start, at those that are there then.
+  // A timeline gets its members at its first endpoint's start. They will be the safekeepers that are active then.
   if (described.members.empty()) described.members = cluster.config.active_safekeepers();
   return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage,
                          endpoint.writes() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
@@ -328,7 +332,8 @@ Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
   std::string reason = tried.error.substr(0, tried.error.find('\n'));
   constexpr std::string_view kPrefix = "compute_ctl: ";
   if (reason.starts_with(kPrefix)) reason.erase(0, kPrefix.size());
-  reason = reason.substr(0, reason.find("; change them with 'helium endpoint set"));  // nothing is stored yet
+  // Drop this advice, because nothing is stored yet.
+  reason = reason.substr(0, reason.find("; change them with 'helium endpoint set"));
   return fail(ErrorCode::kInvalid, std::move(reason));
 }
 
@@ -412,7 +417,7 @@ Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint
 namespace {
 
 Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& of_what, const std::string& body) {
-  constexpr std::chrono::seconds kPatience{10};  // an agent opens its HTTP port a moment after it began to exist
+  constexpr std::chrono::seconds kPatience{10};  // An agent opens its HTTP port shortly after it starts.
   const auto deadline = std::chrono::steady_clock::now() + kPatience;
   while (find_compute(cluster, endpoint)) {
     const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + of_what, body, kPatience);
@@ -464,7 +469,7 @@ ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
                                                                                            : ComputeState::kStopped;
   }
   const Result<std::string> body = ask_compute(cluster, endpoint);
-  // An agent opens its HTTP port a moment after it began to exist.
+  // An agent opens its HTTP port shortly after it starts.
   if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kSilent : ComputeState::kStarting;
   const std::string word = state_word(*body);
   if (word == "running") return ComputeState::kRunning;
@@ -518,7 +523,8 @@ void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
   constexpr uintmax_t kLeastBytes = 64 << 10;
   const fs::path folder = cluster.endpoint_files(endpoint.name).folder, kept = folder / "kept_cache";
   std::error_code error;
-  // That of a life which was killed, with its reserve: the agent would remove it, but needs a pid file first.
+  // Remove the cache and reserved space that a killed run left. The agent would do this, but it first needs space for a
+  // pid file.
   if (fs::space(folder, error).available < kLeastBytes && !error) fs::remove_all(folder / "cache", error);
   if (fs::space(kept, error).available >= kLeastBytes || error) return;
   fs::remove_all(kept, error);
@@ -616,7 +622,7 @@ Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>
 Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout) {
   std::vector<const Endpoint*> stopping;
   for (const Endpoint& endpoint : endpoints) {
-    find_compute(cluster, endpoint);  // gives a lost one its pid file back
+    find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
     const bool signalled =
         signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, mode == StopMode::kFast ? SIGTERM : SIGINT);
     if (signalled) stopping.push_back(&endpoint);

@@ -1,4 +1,4 @@
-// Goal: a registration holds all that an agent needs, and comes back as it went out.
+// Goal: a registration contains everything that an agent needs, and survives encoding and decoding.
 
 #include "control/endpoints.h"
 

@@ -9,7 +9,7 @@ namespace helium::control {
 namespace {
 
 constexpr const char* kClockKind = "clock";
-constexpr size_t kOpenOperationsMax = 100;  // of one project
+constexpr size_t kOpenOperationsMax = 100;  // Per project.
 constexpr size_t kIdleClustersMax = 32;
 
 }  // namespace
@@ -103,7 +103,7 @@ void Engine::retry_due() {
   }
 }
 
-// `operation` changes only as far as that is stored.
+// Performs the next step and commits its outcome. `operation` is updated only if the commit succeeds.
 Status Engine::take_step(Operation& operation) {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, borrow_cluster());
   const size_t step = operation.next_step;
@@ -125,7 +125,7 @@ Status Engine::take_step(Operation& operation) {
   return mine.outcome ? Status() : fail(mine.outcome.error());
 }
 
-// One commit for all steps that have ended by the time that the cluster's lock is ours.
+// Commits together the outcomes of all steps that have ended by the time the cluster lock is acquired.
 void Engine::store_conclusions(Cluster& cluster) {
   std::vector<Conclusion*> batch;
   const auto take_batch = [&] {
@@ -152,7 +152,7 @@ void Engine::store_conclusions(Cluster& cluster) {
       if (outcome && !each->operation.is_open()) publish_operation(cluster, each->operation);
     }
   });
-  if (batch.empty()) take_batch();  // the lock was not to be had
+  if (batch.empty()) take_batch();  // The update failed before `conclude` ran.
   const std::lock_guard lock(mutex_);
   for (Conclusion* each : batch) each->stored = stored;
   is_storing_ = false;

@@ -1,6 +1,7 @@
-// Accepts operations and carries them out; one per cluster, in helium_control. Safe from any thread.
+// Engine accepts operations and executes their steps. Each cluster has one, in helium_control. Thread safe.
 //
-// Nothing here needs to be saved: the process may end at any moment, and the next one resumes.
+// It holds no state that must be saved. The process may exit at any moment, and the next one resumes the open
+// operations.
 #pragma once
 
 #include <atomic>
@@ -12,27 +13,31 @@
 
 namespace helium::control {
 
-// Now, by both clocks; and the second one goes on.
+// read_clocks() returns the current wall-clock time and running time. advance_running_time() adds to the latter.
 Result<Instant> read_clocks(const Cluster& cluster);
 Status advance_running_time(const Cluster& cluster, Timeout by);
 
 class Engine {
  public:
-  // A thread works with a Cluster of its own, as a command does. They are used again, so loading one reads only what is new.
+  // Returns an up-to-date Cluster for the calling thread's exclusive use. The objects are pooled, so refreshing one
+  // reads only what has changed.
   Result<std::shared_ptr<Cluster>> borrow_cluster();
 
-  // Under the cluster's lock `order` changes the loaded cluster and fills in the operation; both are stored, and its steps begin.
-  // Where an operation has that id already, that one is the result.
+  // submit() calls an Order under the cluster lock to modify the loaded cluster and fill in the operation. It then
+  // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
+  // instead.
   using Order = std::function<Status(Operation&, Instant now)>;
   Result<Operation> submit(Cluster& cluster, Operation operation, const Order& order);
-  // As it is at its end, or after so long.
+  // Waits until the operation ends or the timeout passes, and returns its state at that time.
   Result<Operation> await(const Cluster& cluster, const Operation& operation, Timeout patience);
 
-  // Takes up what earlier processes left. Once, before any submit().
+  // Resumes the operations that earlier processes left open. Call it once, before any submit().
   Status resume(const Cluster& cluster);
-  // Tries those again whose pause is over. A pause takes no thread, so they keep no other operation waiting.
+  // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
+  // operation.
   void retry_due();
-  // Ahead of its first client, unless the machine is busy with such starts.
+  // Starts the endpoint in the background before its first client connects, unless too many such starts are in
+  // progress.
   void start_soon(const std::string& endpoint);
 
   struct Counts {
@@ -47,7 +52,7 @@ class Engine {
   };
   void begin(const Operation& operation);
   void run(Operation operation);
-  // Of a step that was taken. Its thread waits while another one may store it.
+  // The outcome of a performed step. The step's thread waits until it or another thread has committed it.
   struct Conclusion {
     Operation operation;
     Result<Lsn> outcome;

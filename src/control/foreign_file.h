@@ -1,4 +1,5 @@
-// Reads in an endpoint's folder. That is PostgreSQL's user's, who might put a link, a pipe or a terabyte there.
+// Reads files in an endpoint's directory safely. PostgreSQL's user owns that directory, and could put a symlink, a pipe
+// or a huge file there.
 #pragma once
 
 #include <fcntl.h>
@@ -10,7 +11,8 @@
 
 namespace helium::control {
 
-// Its last bytes; none if it is no regular file that can be read, or was not written since that time.
+// Returns at most the last `most_bytes` of the file. Returns an empty string if it is not a readable regular file, or
+// was last written before `written_since`.
 inline std::string read_foreign_file(const std::filesystem::path& path, size_t most_bytes, std::time_t written_since = 0) {
   const Result<Fd> file = open_untrusted_file(path, O_RDONLY);
   struct stat status {};

@@ -19,7 +19,7 @@ namespace {
 
 constexpr uint64_t kTicksPerAccount = 5, kTicksPerTidy = 60;
 constexpr UnixMillis kOperationsKeptMs = 7 * 86'400'000;
-constexpr size_t kChoresPerTick = 20;  // of one project: they leave room for its orders
+constexpr size_t kChoresPerTick = 20;  // Per project, to leave capacity for its API requests.
 
 bool has_deleted(const TenantConfig& tenant) {
   return tenant.project.deleted ||
@@ -41,7 +41,8 @@ Status Housekeeper::tick() {
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.service.min_units};
     on_usage_(endpoint, seconds);
   }
-  if (std::ranges::any_of(cluster->config.tenants, has_deleted)) unstored_time_ += passed;  // else nobody looks at that clock
+  // The running time matters only while something awaits its purge.
+  if (std::ranges::any_of(cluster->config.tenants, has_deleted)) unstored_time_ += passed;
   HELIUM_ASSIGN(const Instant now, read_clocks(*cluster));
   order_due(*cluster, now);
   if (++ticks_ % kTicksPerAccount == 0) HELIUM_TRY(account(*cluster, running));
@@ -64,7 +65,7 @@ void Housekeeper::order_due(Cluster& cluster, Instant now) {
     size_t open = open_operations(cluster, id).value_or(std::vector<Operation>()).size();
     for (const Chore& chore : chores) {
       if (open >= kChoresPerTick) break;
-      // What is refused comes up again at the next tick.
+      // A rejected task is retried at the next tick.
       open += engine_.submit(cluster, {.tenant = id}, [&](Operation& operation, Instant) -> Status {
         TenantConfig* tenant = cluster.config.find_tenant(operation.tenant);
         if (!tenant || std::ranges::count(due_chores(*tenant, now, recovery_ms), chore) == 0)
@@ -91,18 +92,21 @@ Status Housekeeper::account(Cluster& cluster, const std::vector<Endpoint>& runni
                       .steps = {{.kind = StepKind::kSuspend, .endpoint = endpoint.name}}};
     (void)engine_.submit(cluster, std::move(suspend), [](Operation&, Instant) { return Status(); });
   }
-  // A safekeeper that is silent would hold the lock up; it is told when it is started.
+  // Skip this unless all safekeepers respond, because an unresponsive one would keep the cluster lock held. A stopped
+  // safekeeper receives the deletions when it is started.
   const ClusterConfig& config = cluster.config;
   if (config.deletions.empty() || reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
   return cluster.update([&](ClusterConfig&) { return finish_deletions(cluster); });
 }
 
 Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running) {
-  for (const Endpoint& endpoint : running) {  // after a crash, what SQL did is known up to the last minute
+  // Save the catalogs, so that a crash loses at most a minute of role changes made in SQL.
+  for (const Endpoint& endpoint : running) {
     if (endpoint.writes() && endpoint.service.sleeps_after_seconds() > 0) (void)sync_catalog(cluster, endpoint);
     else (void)remember_catalog(cluster, endpoint);
   }
-  for (const Endpoint& taker : load_endpoints(cluster)) {  // it may have died behind a vote, and its command with it
+  // A takeover may have died after a safekeeper's vote, together with the command that started it.
+  for (const Endpoint& taker : load_endpoints(cluster)) {
     const auto has_outbid = [&](const Endpoint& holder) { return holder.is_rival_of(taker) && is_outbid(cluster, holder); };
     if (std::ranges::any_of(running, has_outbid)) start_the_ended(cluster, taker);
   }
@@ -110,7 +114,8 @@ Status Housekeeper::tidy(Cluster& cluster, const std::vector<Endpoint>& running)
   HELIUM_TRY(forget_old_usage(cluster, unix_millis()));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  return publish_all_routes(cluster);  // a command may have been killed behind its commit, or the disk was full
+  // Fix routes that are stale because a command was killed after its commit or the disk was full.
+  return publish_all_routes(cluster);
 }
 
 }  // namespace helium::control

@@ -1,5 +1,5 @@
-// What nobody orders: branches expire, deleted ones are purged, running time is counted, quotas end computes.
-// One thread calls tick() about once a second; it may block.
+// Housekeeper runs the control plane's periodic tasks. It expires branches, purges deleted ones, counts running time,
+// and suspends computes that exceed a quota. One thread calls tick() about once a second, and the call may block.
 #pragma once
 
 #include "control/engine.h"
@@ -9,7 +9,7 @@ namespace helium::control {
 
 class Housekeeper {
  public:
-  // `on_usage` hears of each endpoint that runs, with the seconds since the last tick.
+  // `on_usage` is called for each running endpoint with the seconds since the last tick.
   using OnUsage = std::function<void(const Endpoint&, double seconds)>;
   Housekeeper(Engine& engine, OnUsage on_usage) : engine_(engine), on_usage_(std::move(on_usage)) {}
   Status tick();

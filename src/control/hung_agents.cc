@@ -32,7 +32,7 @@ std::optional<HeartbeatWatch::Beat> read_beat(const DaemonFiles& files) {
   return HeartbeatWatch::Beat{*pid, int64_t{file.st_mtim.tv_sec} * 1'000'000'000 + file.st_mtim.tv_nsec};
 }
 
-// A hung agent does not take its signals, so a request to stop stays pending.
+// Returns true if a stop signal is pending. A hung agent does not handle its signals, so they stay pending.
 bool has_pending_stop(pid_t pid) {
   constexpr std::string_view kField = "\nShdPnd:\t";
   constexpr uint64_t kStopSignals = 1 << (SIGTERM - 1) | 1 << (SIGINT - 1) | 1 << (SIGQUIT - 1);
@@ -65,7 +65,7 @@ Status replace_hung_agent(Cluster& cluster, const std::string& name, const Heart
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
   const DaemonFiles files = cluster.endpoint_files(name);
-  if (read_beat(files) != beat) return {};  // it recovered or ended while we waited for the lock
+  if (read_beat(files) != beat) return {};  // It recovered or exited during the wait for the lock.
   const bool was_stopping = has_pending_stop(beat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", beat.pid}});
   if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not end after SIGKILL");

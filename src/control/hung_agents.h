@@ -43,7 +43,7 @@ class HeartbeatWatch {
   Clock::duration unchanged_{};
 };
 
-// Waits until an agent that was asked to stop has ended, and kills it if it hangs. Returns false after `timeout`,
+// Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,
 // but not before it is clear whether the agent hangs.
 bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
 

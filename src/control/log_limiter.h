@@ -20,8 +20,8 @@ class LogLimiter {
 
   explicit LogLimiter(uint64_t lines_per_minute) : lines_per_minute_(lines_per_minute) {}
 
-  // Returns nothing if the line must be left out. Otherwise returns how many lines were left out since the last one
-  // that was admitted, of all sources together.
+  // Returns nullopt if the line must be dropped. Otherwise returns the number of lines dropped since the last admitted
+  // one, over all sources.
   std::optional<uint64_t> admit(const std::string& source, Clock::time_point now = Clock::now()) {
     const std::lock_guard lock(mutex_);
     if (now - minute_start_ >= std::chrono::minutes(1)) {

@@ -14,9 +14,9 @@ namespace {
 
 using TimelineEnds = std::map<TimelineId, Lsn>;
 
-// How far a pageserver has each timeline that is not broken there.
+// Returns the readable LSN of each timeline that is not broken at this pageserver.
 Result<TimelineEnds> timeline_ends(const ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
-  HELIUM_TRY(check_pageserver(config, pageserver));  // one that hangs holds nobody up for long
+  HELIUM_TRY(check_pageserver(config, pageserver));  // This check has a short timeout, in case the pageserver hangs.
   HELIUM_ASSIGN(const nlohmann::json list, call_pageserver(config, pageserver, "GET", tenant_path(tenant) + "/timeline"));
   TimelineEnds ends;
   for (const nlohmann::json& item : list) {
@@ -28,7 +28,7 @@ Result<TimelineEnds> timeline_ends(const ClusterConfig& config, uint64_t pageser
   return ends;
 }
 
-// Whether its pageserver answers. What that does not upload, the next one takes from WAL.
+// Step 1. Returns true if the tenant's pageserver responds. The target recovers from WAL whatever was not uploaded.
 bool upload_at_source(const ClusterConfig& config, const TenantConfig& tenant) {
   if (!check_pageserver(config, tenant.pageserver)) {
     tell("pageserver {} does not answer: going on from the object store and the safekeepers' WAL ...", tenant.pageserver);
@@ -41,12 +41,13 @@ bool upload_at_source(const ClusterConfig& config, const TenantConfig& tenant) {
   return true;
 }
 
-// Errors: kExists: its disk has the only copy of something.
+// Returns kExists if the pageserver's disk has the only copy of some of the tenant's data.
 Result<nlohmann::json> check_all_in_store(const ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
   return call_pageserver(config, pageserver, "GET", tenant_path(tenant) + "/upload");
 }
 
-// Once another one has claimed, it could never upload that.
+// Fails if the source has the only copy of some data, which it could not upload after another pageserver claims the
+// tenant.
 Status check_may_leave(const ClusterConfig& config, const TenantConfig& tenant) {
   const auto stored = check_all_in_store(config, tenant.pageserver, tenant.id);
   if (stored || stored.error().code != ErrorCode::kExists) return {};
@@ -65,7 +66,8 @@ bool is_being_created(const TenantConfig& tenant) {
   return std::ranges::all_of(tenant.timelines, [](const TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
-// Steps 2 and 3. Where the source does not serve, no compute waits for another one, nor for step 4.
+// Steps 2 and 3. If the source is not serving, failing to notify one compute does not delay the others, and computes
+// switch without waiting for step 4.
 Status hand_over(Cluster& cluster, const TenantId& id, uint64_t to, bool source_serves) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -86,7 +88,7 @@ Status hand_over(Cluster& cluster, const TenantId& id, uint64_t to, bool source_
   return source_serves ? Status() : tell_computes(cluster, id);
 }
 
-// Step 4. A branch that the new one lacks, or cannot read, ends the migration where an old one may have its only good copy.
+// Step 4. Fails if the target lacks a branch or cannot read it, and an earlier pageserver may have its only good copy.
 Status catch_up_with_sources(const ClusterConfig& config, const TenantConfig& tenant) {
   if (is_being_created(tenant)) return {};
   TimelineEnds wanted;
@@ -112,7 +114,7 @@ Status catch_up_with_sources(const ClusterConfig& config, const TenantConfig& te
   return {};
 }
 
-// Branches may be deleted meanwhile.
+// Runs step 4, and retries after a failure if branches were deleted in the meantime.
 Status catch_up_with_what_stays(Cluster& cluster, const TenantId& id) {
   while (true) {
     const TenantConfig before = *cluster.config.find_tenant(id);
@@ -129,7 +131,7 @@ Status catch_up_with_what_stays(Cluster& cluster, const TenantId& id) {
 Status forget_at(Cluster& cluster, TenantConfig& tenant, uint64_t pageserver) {
   const auto forget = [&] { return call_pageserver(cluster.config, pageserver, "POST", tenant_path(tenant.id) + "/forget"); };
   auto gone = forget();
-  // Then it refuses because the newest claim is its own, and no compute knows of it.
+  // If all its data is uploaded, the pageserver refused because it holds the newest claim. No compute uses it.
   if (!gone && gone.error().code == ErrorCode::kExists && check_all_in_store(cluster.config, pageserver, tenant.id)) {
     tell("pageserver {} has attached tenant {} after that move was called off: pageserver {} takes it back ...", pageserver,
          to_string(tenant.id), tenant.pageserver);
@@ -178,7 +180,8 @@ Status migrate_tenant(Cluster& cluster, TenantId id, uint64_t to) {
 
 Status finish_migrations(Cluster& cluster) {
   Status first;
-  for (size_t i = 0; i < cluster.config.tenants.size(); ++i) {  // each migration loads them anew
+  // Iterate by index, because each migration reloads the tenants.
+  for (size_t i = 0; i < cluster.config.tenants.size(); ++i) {
     const TenantConfig& tenant = cluster.config.tenants[i];
     if (!tenant.moving_to) continue;
     say("Finishing the move of tenant {}, which was interrupted ...", to_string(tenant.id));

@@ -1,14 +1,14 @@
-// Moving a tenant from pageserver A to B while its computes run (docs/pageservers.md).
+// Moves a tenant from pageserver A to pageserver B while its computes keep running (docs/pageservers.md).
 //
-//   1  A flushes and uploads, if it can; where it has the only copy of something, nothing moves
-//   2  `moving_to` is written down; computes are told to go to B should A fail them
-//   3  B claims and attaches; it is written down as the tenant's pageserver, and A in `left_at`
-//   4  B reads WAL up to where A is, which still serves
-//   5  computes are told to use B alone; `moving_to` goes
-//   6  A forgets the tenant, and leaves `left_at`
+//   1  A flushes and uploads, if it can. If A has the only copy of some data, the migration is refused.
+//   2  `moving_to` is stored. Computes are notified to switch to B if A fails.
+//   3  B claims and attaches the tenant. B is stored as the tenant's pageserver, and A is added to `left_at`.
+//   4  B ingests WAL up to A's position, while A still serves reads.
+//   5  Computes are notified to use only B, and `moving_to` is cleared.
+//   6  A drops the tenant and is removed from `left_at`.
 //
-// Every step may be repeated, and a migration to anywhere else replaces one that is unfinished. The cluster's lock is taken
-// here, but not over 1 and 4, which may be long. Blocking; says what it does.
+// Every step is safe to repeat, and a migration to another target replaces an unfinished one. The functions take the
+// cluster lock, but not during steps 1 and 4, which may be slow. They block and print their progress.
 
 #pragma once
 
@@ -18,10 +18,11 @@ namespace helium::control {
 
 Status migrate_tenant(Cluster& cluster, TenantId tenant, uint64_t to);
 
-// Goes on with those that were interrupted.
+// Resumes the interrupted migrations.
 Status finish_migrations(Cluster& cluster);
 
-// Step 6, at all pageservers that answer. What one refuses is said, and tried again next time. Call under the cluster's lock.
+// Performs step 6 at all pageservers that respond. If one refuses, prints the error and retries on the next call. The
+// caller must hold the cluster lock.
 Status forget_moved_tenants(Cluster& cluster);
 
 }  // namespace helium::control

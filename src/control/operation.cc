@@ -10,9 +10,10 @@
 namespace helium::control {
 namespace {
 
-constexpr int kFailuresOfAWish = 20;  // about 30 s
+constexpr int kFailuresOfAWish = 20;  // About 30 s of retries.
 
-// Somebody waits for a start, and would not expect it hours later. What was begun with a branch must come to its end.
+// Returns true if the step should not be retried. Starts and catalog changes have a retry limit, because their caller
+// would not expect them to happen hours later. Steps that change a branch have none, because they must complete.
 bool gives_up(const Operation& operation, StepKind kind, const Error& error) {
   if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
     return !is_passing(error) || operation.failures >= kFailuresOfAWish;
@@ -20,7 +21,8 @@ bool gives_up(const Operation& operation, StepKind kind, const Error& error) {
          !is_passing(error);
 }
 
-// An earlier attempt, whose answer was lost, may have made it: so it is purged, not forgotten.
+// Marks a failed creation for purging instead of dropping it, because an earlier attempt whose response was lost may
+// have created the timeline.
 void abandon_creation(TenantConfig& tenant, TimelineConfig& timeline, Instant now) {
   timeline.creation.reset();
   mark_deleted(tenant, timeline, now);
@@ -31,7 +33,7 @@ void abandon_creation(TenantConfig& tenant, TimelineConfig& timeline, Instant no
 }
 
 void swap_branches(TenantConfig& tenant, TimelineConfig& old, TimelineConfig& fresh, Instant now) {
-  for (TimelineConfig& each : tenant.timelines) {  // children stay with what the branch was
+  for (TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
     if (each.parent_name == old.branch_name) each.parent_name = fresh.branch_name;
   }
   std::swap(old.branch, fresh.branch);
@@ -82,7 +84,7 @@ void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn
   if (is_unclean_stop) ++operation.failures;
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) || (step.other.is_valid() && !tenant->find_timeline(step.other))) {
-    operation.has_failed = true;  // 'helium start' forgets a creation that is refused
+    operation.has_failed = true;  // For example, 'helium start' drops a creation that storage rejects.
     if (outcome) operation.error = {ErrorCode::kNotFound, "its branch is gone"};
     return;
   }

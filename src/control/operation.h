@@ -1,8 +1,8 @@
-// An operation: an order that was accepted, and the steps that carry it out. Pure.
+// An operation is an accepted request together with the steps that execute it. This file does no I/O.
 //
-// It is stored, with the ids that it will use, in the same commit as the order's change of state, before anything happens outside.
-// Then, step by step: the effect, which may be repeated; conclude_step(); a commit. Whoever comes after a crash goes on at
-// `next_step`.
+// The operation and the ids that it will use are stored in the same commit as the request's state change, before any
+// side effect. Each step then consists of a repeatable side effect, conclude_step(), and a commit. After a crash, the
+// next process resumes at `next_step`.
 #pragma once
 
 #include "cluster/config.h"
@@ -13,50 +13,51 @@ namespace helium::control {
 using namespace cluster;
 
 enum class StepKind {
-  kCreateTimeline,   // at the pageserver; a project's first one also at the safekeepers
-  kClose,            // no effect outside: no endpoint of the timeline starts any more
-  kStopEndpoints,    // of the timeline, but for static ones that a user made
-  kSwap,             // no effect outside: `timeline` and `other` exchange their branches
-  kRemoveEndpoints,  // of the timeline; without one, of the project
-  kPurge,            // likewise: its data goes
-  kConfigure,        // `input` is for the tenant's configuration at the pageserver
-  kPutEndpoint,      // `input` is its registration
+  kCreateTimeline,   // Creates the timeline at the pageserver, and a project's first one also at the safekeepers.
+  kClose,            // Prevents the timeline's endpoints from starting. Has no external effect.
+  kStopEndpoints,    // Stops the timeline's endpoints, except static ones that a user created.
+  kSwap,             // Exchanges the branches of `timeline` and `other`. Has no external effect.
+  kRemoveEndpoints,  // Removes the endpoints of the timeline, or of the project if `timeline` is unset.
+  kPurge,            // Deletes the data of the timeline, or of the project if `timeline` is unset.
+  kConfigure,        // Sends `input` to the pageserver as the tenant's configuration.
+  kPutEndpoint,      // Creates or updates an endpoint. `input` is its registration.
   kStart,
   kSuspend,
   kRemoveEndpoint,
-  kChangeCatalog,  // `input` is a CatalogChange
+  kChangeCatalog,  // Changes a role or database. `input` is a CatalogChange.
 };
-std::string_view step_name(StepKind kind);  // stored
+std::string_view step_name(StepKind kind);  // These names are stored in control.db.
 
 struct Step {
   StepKind kind = StepKind::kClose;
   TimelineId timeline{}, other{};
-  std::string endpoint{};  // its name
+  std::string endpoint{};  // The endpoint's name.
   std::string input{};
   friend bool operator==(const Step&, const Step&) = default;
 };
 
 struct Operation {
-  std::string id;      // a UUID
-  std::string action;  // as the API calls it
+  std::string id;      // A UUID.
+  std::string action;  // The API's name for the operation.
   TenantId tenant;
   std::string branch_id, endpoint_id;
-  std::string request_digest;            // of an order that came with an Idempotency-Key
-  std::set<std::string> holds, shares;   // ids: what one holds, no other holds or shares
+  std::string request_digest;            // A digest of the request, if it had an Idempotency-Key.
+  std::set<std::string> holds, shares;   // Object ids that the operation locks exclusively or shared.
   std::vector<Step> steps;
   size_t next_step = 0;
   int failures = 0;
-  bool has_failed = false;  // for good
-  Error error;              // the last one
+  bool has_failed = false;  // True after a permanent failure.
+  Error error;              // The most recent error.
   UnixMillis created_at = 0, updated_at = 0;
 
   bool is_open() const { return !has_failed && next_step < steps.size(); }
 };
 
-// kLocked names the one that is in the way.
+// Returns kLocked, naming the other operation, if `wanted` conflicts with an open one.
 Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& open);
 
-// What follows from the outcome of the next step's effect, for both. The LSN is where a new timeline starts.
+// Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of
+// a newly created timeline.
 void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, Instant now);
 Timeout retry_pause(const Operation& operation);
 

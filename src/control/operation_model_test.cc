@@ -1,7 +1,7 @@
-// Goal: whatever is ordered, and wherever the daemon dies, no timeline is lost or left behind, no compute writes to a timeline that
-// its branch has left, and nothing is purged before its time.
-// Method: the real rules and conclude_step() against a small world, in seeded schedules of orders, effects, commits, lost answers,
-// crashes, starts and jumps of the clock. Planted bugs show that the checks bite.
+// Goal: for any requests and any crash of the daemon, no timeline is lost or leaked, no compute writes to a timeline
+// that its branch has left, and nothing is purged early.
+// Method: run the real rules and conclude_step() against a small model, in seeded schedules of requests, effects,
+// commits, lost responses, crashes, starts and clock jumps. Planted bugs show that the checks detect errors.
 #include <gtest/gtest.h>
 
 #include <random>
@@ -34,7 +34,7 @@ class ControlModel {
     storage_[tenant().timelines[0].id] = {};
   }
 
-  // What went wrong, if anything.
+  // Returns the violated invariant, or an empty string.
   std::string run() {
     for (int turn = 0; turn < 80 && goes_on(); ++turn) {
       const size_t event = below(20);
@@ -88,7 +88,7 @@ class ControlModel {
     return wrong_.empty();
   }
 
-  // As Engine::submit().
+  // Models Engine::submit().
   void submit(const std::function<Status(TenantConfig&, Operation&)>& fill) {
     TenantConfig changed = tenant();
     Operation operation{.id = std::to_string(++last_operation_)};
@@ -152,7 +152,8 @@ class ControlModel {
     std::erase_if(storage_, [&](const auto& each) { return is_meant(each.first); });
   }
 
-  // One half of Engine::take_step(): the effect, or the commit. An error does not tell whether the effect took place.
+  // Models one half of Engine::take_step(), either the effect or the commit. After an error, the effect may or may not
+  // have happened.
   void advance(bool with_faults) {
     if (open_.empty()) return;
     Operation& operation = open_[below(open_.size())];
@@ -179,11 +180,11 @@ class ControlModel {
 
   std::mt19937 random_;
   const Mistake mistake_;
-  ClusterConfig config_;  // these two survive a crash
+  ClusterConfig config_;  // config_ and open_ survive a crash.
   std::vector<Operation> open_;
   std::map<std::string, Result<Lsn>> outcomes_;
-  std::map<TimelineId, std::optional<TimelineId>> storage_;  // with their ancestors
-  std::map<std::string, TimelineId> computes_;               // by branch
+  std::map<TimelineId, std::optional<TimelineId>> storage_;  // Maps timelines to their ancestors.
+  std::map<std::string, TimelineId> computes_;               // Keyed by branch id.
   std::map<TimelineId, int64_t> last_alive_;
   int64_t time_ = 1, jump_ = 0;
   uint8_t last_id_ = 0;

@@ -5,7 +5,7 @@
 
 namespace helium::control {
 
-constexpr const char* kOpenKind = "open_operation";  // a mark beside one that is not finished
+constexpr const char* kOpenKind = "open_operation";  // A marker document for each unfinished operation.
 
 void to_json(nlohmann::json& out, const Step& step) {
   out["kind"] = step_name(step.kind);
@@ -26,7 +26,7 @@ void from_json(const nlohmann::json& in, Step& step) {
   step.input = in.value("input", "");
 }
 
-// An operation with its fields in types that JSON has.
+// An Operation with its tenant id as a string, for JSON serialization.
 struct StoredOperation : Operation {
   std::string tenant_id;
 };

@@ -1,4 +1,4 @@
-// Any text as a stored operation; what decodes means the same after another round.
+// Decodes arbitrary text as a stored operation, and checks that a decoded operation survives another round trip.
 #include "control/operation_store.h"
 
 #include "base/check.h"

@@ -22,8 +22,8 @@ Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
                                        kPointsPerProject, kPointIdleSeconds));
 }
 
-// Not before the branch began: who may read a branch need not be allowed to read its parent's past. What is refused gets no lease,
-// which would cost an upload.
+// Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
+// a branch does not grant access to its parent's history. The checks come before the lease, which costs an upload.
 Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
   HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
   // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.

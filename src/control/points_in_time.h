@@ -1,5 +1,6 @@
-// Read-only computes for clients of the proxy that name a branch and a moment. Each is a static endpoint "past-…" that has no
-// route, is not shown by the API, and is removed when it has fallen asleep. Blocking; any thread.
+// Read-only computes for proxy clients that request a branch at a point in time. Each is a static endpoint named
+// "past-…". It has no route, is hidden from the API, and is removed once it has suspended. The functions block, and any
+// thread may call them.
 #pragma once
 
 #include "control/endpoints.h"
@@ -7,9 +8,10 @@
 
 namespace helium::control {
 
-// Its name, when it runs. Errors: as lease_moment() and wake_endpoint(); kNotAllowed: the project has too many.
+// Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_moment() and
+// wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
 Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment);
-// Those of `endpoints` that are such, and neither run nor are being started.
+// Destroys the point-in-time endpoints in `endpoints` that are neither running nor starting.
 Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& endpoints);
 
 }  // namespace helium::control

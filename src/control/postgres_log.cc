@@ -11,7 +11,7 @@ namespace {
 constexpr std::pair<std::string_view, int> kSeverities[] = {{"DEBUG", 5},    {"LOG", 9},    {"INFO", 9},   {"NOTICE", 9},
                                                             {"WARNING", 13}, {"ERROR", 17}, {"FATAL", 21}, {"PANIC", 21}};
 
-// "2026-12-26 01:48:36.423 UTC [6855] LOG:  words"
+// The parts of a line like "2026-12-26 01:48:36.423 UTC [6855] LOG:  words".
 struct Headed {
   std::string_view time, pid, label, words;
 };

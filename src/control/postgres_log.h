@@ -1,6 +1,6 @@
-// The records in the text of PostgreSQL's log, with its own log_line_prefix ('%m [%p] ') in UTC. Pure.
-// A client can make PostgreSQL print anything, but only behind a tab: so no text of its own is taken for a record.
-// Source: PostgreSQL 14 to 18 elog.c, send_message_to_server_log().
+// Parses PostgreSQL's text log into records. Expects the default log_line_prefix ('%m [%p] ') in UTC. Does no I/O. A
+// client can make PostgreSQL log any text, but continuation lines start with a tab, so the client cannot forge a
+// record. Source: PostgreSQL 14 to 18 elog.c, send_message_to_server_log().
 #pragma once
 
 #include <functional>
@@ -12,16 +12,16 @@
 namespace helium::control {
 
 struct PostgresRecord {
-  static constexpr size_t kMessageBytes = 16 << 10;  // the rest is cut
+  static constexpr size_t kMessageBytes = 16 << 10;  // Longer messages are truncated.
 
   cluster::UnixMillis time = 0;
   std::string pid;
-  std::string_view severity;  // "LOG", "ERROR", …; static
-  int severity_number = 0;    // OpenTelemetry's: 5 debug, 9 info, 13 warn, 17 error, 21 fatal
-  std::string message;        // with the DETAIL, HINT, CONTEXT and STATEMENT that follow it
+  std::string_view severity;  // "LOG", "ERROR" and so on. Points to static storage.
+  int severity_number = 0;    // As in OpenTelemetry: 5 debug, 9 info, 13 warn, 17 error, 21 fatal.
+  std::string message;        // Includes the DETAIL, HINT, CONTEXT and STATEMENT lines that follow it.
 };
 
-// In the text's order. What is no record, nor part of one, is left out.
+// Calls `visit` for each record in order. Skips lines that do not belong to a record.
 void visit_postgres_log(std::string_view text, const std::function<void(const PostgresRecord&)>& visit);
 
 }  // namespace helium::control

@@ -1,4 +1,4 @@
-// Goal: each message of PostgreSQL is one record, whatever a client has put into it.
+// Goal: each PostgreSQL message becomes exactly one record, whatever text a client has put into it.
 
 #include "control/postgres_log.h"
 

@@ -19,10 +19,11 @@ using nlohmann::json;
 
 fs::path routes_folder(const Cluster& cluster) { return cluster.folder() / wire::kRoutesFolder; }
 
-// Not before helium_control has run once.
+// Returns false until helium_control has run once.
 bool has_routes(const Cluster& cluster) { return ::access(routes_folder(cluster).c_str(), F_OK) == 0; }
 
-// What lies in it is open to all, for a proxy that has stepped down from root; the folder above keeps everybody else out.
+// Creates the routes directory. Its files are world-readable, for a proxy that has dropped root privileges. The parent
+// directory keeps all other users out.
 Status make_routes_folder(const Cluster& cluster) {
   HELIUM_TRY(make_folders(routes_folder(cluster)));
   return ::chmod(routes_folder(cluster).parent_path().c_str(), 0700) == 0 ? Status() : fail_errno("close 'run' to others", errno);
@@ -52,7 +53,7 @@ PendingWork pending_work_of(const Cluster& cluster, const TenantId& tenant) {
   return load_pending_work(cluster, tenant).value_or(PendingWork());
 }
 
-// The timeline's registered endpoints, and those that an operation is about to register.
+// Returns the timeline's registered endpoints, and those that an operation is about to register.
 std::vector<Endpoint> routed_endpoints(const TimelineConfig& timeline, const std::vector<Endpoint>& registered,
                                        const PendingWork& pending) {
   std::vector<Endpoint> endpoints;
@@ -93,7 +94,8 @@ void publish_timeline(const Cluster& cluster, const TenantConfig& tenant, const 
     close_route(cluster, id);
   };
   if (primary) put(timeline.branch.id);
-  else close_route(cluster, timeline.branch.id);  // nobody could say who may read its past
+  // Without a primary, there are no roles to authenticate point-in-time clients against.
+  else close_route(cluster, timeline.branch.id);
   for (const Endpoint& endpoint : endpoints) {
     route.folder = endpoint.name;
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();

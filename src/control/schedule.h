@@ -1,4 +1,4 @@
-// When snapshots of a branch are taken by themselves. Pure; all times are UTC.
+// Computes when scheduled snapshots of a branch are due. Does no I/O. All times are UTC.
 #pragma once
 
 #include <optional>
@@ -10,25 +10,25 @@
 namespace helium::control {
 
 struct ScheduleItem {
-  std::string frequency;          // hourly, daily, weekly, monthly, yearly
-  int hour = 0;                   // of all but the first
-  int day = 1;                    // of the week, from Monday on; or of the month, whose last day stands for those that it lacks
-  int month = 1;                  // of the last
-  int64_t retention_seconds = 0;  // 0: for ever
+  std::string frequency;          // "hourly", "daily", "weekly", "monthly" or "yearly".
+  int hour = 0;                   // Used by all frequencies except hourly.
+  int day = 1;                    // Day of the week (Monday is 1) or of the month. A shorter month uses its last day.
+  int month = 1;                  // Used only by yearly.
+  int64_t retention_seconds = 0;  // 0 keeps the snapshots forever.
 };
 
 struct Schedule {
   std::vector<ScheduleItem> items;
-  cluster::UnixMillis served_at = 0;  // what came due up to here is done, or came before the schedule
-  // The last snapshot: should its operation fail, served_at is what it was before.
+  cluster::UnixMillis served_at = 0;  // Snapshots due up to this time were taken, or predate the schedule.
+  // The operation of the last snapshot. If it fails, served_at reverts to served_before.
   std::string operation_id;
   cluster::UnixMillis served_before = 0;
 };
 
-// The last of its moments that is not after `now`.
+// Returns the item's latest scheduled time that is not after `now`.
 cluster::UnixMillis latest_moment(const ScheduleItem& item, cluster::UnixMillis now);
-// One snapshot serves all items that are due, however often they were missed: the one whose snapshots stay longest.
-// All are due if it was served in what is now the future: that clock was wrong, and must not hold snapshots off until then.
+// Returns the due item with the longest retention. One snapshot covers all due items, however often they were missed.
+// If served_at is more than an hour in the future, all items are due, so that a wrong clock cannot suppress snapshots.
 std::optional<ScheduleItem> due_item(const Schedule& schedule, cluster::UnixMillis now);
 
 }  // namespace helium::control

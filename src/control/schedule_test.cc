@@ -1,4 +1,4 @@
-// Goal: a schedule names the moments that a calendar would, and each of them once.
+// Goal: scheduled times match the calendar, and each one is due exactly once.
 
 #include "control/schedule.h"
 
@@ -12,7 +12,7 @@ namespace {
 cluster::UnixMillis utc(const std::string& text) { return parse_timestamp(text + ":00Z")->time_since_epoch().count() / 1000; }
 
 TEST(Schedule, TheLatestMomentIsTheCalendars) {
-  const cluster::UnixMillis now = utc("2028-03-01T05:30");  // a Wednesday, behind a leap day
+  const cluster::UnixMillis now = utc("2028-03-01T05:30");  // A Wednesday, the day after a leap day.
   EXPECT_EQ(latest_moment({"hourly"}, now), utc("2028-03-01T05:00"));
   EXPECT_EQ(latest_moment({"daily", 5}, now), utc("2028-03-01T05:00"));
   EXPECT_EQ(latest_moment({"daily", 6}, now), utc("2028-02-29T06:00"));

@@ -22,7 +22,7 @@ Result<Bytes> sealing_key(const cluster::Cluster& cluster, bool may_make) {
   return fail(ErrorCode::kCorrupt, "keys/passwords.key is missing or damaged: bring it back, or remove it and reset the passwords");
 }
 
-// In place, on nonce, text and tag.
+// Encrypts or decrypts `box` in place. It holds the nonce, the text and the tag.
 bool run_gcm(bool seals, const Bytes& key, const std::string& context, Bytes& box) {
   const std::unique_ptr<EVP_CIPHER_CTX, void (*)(EVP_CIPHER_CTX*)> owner(EVP_CIPHER_CTX_new(), EVP_CIPHER_CTX_free);
   EVP_CIPHER_CTX* cipher = owner.get();

@@ -1,16 +1,16 @@
-// Passwords that the API may reveal lie in control.db under AES-256-GCM. The key is keys/passwords.key: the database alone gives
-// none away. Stored: base64 of nonce (12 bytes), cipher text, tag (16); the tenant's id and the role's name are authenticated
-// with it.
+// Encrypts the passwords that the API can reveal, using AES-256-GCM, for storage in control.db. The key is in
+// keys/passwords.key, so the database alone discloses no password. The stored form is the base64 of the nonce (12
+// bytes), the ciphertext and the tag (16 bytes). The tenant id and the role name are additional authenticated data.
 #pragma once
 
 #include "cluster/cluster.h"
 
 namespace helium::control {
 
-// The first call makes the key. Call under the cluster's lock.
+// Encrypts a password. The first call creates the key. The caller must hold the cluster lock.
 Result<std::string> seal_password(const cluster::Cluster& cluster, const TenantId& tenant, const std::string& role,
                                   std::string_view password);
-// kCorrupt: it was changed, or is of another role or key.
+// Decrypts a password. Returns kCorrupt if it was modified, or was encrypted for another role or with another key.
 Result<std::string> unseal_password(const cluster::Cluster& cluster, const TenantId& tenant, const std::string& role,
                                     std::string_view sealed);
 

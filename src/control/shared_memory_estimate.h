@@ -1,6 +1,6 @@
-// Estimates the shared memory that PostgreSQL allocates at its start for a set of settings. Pure.
+// Estimates the shared memory that PostgreSQL allocates at its start for a set of settings. Does no I/O.
 //
-// The estimate is rough. It only has to tell settings that fit a machine from settings that exhaust its memory.
+// The estimate is rough. It only has to distinguish settings that fit a machine from settings that exhaust its memory.
 // Source: the *ShmemSize() functions of PostgreSQL 14 to 18.
 #pragma once
 

@@ -1,7 +1,7 @@
 // Protects a branch or project that an old control.db lists as deleted although it was recovered since.
 //
 // A deletion removes all endpoints, and a recovery creates them again. So an endpoint that was registered after the
-// deletion shows that control.db was put back in time (docs/restored_state.md). Safe from any thread.
+// deletion shows that control.db was restored from an older copy (docs/restored_state.md). Thread safe.
 
 #pragma once
 
@@ -13,7 +13,8 @@
 
 namespace helium::control {
 
-// Returns true if the branch, or with an invalid `timeline_id` the project, is listed as deleted and has such an endpoint.
+// Returns true if the branch is listed as deleted and has an endpoint that was registered later. With an invalid
+// `timeline_id`, checks the project instead.
 inline bool was_used_after_deletion(const Cluster& cluster, const TenantConfig& tenant, const TimelineId& timeline_id) {
   const TimelineConfig* timeline = tenant.find_timeline(timeline_id);
   const auto& deleted = timeline != nullptr ? timeline->branch.deleted : tenant.project.deleted;

@@ -1,4 +1,4 @@
-// Threads that do one thing to one object take turns.
+// Turn is a process-wide lock identified by a name. It serializes threads that perform the same action on one object.
 #pragma once
 
 #include <condition_variable>
@@ -10,7 +10,7 @@
 
 namespace helium::control {
 
-// Held while it lives, if it is true; false: somebody else had it all the time.
+// Holds the named lock until it is destroyed. Converts to false if the lock could not be acquired within the timeout.
 class Turn {
  public:
   Turn(std::string name, Timeout patience) : name_(std::move(name)) {

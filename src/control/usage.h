@@ -1,4 +1,4 @@
-// How long endpoints ran, by project and branch, for each hour, day and month of UTC; and the quotas on it.
+// Records the running time of endpoints by project and branch, for each UTC hour, day and month, and checks the quotas.
 #pragma once
 
 #include "control/endpoints.h"
@@ -7,7 +7,7 @@ namespace helium::control {
 
 struct Usage {
   double active_seconds = 0;
-  double compute_seconds = 0;  // the same, times the endpoint's least compute units
+  double compute_seconds = 0;  // active_seconds multiplied by the endpoint's minimum compute units.
   void operator+=(const Usage& more) {
     active_seconds += more.active_seconds;
     compute_seconds += more.compute_seconds;
@@ -20,11 +20,11 @@ enum class Period { kHour, kDay, kMonth };
 std::pair<UnixMillis, UnixMillis> period_around(Period period, UnixMillis time);
 
 Result<UsageByBranch> load_usage(const Cluster& cluster, const TenantId& tenant, Period period, UnixMillis time);
-// By one thread of one process.
+// Adds to the stored usage. Only one thread of one process may call it.
 Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>& more, UnixMillis time);
 Status forget_old_usage(const Cluster& cluster, UnixMillis now);
 
-// kNotAllowed when the project has used its month's time up, or the branch is too large.
+// Returns kNotAllowed if the project has used up its time for this month, or if the branch is too large.
 Status check_quota(const Cluster& cluster, const Endpoint& endpoint);
 
 }  // namespace helium::control
