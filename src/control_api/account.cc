@@ -1,4 +1,4 @@
-// Who asks, and API keys. A cluster is one user, in one organization, in one region.
+// Handlers for the account and for API keys. A cluster appears as one user, in one organization and one region.
 #include "control_api/views.h"
 
 namespace helium::control_api {

@@ -13,7 +13,8 @@
 namespace helium::control_api {
 namespace {
 
-// Refusals are logged for the audit, and other errors if the log has more to say than the response.
+// Logs authentication and permission failures for auditing. Logs other errors only if they are server errors or have
+// details that the response omits.
 void log_failure(const Error& error, const RequestFacts& request) {
   static LogLimiter refusals(60), failures(600);
   const ErrorCode code = public_code(error);
@@ -29,7 +30,8 @@ void log_failure(const Error& error, const RequestFacts& request) {
               {"lines_left_out", *left_out}});
 }
 
-// `serve` adds what it learns about the request to its argument.
+// Runs `serve` and converts an exception into an error response. `serve` records what it learns about the request in
+// its argument, for the log.
 net::HttpResponse or_refusal(const std::string& peer, const std::function<net::HttpResponse(RequestFacts&)>& serve) {
   RequestFacts request{.id = uuid_of(hex(random_id_bytes())), .peer = peer};
   Error error;
@@ -71,7 +73,7 @@ const Route& find_route(const net::HttpRequest& request, Call& call) {
     }
     return route;
   }
-  // By these words clients know that they can do without it.
+  // Clients match on this wording to detect an unsupported feature.
   refuse(ErrorCode::kNotFound, "this route does not exist on this server: docs/api.md lists those that do");
 }
 
@@ -80,7 +82,8 @@ std::string header_of(const net::HttpRequest& request, const char* name) {
   return found == request.headers.end() ? "" : found->second;
 }
 
-// Only from this header, which no page of another origin can make a browser send.
+// Authenticates the request. The key is accepted only in the Authorization header, which a cross-origin page cannot
+// make a browser send.
 ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
   const std::string header = header_of(request, "authorization");
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
@@ -96,7 +99,7 @@ void check_scope(const ApiKey& key, const Route& route) {
   if (!key.project.empty() && route.needs == Needs::kAllProjects) refuse(kForbidden, "this API key is for one project only");
 }
 
-// False: there was nothing to delete.
+// Submits the route's operation. Returns false for a DELETE of an object that does not exist.
 bool place_order(Call& call, const Route& route) {
   try {
     route.order(call);
@@ -108,7 +111,8 @@ bool place_order(Call& call, const Route& route) {
   }
 }
 
-// The id of an operation follows from its Idempotency-Key: so it is found again, and there is never a second one.
+// Submits the operation and waits for it. Returns false if there was nothing to delete. With an Idempotency-Key, the
+// operation id is derived from that key, so a repeated request finds the same operation instead of creating another.
 bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) {
   const std::string once = header_of(request, "idempotency-key");
   std::string digest;
@@ -136,7 +140,8 @@ net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
     facts.key_id = key.id;
     if (key.has_expired(unix_millis()))
       refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
-    const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);  // both are UTF-8 now
+    // Both are now valid UTF-8.
+    const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);
     facts.route = fmt::format("{} {}", route.method, route.pattern);

@@ -1,4 +1,4 @@
-// The two things that helium_control serves. Safe from any thread; blocking.
+// The two request handlers of helium_control. They block and are thread safe.
 #pragma once
 
 #include "control/engine.h"
@@ -6,9 +6,9 @@
 
 namespace helium::control_api {
 
-// Neon's API v2 (docs/api.md), for holders of a key.
+// Serves Neon's API v2 (docs/api.md). Requests need an API key.
 net::HttpResponse serve_api(control::Engine& engine, const net::HttpRequest& request);
-// POST /wake, answered when the endpoint takes connections: docs/protocols/proxy.md.
+// Serves the proxy's POST /wake, and responds when the endpoint accepts connections (docs/protocols/proxy.md).
 net::HttpResponse serve_proxy(control::Engine& engine, const net::HttpRequest& request);
 
 }  // namespace helium::control_api

@@ -1,4 +1,4 @@
-// Branches.
+// Handlers for branches.
 #include "auth/base64.h"
 #include "control/effects.h"
 #include "control_api/protection.h"
@@ -27,7 +27,7 @@ std::vector<const TimelineConfig*> searched_branches(Call& call) {
   return found;
 }
 
-// A cursor is the sort key of a page's last branch, so none is skipped when others come or go.
+// The cursor is the sort key of a page's last branch, so no branch is skipped when others are created or deleted.
 json list_branches(Call& call) {
   const std::string by = call.query["sort_by"].one_of({"updated_at", "created_at", "name"});
   const std::string order = call.query["sort_order"].one_of({"desc", "asc"});
@@ -104,7 +104,8 @@ void update_branch(Call& call) {
 void make_default(Call& call) {
   call.submit([&](Operation& operation, Instant) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
-    require_owner_if_protected(call, default_branch(call.project()));  // its clients would be sent to another branch
+    // Clients of the current default branch would be redirected.
+    require_owner_if_protected(call, default_branch(call.project()));
     must(set_default_branch(call.project(), call.branch()));
   });
 }
@@ -140,7 +141,8 @@ void restore_branch(Call& call) {
   const TimelineConfig& from = call.branch(call.body["source_branch_id"].required().text());
   if (&from == &call.branch() && !lsn && !time) lsn.reject("or source_timestamp is required when a branch is its own source");
   const Source source = choose_source(call, from, lsn, time);
-  call.patience = std::chrono::seconds(8);  // who does not wait would write to what is about to be left behind
+  // Wait longer, because a client that does not poll the operation would write to the timeline that is being replaced.
+  call.patience = std::chrono::seconds(8);
   call.submit([&](Operation& operation, Instant now) {
     const TimelineId target = call.branch().id;
     must(made_public(order_restore(call.project(), operation, target, source.offshoot,
@@ -149,13 +151,15 @@ void restore_branch(Call& call) {
   });
 }
 
-// An earlier release did not record where a password was set. Only PostgreSQL can tell whether the stored one is still
-// the newest, and may therefore be given to a branch in the past. If the primary cannot start, that is not done.
+// Wakes the ancestor's primary to check its passwords. An earlier release did not record the LSN at which a password
+// was set. Only PostgreSQL can confirm that the stored one is still the newest, and may therefore be given to a branch
+// in the past. If the primary cannot start, the stored password is not applied.
 void wake_to_check_passwords(Call& call, const TimelineConfig& ancestor) {
   const std::vector<Endpoint> endpoints = call.endpoints_of(ancestor);
   const Endpoint* primary = primary_among(endpoints, ancestor.id);
   if (primary == nullptr) return;
-  Cluster other = must(Cluster::open());  // a start reloads the configuration, to which the caller has references
+  // Use a second Cluster, because a start reloads the configuration that the caller holds references into.
+  Cluster other = must(Cluster::open());
   (void)wake_endpoint(other, primary->name);
 }
 
@@ -164,10 +168,11 @@ void wake_to_check_passwords(Call& call, const TimelineConfig& ancestor) {
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time) {
   if (lsn && time) lsn.reject("excludes a timestamp");
   if (lsn && lsn.text().empty()) lsn.reject("is empty");
-  time.time();  // refuses what is no RFC 3339
+  time.time();  // Rejects a value that is not RFC 3339.
   if (ancestor.creation || ancestor.branch.is_closed) refuse(kLocked, "the source branch is being created or restored: try again");
-  check_may_copy(call, ancestor, ancestor.start_lsn);  // before storage is asked anything about it
-  Catalog stored = must(load_catalog(call.cluster, ancestor.id));  // first: what it calls done is before the point
+  check_may_copy(call, ancestor, ancestor.start_lsn);  // Check this before any request to storage.
+  // Load this before choosing the branch point, so that every change it lists as done precedes that point.
+  Catalog stored = must(load_catalog(call.cluster, ancestor.id));
   Catalog catalog = must(observe_catalog(call.cluster, {call.project().id, ancestor.id}));
   if ((lsn || time) && has_unseen_verifier(catalog)) {
     wake_to_check_passwords(call, ancestor);

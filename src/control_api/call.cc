@@ -33,7 +33,7 @@ Endpoint Call::endpoint(const std::string& id) {
 Endpoint Call::primary_of(const TimelineConfig& timeline) {
   const std::vector<Endpoint> endpoints = endpoints_of(timeline);
   if (const Endpoint* primary = primary_among(endpoints, timeline.id)) return *primary;
-  must(check_not_busy(cluster, project().id, &timeline));  // it may be about to get one
+  must(check_not_busy(cluster, project().id, &timeline));  // An open operation may be about to create one.
   refuse(kNotAllowed, fmt::format("branch '{}' has no read_write endpoint: create one first", timeline.branch_name));
 }
 

@@ -1,7 +1,8 @@
-// One request to the API, of a known key, and the table of what may be asked.
+// Call represents one authenticated API request. Route describes an entry in the table of supported requests.
 //
-// A change has two parts. `order` submits an operation. `answer` tells of it from the state as it is then, and is all that runs
-// when a request is repeated with its Idempotency-Key: no answer is stored, so no password is.
+// A route that changes state has two functions. `order` submits an operation. `answer` builds the response from the
+// current state, and is the only part that runs when a request is repeated with its Idempotency-Key. Responses are
+// never stored, because they can contain passwords.
 #pragma once
 
 #include "control/api_keys.h"
@@ -12,7 +13,8 @@
 
 namespace helium::control_api {
 
-// What the log says about a request. It has no text that the caller chose freely, so it cannot hold a secret.
+// The fields that are logged for a request. They contain no text that the caller chose freely, so they cannot hold a
+// secret.
 struct RequestFacts {
   std::string id{};  // the `request_id` of an error response
   std::string peer{};
@@ -22,40 +24,43 @@ struct RequestFacts {
 
 struct Call {
   Engine& engine;
-  Cluster& cluster;  // loaded anew by submit() and before `answer`: no reference into it lasts beyond these
+  Cluster& cluster;  // Reloaded by submit() and before `answer`, which invalidates references into it.
   ApiKey key;
-  std::map<std::string, std::string> path;  // ":branch" in a route is path["branch"]
+  std::map<std::string, std::string> path;  // Path parameters. ":branch" in a route is path["branch"].
   Input query, body;
   Operation operation;
-  Timeout patience = std::chrono::seconds(2);  // then it is answered as running
-  std::string new_password;                    // of the role that this request makes or resets
+  Timeout patience = std::chrono::seconds(2);  // How long to wait for the operation before reporting it as running.
+  std::string new_password;                    // The password of the role that this request creates or resets.
   RequestFacts request{};
-  // Refuses what the key may not do. submit() repeats it under the lock, because a branch may have become protected.
+  // Rejects the request if the key lacks permission. submit() repeats it under the lock, because a branch may have
+  // become protected.
   std::function<void()> check_rights{};
 
-  // What the path names; kNotFound also for what is deleted, or not the key's.
+  // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
+  // deleted, or outside the key's project.
   TenantConfig& project(bool even_deleted = false);
   TimelineConfig& branch() { return branch(path.at("branch")); }
   TimelineConfig& branch(const std::string& id);
-  TimelineConfig& any_branch(const std::string& id);  // deleted ones and snapshots too
+  TimelineConfig& any_branch(const std::string& id);  // Also finds deleted branches and snapshots.
   Endpoint endpoint(const std::string& id);
   std::vector<Endpoint> endpoints_of(const TimelineConfig& timeline) {
     return endpoints_on(cluster, {project(true).id, timeline.id});
   }
-  Endpoint primary_of(const TimelineConfig& timeline);  // kNotAllowed
+  Endpoint primary_of(const TimelineConfig& timeline);  // Throws kNotAllowed if the branch has no primary.
   bool may_see(const TenantConfig& tenant) const { return key.project.empty() || key.project == to_string(tenant.id); }
 
-  // `order` runs under the cluster's lock.
+  // Submits an operation. `order` fills it in under the cluster lock.
   void submit(const std::function<void(Operation&, Instant now)>& order);
 };
 
-// Beyond a key that may change things, which all but GET needs. On a protected branch, changes and kPasswords also need
-// an owner key, except for kAnyWriter.
+// Extra permissions that a route requires. Every method except GET also requires a key that is not read-only. On a
+// protected branch, changes and kPasswords routes require an owner key, except for kAnyWriter routes.
 enum class Needs { kNothing, kPasswords, kAllProjects, kAnyWriter };
 
 struct Route {
   std::string_view method;
-  std::string_view pattern;  // below /api/v2; "P" stands for "projects/:project", "B" for "P/branches/:branch"
+  // Relative to /api/v2. "P" stands for "projects/:project" and "B" for "P/branches/:branch".
+  std::string_view pattern;
   json (*answer)(Call&);
   void (*order)(Call&) = nullptr;
   int status = 200;
@@ -74,29 +79,31 @@ Routes consumption_routes();
 Routes jwks_routes();
 Routes log_routes();
 
-// Where a new timeline leaves a branch: at an LSN, a time, or else now. Asks storage, so it comes before submit().
+// The branch point and catalog for a new timeline. choose_source() picks the given LSN or time, or else the current end
+// of the branch. It sends requests to storage, so call it before submit().
 struct Source {
   Offshoot offshoot;
-  Catalog stored;   // the ancestor's, as control.db had it
-  Catalog catalog;  // the same with what PostgreSQL has now
+  Catalog stored;   // The ancestor's catalog as stored in control.db.
+  Catalog catalog;  // `stored`, updated with PostgreSQL's current state.
 };
 Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& lsn, const Input& time);
-// Within submit(), for the timeline that an order has just added: the quota, and its roles. The passwords of
-// `replaced` go on working in it.
+// Checks the branch quota and stages the catalog of the timeline that was just added. The passwords of `replaced` stay
+// valid on it. Call it within submit().
 TimelineConfig& admit_timeline(Call& call, const Source& source, std::optional<TimelineId> replaced = std::nullopt);
-// Within submit(): of the branch that the path names.
+// Plans a snapshot of the branch that the path names. Call it within submit().
 TimelineConfig& order_snapshot(Call& call, Operation& operation, const Source& source);
-// Within submit(). What `wanted` leaves out is as the project has it.
+// Plans a new endpoint. Options missing from `wanted` use the project's defaults. Call it within submit().
 void order_endpoint(Call& call, Operation& operation, const TimelineConfig& timeline, const Input& wanted);
-// A setting of PostgreSQL that names no file, library or command, and holds no secret. The API neither takes nor shows others.
+// Returns true for the PostgreSQL settings that the API accepts and shows. They name no file, library or command, and
+// hold no secret.
 bool is_api_setting(std::string_view name);
-// Refuses what PostgreSQL would.
+// Throws if PostgreSQL would reject the endpoint's settings, or if they need too much shared memory.
 void try_settings(const Call& call, Endpoint endpoint);
-// Changes what `wanted` names.
+// Applies the options that are present in `wanted` and `pg_settings` to `endpoint`.
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint);
 std::string read_role_name(const Input& name, const std::string& otherwise = "");
 std::string read_database_name(const Input& name, const std::string& otherwise = "");
-// All about the branch that the operation has made; its endpoints begin to start.
+// Returns the full description of the branch that the operation created, and starts its endpoints in the background.
 json new_branch_answer(Call& call);
 
 }  // namespace helium::control_api

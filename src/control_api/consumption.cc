@@ -1,4 +1,4 @@
-// The history of consumption. Of its metrics we keep one: compute_unit_seconds.
+// Handlers for the consumption history. The only supported metric is compute_unit_seconds.
 #include "control_api/views.h"
 
 namespace helium::control_api {
@@ -6,8 +6,8 @@ namespace {
 
 constexpr size_t kTimeframesMax = 200;
 
-// The timeframes in which something ran, by branch; or under "" for the whole project. Returns only the first
-// `limit` branches that are wanted, so that memory depends on the size of a page and not on the number of branches.
+// Returns the timeframes with usage, keyed by branch, or under "" for the whole project. Returns only the first `limit`
+// branches that match `is_wanted`, so that memory depends on the page size and not on the number of branches.
 std::map<std::string, json> timeframes_of(Call& call, const TenantId& tenant, bool by_branch, size_t limit,
                                           const std::function<bool(const std::string&)>& is_wanted) {
   const std::string granularity = call.query["granularity"].required().one_of({"hourly", "daily", "monthly"});

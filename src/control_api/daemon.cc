@@ -42,7 +42,8 @@ class ControlMetrics {
       counter.Increment(static_cast<double>(count) - counter.Value());
     }
   }
-  // By one thread. The series of an endpoint goes when that has not run for an hour.
+  // Adds to an endpoint's running time, and removes the series of endpoints that have not run for an hour. Only one
+  // thread may call it.
   void ran(const Endpoint& endpoint, double seconds) {
     auto& series = compute_seconds_.Add(
         {{"project", to_string(endpoint.tenant)}, {"branch", endpoint.branch_id}, {"endpoint", endpoint.id()}});
@@ -69,7 +70,8 @@ class ControlMetrics {
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
 
-// The API renames branches: tenants that are still in config.json move, and endpoints that go by a branch's name get its id.
+// Upgrades the state of earlier releases, because the API can rename branches. Moves tenants out of config.json, and
+// adds the branch id to endpoints that identify their branch by name.
 Status upgrade_state(Cluster& cluster) {
   const auto is_earlier = [&](const Endpoint& endpoint) {
     const std::filesystem::path file = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
@@ -99,7 +101,8 @@ void replace_hung_agents(Engine& engine) {
 }
 
 void keep_schedules(Engine& engine) {
-  for (Scheduler scheduler(engine);; std::this_thread::sleep_for(5s)) (void)scheduler.tick();  // housekeeping tells what is wrong
+  // Ignore errors here, because housekeeping logs the same failures.
+  for (Scheduler scheduler(engine);; std::this_thread::sleep_for(5s)) (void)scheduler.tick();
 }
 
 void meter_storage(Engine& engine, prometheus::Registry& registry) {
@@ -120,14 +123,15 @@ Status serve_cluster() {
   const FrontPorts ports = cluster.config.control.listen;
   HELIUM_TRY(make_folders(cluster.folder() / "run"));
   HELIUM_ASSIGN(const Fd only_one, open_file(cluster.folder() / "run" / "control.lock", O_CREAT | O_RDWR));
-  struct flock whole{.l_type = F_WRLCK};  // of the kind that no child inherits
+  struct flock whole{.l_type = F_WRLCK};  // An fcntl lock, which child processes do not inherit.
   if (::fcntl(only_one.get(), F_SETLK, &whole) != 0) return fail(ErrorCode::kExists, "another helium_control serves this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
   HELIUM_ASSIGN(Fd proxy_listener, listen_for_wakes(cluster));
   ControlMetrics metrics;
   http::Server status(metrics.registry);
   status.set_status([] { return R"({"status":"running"})"; });
-  HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));  // now: who starts us waits for it with the cluster's lock
+  // Start this before taking the cluster lock, because the starting command holds that lock while it polls this port.
+  HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
     Result<ClusterLock> lock = cluster.take_lock();
     while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(folder, 0ms) == 0) lock = cluster.take_lock();
@@ -165,7 +169,7 @@ Status serve_cluster() {
   }
   for (int waits = 0; being_served > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
   log::info("control stops", {{"open_operations", engine.counts().open}});
-  std::_Exit(0);  // threads may wait for storage for minutes
+  std::_Exit(0);  // Do not join the threads, which may wait for storage for minutes.
 }
 
 }  // namespace

@@ -1,11 +1,12 @@
-// helium_control: the engine, its housekeeper and the servers, for the cluster in $HELIUM_REPO_DIR.
+// The daemon helium_control. It runs the engine, the housekeeper and the servers for the cluster in $HELIUM_REPO_DIR.
 #pragma once
 
 #include "base/result.h"
 
 namespace helium::control_api {
 
-// Returns only when it cannot start. At SIGTERM it ends the process: what is unfinished goes on at the next start.
+// Runs the daemon, and returns only if it cannot start. On SIGTERM it exits the process. Unfinished operations resume
+// at the next start.
 Error run_daemon();
 
 }  // namespace helium::control_api

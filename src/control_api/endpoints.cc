@@ -1,4 +1,4 @@
-// Endpoints. One that only reads is a hot standby.
+// Handlers for endpoints. A read_only endpoint is a hot standby.
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control/endpoint_start.h"
@@ -54,7 +54,7 @@ void update_endpoint(Call& call) {
 void delete_endpoint(Call& call) {
   call.submit([&](Operation& operation, Instant) {
     Endpoint endpoint = take_endpoint(call, operation, "suspend_compute");
-    endpoint.service.is_disabled = true;  // no client wakes it between its end and its removal
+    endpoint.service.is_disabled = true;  // Prevent clients from waking it between its stop and its removal.
     operation.steps = {put_endpoint_step(endpoint), {.kind = StepKind::kRemoveEndpoint, .endpoint = endpoint.name}};
   });
 }
@@ -105,7 +105,8 @@ bool is_api_setting(std::string_view name) {
 }
 
 void try_settings(const Call& call, Endpoint endpoint) {
-  // The trial itself would allocate this memory. What the operator has set on the endpoint before stays allowed.
+  // Check the shared memory first, because the trial start would allocate it. An amount that the operator has already
+  // configured on the endpoint stays allowed.
   const double limit =
       static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
   const double before =

@@ -1,4 +1,5 @@
-// The JWKS that a project trusts: a list, for whoever checks tokens in front of its databases. Helium itself fetches none of them.
+// Handlers for the JWKS that a project trusts. Helium only stores the list, for an external service that verifies
+// tokens before clients reach the databases. It never fetches the URLs.
 #include <regex>
 
 #include "control_api/protection.h"
@@ -7,7 +8,7 @@
 namespace helium::control_api {
 namespace {
 
-constexpr const char* kJwksKind = "jwks";  // the body is what the API shows
+constexpr const char* kJwksKind = "jwks";  // The document's body is the API's view of the JWKS.
 constexpr size_t kJwksMax = 20;
 
 std::string read_short_text(const Input& wanted) {
@@ -16,7 +17,7 @@ std::string read_short_text(const Input& wanted) {
   return text;
 }
 
-// By its letters alone: where a name leads is known only to whoever fetches it.
+// Validates only the URL's syntax. Only the service that fetches it knows what the host name resolves to.
 std::string read_jwks_url(const Input& wanted) {
   static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(wanted);
@@ -24,7 +25,7 @@ std::string read_jwks_url(const Input& wanted) {
   return url;
 }
 
-// An operation's id may come again, once the operation is forgotten.
+// Includes the creation time, because an operation id can recur after the old operation has been removed.
 std::string jwks_id(const Operation& operation) { return uuid_of(fmt::format("{} {}", operation.id, operation.created_at)); }
 
 json jwks_of(Call& call, const std::string& id) {
@@ -34,7 +35,7 @@ json jwks_of(Call& call, const std::string& id) {
   return json::parse(found->body);
 }
 
-// A JWKS without a branch counts for all branches.
+// A JWKS without a branch applies to all branches.
 void check_jwks_rights(Call& call, const json& view) {
   for (const TimelineConfig& each : call.project().timelines) {
     if (view.value("branch_id", each.branch.id) == each.branch.id) require_owner_if_protected(call, each);

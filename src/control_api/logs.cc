@@ -1,4 +1,4 @@
-// What PostgreSQL has logged at the endpoints of a branch, read from their files for each request.
+// Handlers for the PostgreSQL logs of a branch's endpoints. The log files are read again for each request.
 #include "base/log_file.h"
 #include "base/quantity.h"
 #include "control/foreign_file.h"
@@ -10,11 +10,11 @@ namespace helium::control_api {
 namespace {
 
 constexpr const char* kLogSource = "pg_endpoint";
-constexpr size_t kLogPageBytes = 256 << 10;  // of messages, before they are escaped
+constexpr size_t kLogPageBytes = 256 << 10;  // Total size of the messages, before JSON escaping.
 constexpr UnixMillis kLogWindowMax = 7 * 86'400'000;
 
 struct LogWindow {
-  UnixMillis from, upto;  // without the latter
+  UnixMillis from, upto;  // `upto` is exclusive.
 };
 
 LogWindow read_log_window(const Input& wanted, const char* usual_length) {
@@ -29,13 +29,14 @@ LogWindow read_log_window(const Input& wanted, const char* usual_length) {
   return window;
 }
 
-// With a key that sorts by time, and is the same at the next request.
+// Calls `visit` for each record in the requested window. Its key sorts by time and is stable across requests.
 void visit_logs(Call& call, const Input& wanted, const char* usual_length,
                 const std::function<void(const std::string& key, const Endpoint&, const PostgresRecord&)>& visit) {
   const LogWindow window = read_log_window(wanted, usual_length);
   const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
   if (wanted["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
-  const Turn turn("logs", std::chrono::seconds(1));  // each may take 60 MB, and a processor
+  // Run one search at a time, because each may use 60 MB and a full CPU.
+  const Turn turn("logs", std::chrono::seconds(1));
   if (!turn) refuse(kLocked, "other logs are being searched: try again");
   for (const Endpoint& endpoint : endpoints) {
     const std::string path = call.cluster.endpoint_files(endpoint.name).folder / "postgres.log", id = endpoint.id();
@@ -58,7 +59,7 @@ json log_view(const Endpoint& endpoint, const PostgresRecord& record) {
 
 using LogPage = std::map<std::string, std::pair<Endpoint, PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
 
-// As much of it as an answer holds.
+// Returns as much of the page as fits into one response.
 json log_page_view(const LogPage& page, bool is_truncated) {
   json answer{{"logs", json::array()}, {"is_truncated", false}};
   size_t bytes = 0;
@@ -106,7 +107,8 @@ json list_log_values(Call& call) {
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
     refuse(ErrorCode::kInvalid, fmt::format("logs have no such field, but {}", json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
-  std::set<std::pair<std::string, std::string_view>> kinds;  // no field tells two records of one kind apart
+  // Records with the same endpoint and severity agree in all listable fields.
+  std::set<std::pair<std::string, std::string_view>> kinds;
   std::set<std::string> values;
   visit_logs(call, call.query, "6h", [&](const std::string&, const Endpoint& endpoint, const PostgresRecord& record) {
     if (kinds.emplace(endpoint.name, record.severity).second) values.insert(log_view(endpoint, record)[field].get<std::string>());
@@ -118,7 +120,8 @@ json list_log_values(Call& call) {
 
 }  // namespace
 
-// Logs quote the statements and settings of the cluster's owner, with their passwords.
+// Reading log contents needs an owner key, because logs quote the cluster owner's statements and settings, including
+// passwords.
 Routes log_routes() {
   return {
       {"POST", "B/logs/query", query_logs, nullptr, 200, Needs::kAllProjects},

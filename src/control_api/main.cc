@@ -1,4 +1,4 @@
-// helium_control: serves the API, carries out its operations, and wakes endpoints for the proxy.
+// The entry point of helium_control, which serves the API, executes its operations, and wakes endpoints for the proxy.
 #include <sys/resource.h>
 #include <sys/stat.h>
 
@@ -17,7 +17,7 @@ int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::raise_descriptor_limit();
   ::umask(0077);
-  const rlimit none{0, 0};  // a core file would have passwords
+  const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
   std::fprintf(stderr, "helium_control: %s\n", helium::control_api::run_daemon().message.c_str());

@@ -1,4 +1,4 @@
-// Projects and their operations.
+// Handlers for projects and their operations.
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control_api/protection.h"
@@ -18,7 +18,7 @@ std::string read_network(const Input& input) {
   return text;
 }
 
-// What would promise a protection that there is not is refused, never passed over.
+// Rejects unsupported settings instead of ignoring them, because they would promise a protection that does not exist.
 void read_project_settings(const Input& wanted, json& settings) {
   for (const char* name : {"block_public_connections", "block_vpc_connections", "hipaa", "audit_log_level"})
     wanted[name].unsupported();
@@ -64,7 +64,8 @@ void change_project(const Call& call, TenantConfig& tenant, Operation& operation
   project.updated_at = operation.created_at;
 }
 
-// The pageserver knows how much history is kept, since commands change it there; without it, what was last ordered here.
+// Returns the project with its history retention. That value comes from the pageserver, because commands change it
+// there. If the pageserver is unreachable, the value last set through the API is used.
 json whole_project_view(Call& call, bool even_deleted) {
   const TenantConfig& tenant = call.project(even_deleted);
   json view = project_view(call, tenant);
@@ -80,7 +81,7 @@ json changed_project_answer(Call& call) { return with_operation(call, "project",
 json list_projects(Call& call) {
   const std::string search = call.query["search"].text(), cursor = call.query["cursor"].text();
   const size_t limit = call.query["limit"].integer(1, 400, 10);
-  std::map<std::string, const TenantConfig*> found;  // by cursor, which need not be of a project that is still there
+  std::map<std::string, const TenantConfig*> found;  // Keyed by cursor, which stays valid if its project is deleted.
   for (const TenantConfig& tenant : call.cluster.config.tenants) {
     const Project& project = tenant.project;
     if (!call.may_see(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag()) continue;
@@ -116,7 +117,8 @@ void create_project(Call& call) {
   const uint64_t pageserver = must(choose_pageserver(config));
   must(check_safekeeper_majority(config));
   call.operation.tenant = random_id<TenantId>();
-  call.patience = std::chrono::seconds(8);  // initdb; and some clients never wait for an operation
+  // Wait longer, because initdb is slow and some clients never poll the operation.
+  call.patience = std::chrono::seconds(8);
   call.submit([&](Operation& operation, Instant now) {
     if (std::ranges::count_if(config.tenants, [](const auto& each) { return !each.project.deleted; }) >=
         config.control.projects_max)

@@ -15,7 +15,8 @@ const TimelineConfig* protected_origin(TenantConfig& tenant, const TimelineConfi
   return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
 }
 
-// SQL can set the same password again, which gives another verifier. It also chooses the number of iterations.
+// Checks a password against a verifier, because setting the same password again in SQL gives a different verifier. The
+// number of iterations is bounded because SQL can choose it.
 bool matches_verifier(const std::string& password, const std::string& text) {
   const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(text);
   return verifier && verifier->iterations <= 25 * auth::kScramIterations && auth::check_password(*verifier, password);

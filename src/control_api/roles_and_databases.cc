@@ -1,4 +1,5 @@
-// Roles, databases, connection strings and schemas. Reading wakes no endpoint; a change does.
+// Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
+// but changing them does.
 #include "cluster/names.h"
 #include "control/effects.h"
 #include "control/points_in_time.h"
@@ -10,7 +11,7 @@
 namespace helium::control_api {
 namespace {
 
-// From PostgreSQL if it runs and answers, or else as it was when the endpoint fell asleep.
+// Returns the catalog from PostgreSQL if it is running and responds, or else as it was when the endpoint suspended.
 Catalog current_catalog(Call& call) {
   const TimelineId id = call.branch().id;
   const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
@@ -38,14 +39,14 @@ void check_room(const auto& all, const char* what) {
                                     wire::kCatalogEntries, what));
 }
 
-// `plan` sees what PostgreSQL has now.
+// Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
 void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
   Status seen = wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
   if (seen) seen = sync_catalog(call.cluster, call.primary_of(call.branch()));
-  // Or a DELETE would be told that there is nothing to delete.
+  // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
   if (!seen && seen.error().code == ErrorCode::kNotFound) seen.error().code = ErrorCode::kUnavailable;
   must(seen);
-  call.patience = std::chrono::seconds(30);  // PostgreSQL's refusal is the answer
+  call.patience = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
   call.submit([&](Operation& operation, Instant) {
     const Endpoint primary = call.primary_of(call.branch());
     operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
@@ -172,7 +173,8 @@ json connection_uri(Call& call) {
   return {{"uri", connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
 }
 
-// pg_dump frames its output by two commands of psql with a random key, by which any two dumps would differ.
+// Removes the psql commands \restrict and \unrestrict that pg_dump puts around its output. Their random key would make
+// any two dumps differ.
 std::string without_restrict_key(std::string dump) {
   for (const size_t at : {dump.rfind("\n\\unrestrict "), dump.find("\n\\restrict ")}) {
     if (at < dump.size()) dump.erase(at, dump.find('\n', at + 1) - at);
@@ -180,11 +182,11 @@ std::string without_restrict_key(std::string dump) {
   return dump;
 }
 
-// The endpoint's name: the primary's, or that of a point in time.
+// Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
 std::string wake_for_schema(Call& call) {
   const Input lsn = call.query["lsn"], time = call.query["timestamp"];
   if (lsn && time) lsn.reject("excludes a timestamp");
-  time.time();  // refuses what is no RFC 3339
+  time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
     return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
   const std::string name = call.primary_of(call.branch()).name;

@@ -1,4 +1,4 @@
-// Backup schedules: a document for each branch that has one, and the snapshots that they ask for.
+// Handlers for backup schedules, and the Scheduler. Each branch with a schedule has one document in control.db.
 #include "control_api/schedules.h"
 
 #include "base/log.h"
@@ -15,10 +15,10 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Schedule, items, served_at, oper
 namespace helium::control_api {
 namespace {
 
-constexpr const char* kScheduleKind = "schedule";  // by the id of its branch
+constexpr const char* kScheduleKind = "schedule";  // The document id is the branch id.
 constexpr size_t kScheduleItemsMax = 10;
 
-// A snapshot whose making has failed is due again.
+// Loads the branch's schedule. If the last snapshot failed, it becomes due again.
 Schedule schedule_of(Call& call) {
   Schedule schedule = must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
   const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
@@ -26,7 +26,7 @@ Schedule schedule_of(Call& call) {
   return schedule;
 }
 
-// The last snapshot is being made, or failed less than a minute ago.
+// Returns true if the last snapshot is still in progress, or failed less than a minute ago.
 bool rests(const Call& call, const Schedule& schedule) {
   const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
   return last && (last->is_open() || (last->has_failed && std::abs(unix_millis() - last->updated_at) < 60'000));
@@ -61,7 +61,7 @@ void put_schedule(Call& call) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
     call.path["project"] = to_string(operation.tenant);
     Schedule schedule = schedule_of(call);
-    if (!due_item(schedule, now.at)) schedule.served_at = now.at;  // else one waits, and goes on doing so
+    if (!due_item(schedule, now.at)) schedule.served_at = now.at;  // A snapshot that is already due stays due.
     schedule.items.clear();
     for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
       schedule.items.push_back(read_schedule_item(item));
@@ -70,11 +70,12 @@ void put_schedule(Call& call) {
   });
 }
 
-// The snapshot and the note that it was taken are one commit.
+// Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit.
 void take_if_due(Call& call) {
   TenantConfig& project = call.project(true);
   const TimelineConfig* timeline = timeline_of(project, call.path["branch"]);
-  if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));  // it was purged
+  // The branch was purged, so remove its schedule.
+  if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
   if (project.project.deleted || timeline->branch.deleted) return;
   if (const Schedule seen = schedule_of(call); !due_item(seen, unix_millis()) || rests(call, seen)) return;
   must(check_may_have_children(*timeline));

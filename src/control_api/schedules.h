@@ -1,5 +1,5 @@
-// Takes the snapshots that backup schedules ask for. One thread calls tick() every few seconds; it may block.
-// One that cannot be taken now is logged once, and tried again at each tick.
+// Scheduler takes the snapshots that backup schedules require. One thread calls tick() every few seconds, and the call
+// may block. A snapshot that cannot be taken is logged once and retried at each tick.
 #pragma once
 
 #include <set>
@@ -15,7 +15,7 @@ class Scheduler {
 
  private:
   Engine& engine_;
-  std::set<std::string> complaints_;  // ids of branches
+  std::set<std::string> complaints_;  // Ids of the branches whose failure was already logged.
 };
 
 }  // namespace helium::control_api

@@ -1,5 +1,5 @@
-// Snapshots: branches that are not listed, and get no endpoint. To restore one is to branch from it; to finalize that, to swap
-// the new branch with the one that it is meant to replace.
+// Handlers for snapshots, which are unlisted branches without endpoints. Restoring a snapshot creates a branch from it.
+// Finalizing the restore swaps that branch with the one that it is meant to replace.
 #include "cluster/names.h"
 #include "control_api/protection.h"
 #include "control_api/views.h"
@@ -79,7 +79,8 @@ void restore_snapshot(Call& call) {
     }
     if (call.body["target_branch_id"]) call.branch(target_id);
     must(order_branch(call.project(), operation, source.offshoot));
-    // A password that the target has replaced since the snapshot must not work again. A protected one lends none.
+    // Use the target's passwords, so that one replaced since the snapshot does not work again. A protected target's
+    // passwords are never copied.
     const TimelineConfig* target = timeline_of(call.project(), target_id);
     const bool lends_passwords = target != nullptr && !target->branch.is_protected;
     TimelineConfig& timeline = admit_timeline(call, source, lends_passwords ? std::optional(target->id) : std::nullopt);

@@ -1,5 +1,6 @@
-// Metrics of branches: which timeline each has, to join the pageserver's with; and its logical size, which is asked for while its
-// primary runs and once afterwards, so that measuring fetches nothing for a branch that sleeps. One thread; it may block.
+// StorageMeter publishes two metrics for each branch: its timeline id, for joins with the pageserver's metrics, and its
+// logical size. The size is requested only while the primary runs and once afterwards, so measuring fetches no data for
+// a suspended branch. One thread calls measure(), which may block.
 #pragma once
 
 #include <prometheus/gauge.h>
@@ -25,7 +26,7 @@ class StorageMeter {
 
   prometheus::Family<prometheus::Gauge>& infos_;
   prometheus::Family<prometheus::Gauge>& sizes_;
-  std::map<std::pair<std::string, TimelineId>, Series> series_;  // by branch and timeline
+  std::map<std::pair<std::string, TimelineId>, Series> series_;  // Keyed by branch id and timeline.
 };
 
 }  // namespace helium::control_api

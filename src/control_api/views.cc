@@ -10,7 +10,7 @@
 namespace helium::control_api {
 namespace {
 
-constexpr const char* kProvisioner = "k8s-pod";  // clients know two words; this is the one without autoscaling
+constexpr const char* kProvisioner = "k8s-pod";  // Clients accept two values. This is the one without autoscaling.
 
 void add_times(json& view, UnixMillis created_at, UnixMillis updated_at) {
   view["created_at"] = rfc3339(created_at);
@@ -29,7 +29,7 @@ json recovery_view(const Call& call, Instant deleted) {
           {"recoverable_until", rfc3339(deleted.at + int64_t{1000} * call.cluster.config.control.recovery_seconds)}};
 }
 
-// Clients make connection strings of a host alone, so it brings its port.
+// Returns the port to append to host names, because clients build connection strings from the host field alone.
 std::string port_suffix(const ProxyConfig& proxy) { return proxy.listen.port == 5432 ? "" : fmt::format(":{}", proxy.listen.port); }
 
 // Each role has its own allowance, so that a flood of requests for one password cannot hide the reveal of another.
@@ -218,7 +218,8 @@ json connection_view(const Call& call, const Endpoint& endpoint, const std::stri
   std::string uri =
       fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", net::percent_encode(role), password.empty() ? "" : ":", password,
                   pooled ? pooler_host : host, port_suffix(proxy), net::percent_encode(database));
-  if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + local_address(proxy.listen).host;  // glibc does not resolve it
+  // glibc does not resolve subdomains of localhost.
+  if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + local_address(proxy.listen).host;
   return {{"connection_uri", uri},
           {"connection_parameters", {{"database", database}, {"role", role}, {"password", password}, {"host", host},
                                      {"pooler_host", pooler_host}, {"port", proxy.listen.port}}}};
