@@ -1,4 +1,5 @@
-// How a command is declared. A new one brings a function add_…_commands() in a file of its own, and a line in command_line.cc.
+// Helpers for declaring commands and their options. To add a command, write a function add_…_commands() in its own file
+// and call it from command_line.cc.
 #pragma once
 
 #include <fmt/format.h>
@@ -10,7 +11,7 @@
 
 namespace helium::cli {
 
-// Each leaf command leaves here what main() then runs, after all arguments have been checked.
+// The function that a leaf command stores for main() to run after all arguments have been checked.
 using Action = std::function<Status()>;
 
 struct CommandLine {
@@ -69,7 +70,7 @@ inline void add_new_cluster(CLI::App* command, NewCluster& cluster) {
       ->excludes(on);
 }
 
-// A shell variable that is not set must not mean "now", or the default tenant.
+// Rejects an empty value, so that an unset shell variable cannot select "now" or the default tenant.
 inline CLI::Option* not_empty(CLI::Option* option) {
   return option->check([](const std::string& text) { return std::string(text.empty() ? "it is empty" : ""); });
 }

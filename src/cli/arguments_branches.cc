@@ -1,4 +1,4 @@
-// The words and options of the commands for tenants and branches.
+// Declares the commands for tenants and branches, and their options.
 #include "cli/arguments.h"
 #include "cli/commands_transfer.h"
 

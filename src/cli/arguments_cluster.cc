@@ -1,4 +1,4 @@
-// The words and options of the commands for the cluster and its daemons.
+// Declares the commands for the cluster and its daemons, and their options.
 #include "cli/arguments.h"
 #include "cli/safekeeper_change.h"
 

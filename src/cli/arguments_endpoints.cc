@@ -1,4 +1,4 @@
-// The words and options of the commands for endpoints.
+// Declares the commands for endpoints, and their options.
 #include "cli/arguments.h"
 
 namespace helium::cli {

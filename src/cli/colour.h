@@ -1,4 +1,4 @@
-// Colours: on a terminal only, and not with NO_COLOR or TERM=dumb.
+// Coloured output. Colours are used only on a terminal, and not if NO_COLOR is set or TERM is "dumb".
 
 #pragma once
 

@@ -10,7 +10,7 @@ namespace {
 
 std::string error_word() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
 
-// The deepest command that was named, for "helium endpoint create --help".
+// Returns the full path of the deepest command on the command line, for hints like "helium endpoint create --help".
 std::string command_path(const CLI::App& app) {
   for (const CLI::App* command : app.get_subcommands()) return app.get_name() + " " + command_path(*command);
   return app.get_name();
@@ -31,7 +31,7 @@ const CLI::App* find_command(const CLI::App& app, std::string_view word) {
   return nullptr;
 }
 
-// What to say about a word that is no command of the group that it stands in; nothing when all words are known.
+// Returns the error message for the first word that is not a command of its group, or nullopt if all words are known.
 std::optional<std::string> describe_unknown_command(const CLI::App& app, const std::vector<std::string>& arguments) {
   const CLI::App* group = &app;
   std::string path;
@@ -48,7 +48,7 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
     std::vector<std::string> meant = similar_commands(word, paths);
-    if (meant.empty() && group != &app) {  // 'helium endpoint branch'
+    if (meant.empty() && group != &app) {  // Search all groups, for cases like 'helium endpoint branch'.
       paths.clear();
       collect_paths(app, "", paths);
       meant = similar_commands(word, paths);
@@ -61,7 +61,7 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
   return std::nullopt;
 }
 
-// "--safekeper-port" of `helium init`: did you mean '--safekeeper-port'?
+// Suggests similar options for a misspelled one, such as --safekeeper-port for `helium init --safekeper-port`.
 std::string describe_unknown_option(const CLI::App& app, const std::string& what) {
   const CLI::App* command = &app;
   while (!command->get_subcommands().empty()) command = command->get_subcommands().front();

@@ -1,9 +1,9 @@
-// From arguments to a command, and what is said of wrong ones.
+// Parses the command line, runs the selected command, and reports usage errors.
 #pragma once
 
 namespace helium::cli {
 
-// The exit status: 0 done, 1 it failed (one line on stderr says what to do), 2 wrong usage.
+// Returns the exit status: 0 for success, 1 for failure (one line on stderr explains what to do), 2 for wrong usage.
 int run(int argc, char** argv);
 
 }  // namespace helium::cli

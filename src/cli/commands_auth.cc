@@ -1,4 +1,4 @@
-// helium auth: enable, rotate, status, password, token, revoke.
+// Implements `helium auth`: enable, rotate, status, password, token and revoke.
 
 #include <nlohmann/json.hpp>
 #include <thread>
@@ -30,7 +30,8 @@ bool is_advertised_elsewhere(const ClusterConfig& config) {
   return std::ranges::any_of(hosts, [](const std::string& host) { return !tcp_listen({host, 0}); });
 }
 
-// Nothing runs while config.json changes: no process is ever open in a cluster that says it is closed.
+// Enables authentication. The cluster is stopped while config.json changes, so no process ever runs without
+// authentication in a cluster that is configured to require it.
 Status enable_auth(bool pgpass) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   const bool was_running = !try_doors(cluster).empty();
@@ -45,7 +46,7 @@ Status enable_auth(bool pgpass) {
                 "tokens go to this machine only, and config.json advertises a daemon at another host: take that out first");
   const Status stopped = stop_cluster(StopMode::kFast);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
-  if (!stopped) tell("warning: {}", stopped.error().message);  // the cluster has stopped all the same
+  if (!stopped) tell("warning: {}", stopped.error().message);  // The cluster did stop, although not cleanly.
   HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
     if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists, "somebody has started the cluster meanwhile: try again");
     HELIUM_TRY(reclaim_registrations(cluster));
@@ -66,7 +67,7 @@ Status rotation_step(Status (auth::Keyring::*step)()) {
 Status rotate_keys() {
   HELIUM_TRY(rotation_step(&auth::Keyring::begin_rotation));
   say("Every process has a token of a new key");
-  std::this_thread::sleep_for(std::chrono::seconds(1));  // for requests that are under way
+  std::this_thread::sleep_for(std::chrono::seconds(1));  // Let requests in flight finish.
   HELIUM_TRY(rotation_step(&auth::Keyring::end_rotation));
   say("Earlier keys open nothing any more. Passwords and the tokens of replicas stay as they were");
   return {};

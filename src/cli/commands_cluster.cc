@@ -1,4 +1,4 @@
-// init, start, stop, and the commands for the broker.
+// Implements `helium init`, `start`, `stop`, and the commands for the broker.
 
 #include <fmt/format.h>
 
@@ -26,7 +26,8 @@ namespace fs = std::filesystem;
 constexpr Timeout kFastStopTimeout = std::chrono::seconds(30);
 constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 
-// A folder that init may fill: absent, or empty but for what an interrupted init left.
+// Checks that init may use the cluster directory. It must be absent, empty, or hold only leftovers of an interrupted
+// init.
 Status check_place(const Cluster& cluster) {
   if (cluster.exists()) {
     return fail(ErrorCode::kExists, fmt::format("a cluster exists already in '{}', nothing was changed: start it with "
@@ -47,7 +48,8 @@ Status check_place(const Cluster& cluster) {
   return {};
 }
 
-// Daemons run in other folders than the user, and only warn of a store that refuses: mistakes are told here.
+// Makes the configured paths absolute, because daemons run in a different working directory. Also opens or creates the
+// object store to report mistakes now, because daemons only log a warning if the store rejects them.
 Status prepare_object_store(ClusterConfig& config) {
   for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file, &config.proxy.tls_cert, &config.proxy.tls_key}) {
     if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
@@ -71,7 +73,8 @@ Status stop_one(Result<Daemon> daemon, StopMode mode) {
   return stop_daemons({std::move(*daemon)}, mode);
 }
 
-// It may be free when the cluster starts; but perhaps this is a second cluster on one set of ports.
+// Prints a note if a configured port is in use. This is not an error, because the port may be free by the time the
+// cluster starts, but it can mean that two clusters were given the same ports.
 void warn_of_taken_ports(const Cluster& cluster) {
   for (const Daemon& daemon : storage_daemons(cluster)) {
     for (const auto& [address, purpose] : daemon.ports) {
@@ -83,8 +86,9 @@ void warn_of_taken_ports(const Cluster& cluster) {
   }
 }
 
-// The broker's default ports lie where outgoing connections get theirs, which may keep one for hours. Where the user chose
-// none, and nobody uses the old ones yet, it moves. (The others' lie elsewhere, and are named in memberships.)
+// Moves the broker to free ports if its default ports are in use. They lie in the ephemeral range, where an outgoing
+// connection can hold one for hours. A port is moved only if it has the default value and no storage daemon is running.
+// The ports of the other daemons lie outside that range, and are recorded in memberships.
 Status move_taken_broker_ports(Cluster& cluster) {
   ClusterConfig& config = cluster.config;
   const ClusterConfig defaults;
@@ -95,7 +99,8 @@ Status move_taken_broker_ports(Cluster& cluster) {
     if (port != standard) return {};
     const Status free = wait_for_port({config.host, port}, what, broker_daemon(cluster).remedy);
     if (free) return {};
-    if (const std::optional<PortUser> user = find_port_user(port); user && !user->folder.empty()) return free;  // another cluster
+    // Another cluster uses the port.
+    if (const std::optional<PortUser> user = find_port_user(port); user && !user->folder.empty()) return free;
     uint16_t candidate = port;
     while (candidate < UINT16_MAX && (port_owner(config, candidate) || !is_port_free({config.host, candidate}))) ++candidate;
     const std::string reason = free.error().message.substr(0, free.error().message.rfind(": "));
@@ -151,14 +156,15 @@ Status init_cluster(InitOptions options) {
   }
   HELIUM_TRY(make_folders(cluster.endpoints_folder()));
   if (cluster.config.auth) HELIUM_TRY(create_keys(cluster));
-  HELIUM_TRY(cluster.store());  // last: from here on it is a cluster
+  HELIUM_TRY(cluster.store());  // This comes last, because it turns the directory into a cluster.
   warn_of_taken_ports(cluster);
   return {};
 }
 
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  // Neither a pageserver that does not start nor what an interrupted command left keeps an endpoint down that needs neither.
+  // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
+  // command, must not prevent unrelated endpoints from starting.
   Status first;
   {
     HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -184,7 +190,8 @@ Status start_cluster(bool with_endpoints) {
   keep_first(first, start_front(cluster));
   std::vector<std::string> wanted;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
-    if (endpoint.service.sleeps_after_seconds() > 0 || !check_may_start(cluster, endpoint)) continue;  // its next client wakes it
+    // Skip endpoints that may not start, and auto-suspending ones, which the next client wakes.
+    if (endpoint.service.sleeps_after_seconds() > 0 || !check_may_start(cluster, endpoint)) continue;
     if (endpoint.wanted && !find_compute(cluster, endpoint)) wanted.push_back(endpoint.name);
   }
   keep_first(first, start_endpoints(cluster, wanted));
@@ -193,7 +200,8 @@ Status start_cluster(bool with_endpoints) {
 
 Status stop_cluster(StopMode mode) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  std::vector<Daemon> front = front_daemons(cluster);  // first: they would wake endpoints, and may have the lock
+  // Stop the control plane and the proxy first, because they would wake endpoints and may hold the cluster lock.
+  std::vector<Daemon> front = front_daemons(cluster);
   std::erase_if(front, [](const Daemon& each) { return !find_daemon(each); });
   HELIUM_TRY(stop_daemons(front, mode));
   if (mode == StopMode::kFast) {
@@ -205,12 +213,12 @@ Status stop_cluster(StopMode mode) {
   const std::vector<Endpoint> running = running_among(cluster, endpoints);
   Status computes = stop_computes(cluster, endpoints, mode, mode == StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == StopMode::kFast) {
-    // Without a majority of safekeepers a compute cannot write its last record, and need not.
+    // Without a majority of safekeepers, a compute cannot write its final WAL record. It is safe to stop without it.
     say("{}", computes.error().full_text());
     computes = stop_computes(cluster, endpoints, StopMode::kImmediate, kImmediateStopTimeout);
   }
   HELIUM_TRY(std::move(computes));
-  // All get the signal at once; the broker is told last, and waited for last.
+  // Signal all daemons together, but signal and wait for the broker last.
   std::vector<Daemon> daemons = storage_daemons(cluster);
   std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
   HELIUM_TRY(stop_daemons(daemons, mode));

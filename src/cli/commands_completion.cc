@@ -1,4 +1,5 @@
-// helium completion. The scripts know nothing: they ask this program, so they fit each release, and each cluster's names.
+// Implements `helium completion`. The shell scripts contain no command names. They call this program for the
+// candidates, so they work with every release and with the names in every cluster.
 
 #include <sstream>
 
@@ -47,7 +48,7 @@ void offer_names(NamesOf kind) {
   }
 }
 
-// `typed`: the line before the word that is being completed.
+// Prints the completion candidates. `typed` is the command line before the word that is being completed.
 void offer_words(const CLI::App& app, const std::string& typed) {
   const CLI::App* command = &app;
   std::string group, last;

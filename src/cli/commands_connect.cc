@@ -1,4 +1,4 @@
-// helium psql, helium connection-string.
+// Implements `helium psql` and `helium connection-string`.
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -19,11 +19,11 @@ namespace helium::cli {
 namespace {
 
 struct ConnectTarget {
-  std::string name;  // of a branch, or else of an endpoint; "": the default branch
+  std::string name;  // A branch name, or else an endpoint name. Empty for the default branch.
   std::string tenant_id;
 };
 
-// A branch without a primary gets one.
+// Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
 Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
   const Result<TenantConfig*> tenant = find_tenant(cluster.config, target.tenant_id);
   if ((!tenant || !(*tenant)->find_branch(target.name)) && target.tenant_id.empty()) {
@@ -52,16 +52,17 @@ Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
 Result<Endpoint> running_endpoint_for(Cluster& cluster, const ConnectTarget& target) {
   HELIUM_ASSIGN(const Endpoint endpoint, endpoint_for(cluster, target));
   if (compute_state(cluster, endpoint) == ComputeState::kRunning) return endpoint;
-  // What a start says is not the command's answer.
+  // Redirect the start's progress messages to stderr, so that stdout carries only the command's result.
   const Fd answer(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
   ::dup2(STDERR_FILENO, STDOUT_FILENO);
   const Status started = start_one_endpoint(cluster, endpoint.name, WhenServed::kRefuse);
   ::dup2(answer.get(), STDOUT_FILENO);
   HELIUM_TRY(started);
-  return load_endpoint(cluster, endpoint.name);  // it may have other ports now
+  return load_endpoint(cluster, endpoint.name);  // The start may have changed its ports.
 }
 
-// `endpoint set` changes the registration under one that runs.
+// Returns the port that the running compute listens on. `endpoint set` may have changed the stored port since the
+// start.
 uint16_t port_in_use(const Cluster& cluster, const Endpoint& endpoint) {
   const auto status = nlohmann::json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
   return status.is_object() ? status.value("pg_port", endpoint.pg_port) : endpoint.pg_port;
@@ -73,7 +74,7 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
     target.name = words.front();
     words.erase(words.begin());
   }
-  // Behind the branch, where the parser has stopped.
+  // The parser stops at the branch name, so handle a --tenant-id that follows it here.
   if (const auto option = std::ranges::find(words, "--tenant-id"); words.end() - option >= 2) {
     target.tenant_id = option[1];
     words.erase(option, option + 2);
@@ -81,7 +82,7 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
   if (!words.empty() && words.front() == "--") words.erase(words.begin());
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Endpoint endpoint, running_endpoint_for(cluster, target));
-  // By a descriptor, since the path may be too long for a socket.
+  // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
   HELIUM_ASSIGN(const Fd sockets,
                 open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   ::fcntl(sockets.get(), F_SETFD, 0);

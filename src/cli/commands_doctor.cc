@@ -1,4 +1,4 @@
-// helium doctor: looks at the machine and the cluster, and says what to do. It mends nothing.
+// Implements `helium doctor`, which checks the machine and the cluster and prints advice. It does not fix anything.
 
 #include <sys/resource.h>
 
@@ -139,7 +139,7 @@ void examine_branches(const Cluster& cluster, Findings& found) {
   if (is_healthy && !storage.branches.empty()) found.good("all copies of the WAL are available, and ingest keeps up");
 }
 
-// Looks for state that was put back in time (docs/restored_state.md).
+// Checks for state that was restored from an older copy (docs/restored_state.md).
 void examine_histories(const Cluster& cluster, Findings& found) {
   std::vector<std::string> unmatched = find_unmatched_timelines(cluster.config);
   if (!unmatched.empty()) {  // a branch may have been created or deleted since control.db was read

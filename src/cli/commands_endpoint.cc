@@ -1,4 +1,4 @@
-// endpoint create, start, stop, list.
+// Implements `helium endpoint create`, `set`, `start`, `stop`, `restart` and `list`.
 
 #include <fmt/format.h>
 
@@ -29,7 +29,7 @@ Status check_running_settings(const Cluster& cluster, const Endpoint& endpoint) 
   return {};
 }
 
-// A port that the user chose is refused where a start would be.
+// Rejects a port that the user chose if it is in use, because a start on that port would fail.
 Status check_chosen_port(const Cluster& cluster, std::optional<uint16_t> port) {
   if (!port || is_port_free({cluster.config.host, *port})) return {};
   return fail(ErrorCode::kExists, fmt::format("port {} is taken by {}: choose another", *port, describe(find_port_user(*port))));
@@ -55,7 +55,7 @@ Status set_disk_size(std::string_view option, const std::string& text, uint64_t&
   return {};
 }
 
-// Names and values are the agent's to judge: try_endpoint().
+// Adds backpressure limits to the endpoint. The agent validates their names and values later, in try_endpoint().
 Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts) {
   if (!texts.empty() && !endpoint.writes()) return fail(ErrorCode::kInvalid, "a read-only endpoint has no writers to slow: leave --backpressure out");
   for (const std::string& text : texts) {
@@ -76,7 +76,7 @@ Status choose_mode(Cluster& cluster, const EndpointCreateOptions& options, const
   return {};
 }
 
-// What it shows; null if that is not known.
+// Returns the LSN to list for the endpoint, or null if it is unknown.
 json listed_lsn(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
   if (endpoint.mode == EndpointMode::kStatic) return to_string(endpoint.lsn);
   if (endpoint.mode == EndpointMode::kStandby && state == ComputeState::kRunning) {
@@ -162,7 +162,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_TRY(check_ports_unused(cluster, endpoint));
   if (endpoint.pg_port != before.pg_port) HELIUM_TRY(check_chosen_port(cluster, endpoint.pg_port));
   if (endpoint.http_port != before.http_port) {
-    // It is by this port that a running one is asked to stop and how it is.
+    // Stop and status requests reach a running agent through this port, so it cannot change now.
     if (find_compute(cluster, before)) {
       return fail(ErrorCode::kInvalid, fmt::format("endpoint '{0}' runs, and its HTTP port cannot change under it: stop it first with "
                                                    "'helium endpoint stop {0}'", endpoint.name));
@@ -187,7 +187,7 @@ Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmt
 
 Status start_all_endpoints() {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  std::map<TimelineId, std::string> chosen;  // one primary per branch: the one that ran, else the first
+  std::map<TimelineId, std::string> chosen;  // One primary for each branch: the one that ran last, or else the first.
   std::vector<std::string> names;
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
     if (!endpoint.writes()) {
@@ -214,21 +214,22 @@ Status start_all_endpoints() {
 
 Status stop_endpoint(const std::string& name, StopMode mode, bool destroy) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  // A restore of the stopped branch must know of passwords that SQL has changed.
+  // Save the roles now, because a restore of the stopped branch needs passwords that were changed in SQL.
   if (const Result<Endpoint> endpoint = find_endpoint(cluster, name); endpoint && (mode == StopMode::kFast || destroy))
     (void)remember_catalog(cluster, *endpoint);
   const Status stopped = end_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  if (destroy) return destroy_endpoint(cluster, name);  // which removes the unlogged tables anyway
+  // An unclean stop does not matter here, because this removes the unlogged tables anyway.
+  if (destroy) return destroy_endpoint(cluster, name);
   HELIUM_TRY(no_longer_want(cluster, name));
   return stopped;
 }
 
 Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  // It stays wanted: should it not start now, 'helium start' tries again.
+  // The endpoint keeps its autostart flag, so 'helium start' retries if this start fails.
   const Status stopped = end_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   const Status started = start_endpoint(name, false, warmth);

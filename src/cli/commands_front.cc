@@ -1,4 +1,4 @@
-// status, branch, api-key, and the control plane and the proxy as daemons.
+// Declares `helium status`, and implements `branch`, `api-key`, `control` and `proxy`.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -185,9 +185,10 @@ Status start_front(Cluster& cluster, std::string_view only) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_TRY(cluster.ensure_id());
-  HELIUM_TRY(publish_all_routes(cluster));  // before the proxy looks: a loss of power may have left old ones
+  // Rewrite the routes before the proxy reads them, because a power loss may have left stale ones.
+  HELIUM_TRY(publish_all_routes(cluster));
   Status started;
-  do {  // again if another cluster has taken the same ports at the same moment
+  do {  // Retry if another cluster took the same ports at the same moment.
     const auto before = std::pair(cluster.config.control, cluster.config.proxy);
     HELIUM_TRY(move_taken_front_ports(cluster));
     if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;

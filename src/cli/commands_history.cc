@@ -1,4 +1,5 @@
-// History and space: tenant config, gc, compact; timeline lsn-at, size, evict; fsck; layer dump.
+// Implements the commands for history and disk space: `tenant config`, `gc` and `compact`; `timeline lsn-at`, `size`
+// and `evict`; `fsck`; and `layer dump`.
 
 #include "base/quantity.h"
 #include "cli/commands.h"
@@ -13,7 +14,7 @@ namespace {
 
 using nlohmann::json;
 
-// The named one, or all that are finished; ancestors first.
+// Calls `act` for the named branch or, without a name, for all fully created branches, ancestors first.
 Status for_branches(const BranchName& which,
                     const std::function<Status(const ClusterConfig&, const TenantTimelineId&, const TimelineConfig&)>& act) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
@@ -28,7 +29,7 @@ Status for_branches(const BranchName& which,
   return first;
 }
 
-// Everything acknowledged is in layer files afterwards; up to where.
+// Flushes all acknowledged WAL of the branch into layer files. Returns the resulting disk_consistent_lsn.
 Result<Lsn> flush_branch(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) {
   HELIUM_TRY(wait_until_current(config, id.tenant, timeline));
   const Notice notice(fmt::format("the pageserver to write the layers of branch '{}'", timeline.branch_name));
@@ -106,7 +107,8 @@ Status show_lsn_at(const BranchName& which, const std::string& time) {
 Status show_sizes(const BranchName& which, bool as_json) {
   json list = json::array();
   std::vector<std::vector<std::string>> rows;
-  Result<json> wal = json::object();  // a store that is away is waited for once
+  // After one failure, stop requesting WAL sizes, so an unreachable object store times out only once.
+  Result<json> wal = json::object();
   Status done =
       for_branches(which, [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
         HELIUM_ASSIGN(json size, call_pageserver(config, "GET", timeline_path(id) + "/size"));

@@ -1,5 +1,5 @@
-// Ends and new beginnings: timeline delete, reset, restore, promote, archive; tenant delete, detach, attach.
-// Each may be given again after it was interrupted.
+// Implements `timeline delete`, `reset`, `restore`, `promote` and `archive`, and `tenant delete`, `detach` and
+// `attach`. Each command can be run again after an interruption.
 
 #include <algorithm>
 #include <set>
@@ -18,7 +18,7 @@
 namespace helium::cli {
 namespace {
 
-// The endpoints of a branch, or of the whole tenant; kInvalid if one of them runs.
+// Returns the endpoints of a branch, or of the whole tenant. Returns kInvalid if any of them is running.
 Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const TenantId& tenant,
                                                 const TimelineConfig* branch = nullptr, bool static_ones = true) {
   std::vector<Endpoint> endpoints = load_endpoints(cluster);
@@ -45,7 +45,8 @@ Status check_not_moving(const TenantConfig& tenant) {
                                                to_string(tenant.id), *tenant.moving_to));
 }
 
-// The pageserver first: it may refuse. What it has deleted already, or never had, is as good.
+// Deletes `path` at the pageserver, then destroys the endpoints. The pageserver comes first because it may reject the
+// request. kNotFound from the pageserver counts as success.
 Status delete_with_endpoints(const Cluster& cluster, const std::string& path, const std::vector<Endpoint>& endpoints) {
   const Notice notice("the pageserver to remove layers and WAL");
   const auto deleted = call_pageserver(cluster.config, "DELETE", path, nullptr, kBulkTimeout);
@@ -59,7 +60,7 @@ Result<nlohmann::json> put_and_wait(const Cluster& cluster, const std::string& p
   return call_pageserver(cluster.config, "PUT", path, nullptr, kBulkTimeout);
 }
 
-// The ids of the branches that it has afterwards.
+// Requests the promotion from the pageserver. Returns the timeline ids of the promoted branch's children afterwards.
 Result<std::set<std::string>> ask_to_promote(Cluster& cluster, const BranchName& which) {
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, which.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
@@ -69,7 +70,7 @@ Result<std::set<std::string>> ask_to_promote(Cluster& cluster, const BranchName&
   return answer->value("branches", std::set<std::string>());
 }
 
-// Of the branch that it was made from; its own if there is none.
+// Returns the name of the branch that `branch` was created from, or its own name if it has no parent.
 std::string parent_name_of(const TenantConfig& tenant, const TimelineConfig& branch) {
   if (!branch.parent_name.empty()) return branch.parent_name;
   const TimelineConfig* ancestor = branch.ancestor_id ? tenant.find_timeline(*branch.ancestor_id) : nullptr;
@@ -120,8 +121,9 @@ Status delete_timeline_command(const BranchName& which) {
 
 Status promote_timeline(const BranchName& which) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  HELIUM_TRY(finish_all_creations(cluster));    // they name the ancestors of now
-  HELIUM_TRY(ask_to_promote(cluster, which));  // without the lock, since it may take long; the second time it does not
+  HELIUM_TRY(finish_all_creations(cluster));  // Unfinished creations refer to ancestors that the promotion will change.
+  // The first request may be slow, so it is sent without the lock. The second one is fast.
+  HELIUM_TRY(ask_to_promote(cluster, which));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const std::set<std::string> its_branches, ask_to_promote(cluster, which));
@@ -131,7 +133,7 @@ Status promote_timeline(const BranchName& which) {
   std::vector<std::string> moved;
   for (TimelineConfig& each : tenant->timelines) {
     if (&each != branch && (each.ancestor_id == branch->id || !its_branches.contains(to_string(each.id)))) continue;
-    each.parent_name = parent_name_of(*tenant, each);  // what a reset goes back to stays
+    each.parent_name = parent_name_of(*tenant, each);  // Preserve the branch that a reset returns to.
     each.ancestor_id = &each == branch ? std::nullopt : std::optional(branch->id);
     if (each.ancestor_id) moved.push_back(each.branch_name);
   }
@@ -147,7 +149,8 @@ Status set_timeline_archived(const BranchName& which, bool archived) {
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
   if (archived) {
     HELIUM_TRY(stopped_endpoints(cluster, tenant->id, branch));
-    HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));  // the rest of its WAL would bring it back
+    // Otherwise, ingesting the remaining WAL would unarchive the branch.
+    HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));
   }
   HELIUM_TRY(put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + (archived ? "/archive" : "/unarchive")));
   say("Branch '{}' {}", which.name,
@@ -157,19 +160,21 @@ Status set_timeline_archived(const BranchName& which, bool archived) {
 }
 
 Status delete_tenant_command(const std::string& tenant_id) {
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));  // never the default one by an empty variable
+  // Reject an empty id, which would select the default tenant.
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
   HELIUM_TRY(check_not_busy(cluster, id));
   for (const TimelineConfig& timeline : tenant->timelines) HELIUM_TRY(check_unprotected(timeline));
-  // What is half deleted can never arrive. The one that it was going to refuses what is still somebody else's.
+  // A partly deleted tenant can never finish its migration. So if the source no longer serves the tenant, send the
+  // deletion to the target, which rejects it if another pageserver still owns the tenant.
   if (tenant->moving_to && !call_pageserver(cluster.config, "GET", tenant_path(id) + "/timeline")) tenant->arrive();
   if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id));
   HELIUM_TRY(delete_with_endpoints(cluster, tenant_path(id), endpoints));
-  for (const uint64_t other : tenant->left_at) {  // who does not hear of it finds out at its next start
+  for (const uint64_t other : tenant->left_at) {  // A pageserver that misses this request finds out at its next start.
     if (check_pageserver(cluster.config, other)) (void)call_pageserver(cluster.config, other, "DELETE", tenant_path(id));
   }
   for (const TimelineConfig& timeline : tenant->timelines) {
@@ -183,7 +188,8 @@ Status delete_tenant_command(const std::string& tenant_id) {
 
 Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
-  if (!attached) HELIUM_TRY(finish_all_creations(cluster));  // later they would be refused, and forgotten
+  // After the detach, unfinished creations would be rejected and dropped.
+  if (!attached) HELIUM_TRY(finish_all_creations(cluster));
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, tenant_id));
@@ -198,7 +204,7 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   return {};
 }
 
-// A branch NAME_new_N is made; then one change of the configuration gives it the name, and with that the endpoints.
+// Creates a branch NAME_new_N, then gives it the original name in one commit. The endpoints follow the name.
 Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -218,7 +224,7 @@ Status restore_timeline(const RestoreOptions& options) {
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
-  // Static ones stay with the old timeline, and may run on.
+  // Static endpoints stay on the old timeline and may keep running.
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, tenant->id, branch, /*static_ones=*/false));
   const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(cluster.config, tenant->id, *from, options.moment));

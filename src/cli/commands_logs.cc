@@ -1,4 +1,4 @@
-// helium logs.
+// Implements `helium logs`.
 
 #include <poll.h>
 
@@ -20,7 +20,7 @@ struct LogsOptions {
   bool follows = false;
 };
 
-// "safekeeper/1", "main/postgres".
+// Returns the log files by name, such as "safekeeper/1" or "main/postgres".
 std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   std::map<std::string, std::filesystem::path> logs;
   for (Daemon& daemon : all_daemons(cluster)) {
@@ -61,14 +61,14 @@ Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, con
   return chosen;
 }
 
-// The last `most` of what is new in them, by time.
+// Prints the last `most` new lines of the logs, merged by time.
 void print_log_news(std::map<std::string, LogReader>& logs, size_t most) {
   size_t width = 0;
   for (const auto& [name, reader] : logs) width = std::max(width, name.size());
   std::multimap<std::string, std::string> by_time;
   for (auto& [name, reader] : logs) {
     const std::vector<std::string> lines = reader.read();
-    std::string time;  // a line without one stays behind the one before it
+    std::string time;  // A line without a timestamp inherits that of the previous line.
     for (const std::string& raw : std::span(lines).last(std::min(most, lines.size()))) {
       LogLine line = read_log_line(raw);
       time = std::max(time, line.time);

@@ -1,4 +1,4 @@
-// helium status: one page about everything.
+// Implements `helium status`, a one-page overview of the cluster.
 #include "base/quantity.h"
 #include "cli/commands.h"
 #include "cli/text.h"
@@ -28,7 +28,8 @@ json daemon_overview(const Daemon& daemon) {
           {"status", answers ? "running" : pid ? "not answering" : "stopped"}};
 }
 
-// Its lag: of a primary, WAL that the pageserver has not received; of a standby, WAL that it has not replayed.
+// Returns the status of one endpoint. For a primary, the lag is the WAL that the pageserver has not received. For a
+// standby, it is the WAL that the standby has not replayed.
 json endpoint_overview(const Cluster& cluster, const Endpoint& endpoint) {
   const ComputeState state = compute_state(cluster, endpoint);
   const json told = json::parse(state == ComputeState::kRunning ? ask_compute(cluster, endpoint).value_or("") : "", nullptr, false);

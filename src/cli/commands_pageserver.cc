@@ -1,4 +1,4 @@
-// pageserver start, stop, status, list, add, remove, drain; tenant migrate.
+// Implements `pageserver start`, `stop`, `status`, `list`, `add`, `remove` and `drain`, and `tenant migrate`.
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
@@ -23,7 +23,8 @@ Result<std::vector<Daemon>> pageserver_daemons(const Cluster& cluster, std::opti
   return daemons;
 }
 
-// `wanted`, or if that is 0 the first above `last` that nobody has, nor is about to have (`besides`).
+// Returns `wanted` if that port is free. If `wanted` is 0, returns the first free port above `last` other than
+// `besides`, which is about to be used.
 Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted, uint16_t last, uint16_t besides) {
   const std::vector<Endpoint> endpoints = load_endpoints(cluster);
   const auto user_of = [&](uint16_t port) -> std::optional<std::string> {
@@ -44,7 +45,8 @@ Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted,
   return fail(ErrorCode::kNotFound, fmt::format("no port above {} is free: pass --port and --http-port", last));
 }
 
-// A move that was interrupted on its way from `drained` goes on to where it was going, if that one answers.
+// Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
+// target if that pageserver responds.
 Status move_away(Cluster& cluster, const TenantConfig& tenant, uint64_t drained, std::optional<uint64_t> to) {
   const uint64_t heading = tenant.moving_to.value_or(drained) != drained ? *tenant.moving_to : tenant.pageserver;
   if (!to && heading != drained && check_pageserver(cluster.config, heading)) to = heading;

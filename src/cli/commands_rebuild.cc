@@ -1,4 +1,4 @@
-// timeline rebuild: what the pageserver has of a branch is made anew from the branch's WAL.
+// Implements `timeline rebuild`, which recreates the pageserver's data for a branch from the branch's WAL.
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
@@ -14,7 +14,7 @@
 namespace helium::cli {
 namespace {
 
-// The branch and all that hang on it.
+// Returns the branch and all its descendants.
 std::vector<const TimelineConfig*> with_branches(const TenantConfig& tenant, const TimelineConfig& root) {
   std::vector<const TimelineConfig*> branches{&root};
   for (size_t i = 0; i < branches.size(); ++i)
@@ -40,7 +40,7 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   nlohmann::json order{{"safekeepers", nlohmann::json::array()}};
   for (const TimelineConfig* branch : branches) {
     HELIUM_ASSIGN(const PageserverTimeline before, pageserver_timeline(cluster.config, {tenant->id, branch->id}));
-    // After a rebuild that was interrupted the pageserver has little: the WAL says what there is.
+    // After an interrupted rebuild the pageserver has only part of the data, so get the end from the safekeepers.
     HELIUM_ASSIGN(const Lsn end, resolve_now(cluster.config, tenant->id, *branch));
     had.push_back(std::max(end, before.last_record_lsn));
   }

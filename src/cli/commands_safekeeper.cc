@@ -1,4 +1,4 @@
-// safekeeper start, stop, list, status, dump, verify.
+// Implements `safekeeper start`, `stop`, `list`, `status`, `dump` and `verify`.
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -26,7 +26,7 @@ std::string text_of(const json& object, const char* name) {
   return found->dump();
 }
 
-// 32 hex digits, or the name of a branch of the tenant.
+// Parses a timeline given as 32 hex digits or as the name of one of the tenant's branches.
 Result<TimelineId> parse_timeline(ClusterConfig& config, const std::string& tenant_id, const std::string& text) {
   if (const auto id = parse_timeline_id(text)) return *id;
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(config, tenant_id));
@@ -52,9 +52,9 @@ std::string_view name_of(SafekeeperRole role) {
   return "-";
 }
 
-// What one safekeeper says, and what we know of its process.
+// The state of one safekeeper's process, and the timelines that it reports.
 struct Seen {
-  std::string status;  // "running", "stopped", or "silent": it runs, but does not answer
+  std::string status;  // "running", "stopped", or "silent" (running but not responding).
   std::optional<pid_t> pid;
   json timelines = json::array();
 };
@@ -122,7 +122,7 @@ json to_json(const Cluster& cluster, const SafekeeperConfig& safekeeper, const S
           {"timelines", seen.timelines}};
 }
 
-// Becomes `safekeeper COMMAND` on that safekeeper's folder; returns only when that fails.
+// Execs `safekeeper COMMAND` on the safekeeper's data directory. Returns only on failure.
 Status inspect_files(const char* command, const SafekeeperOptions& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN([[maybe_unused]] const Daemon daemon, safekeeper_daemon(cluster, options.id));

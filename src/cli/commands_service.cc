@@ -1,4 +1,4 @@
-// helium service: a cluster under systemd, or as a container's first process.
+// Implements `helium service`, which runs a cluster under systemd or as the first process of a container.
 
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -16,7 +16,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// `suspects`: who looked crashed last time. So does, for a moment, one that is being stopped.
+// Restarts daemons that appear crashed in two consecutive checks. One check is not enough, because a daemon that is
+// being stopped briefly appears crashed. `suspects` carries the names from one check to the next.
 Status restart_crashed(std::set<std::string>& suspects) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   const std::set<std::string> before = std::exchange(suspects, {});
@@ -25,7 +26,7 @@ Status restart_crashed(std::set<std::string>& suspects) {
     if (!has_crashed(daemon)) continue;
     suspects.insert(daemon.name);
     if (!before.contains(daemon.name)) continue;
-    HELIUM_TRY(cluster.take_lock());  // waits for a 'helium stop'
+    HELIUM_TRY(cluster.take_lock());  // Wait for a concurrent 'helium stop' to finish.
     if (has_crashed(daemon)) keep_first(first, start_daemons({daemon}));
   }
   return first;
@@ -38,7 +39,8 @@ Status run_service() {
   const FolderWatch folder(cluster.folder());
   Status last = start_cluster(true);
   const auto runs = [](const Daemon& daemon) { return daemon.is_dispensable || find_daemon(daemon); };
-  if (!last && !std::ranges::all_of(storage_daemons(cluster), runs)) return last;  // one endpoint's failure is not the service's
+  // Fail only if a required storage daemon is down. A failed endpoint does not fail the service.
+  if (!last && !std::ranges::all_of(storage_daemons(cluster), runs)) return last;
   say("Helium runs");
   for (std::set<std::string> suspects;; last = restart_crashed(suspects)) {
     if (!last) tell("warning: {}", last.error().full_text());
@@ -48,7 +50,7 @@ Status run_service() {
   }
 }
 
-// systemd.syntax(7), and "%" of systemd.unit(5).
+// Quotes a word for a unit file according to systemd.syntax(7), and escapes "%" according to systemd.unit(5).
 std::string unit_word(std::string_view text) {
   std::string word;
   for (const unsigned char c : text)

@@ -1,4 +1,4 @@
-// endpoint status: what an agent says of itself, its cache, its storage and its backpressure.
+// Implements `endpoint status`, which prints an agent's state, cache, storage and backpressure.
 
 #include <nlohmann/json.hpp>
 
@@ -13,7 +13,7 @@ namespace {
 
 using nlohmann::json;
 
-// The agent's own status, if it gives one, with what only we know.
+// Returns the status that the agent reports, if it responds, extended with fields from the cluster's state.
 json status_of(const Cluster& cluster, const Endpoint& endpoint) {
   const ClusterConfig& config = cluster.config;
   const ComputeState state = compute_state(cluster, endpoint);

@@ -1,4 +1,4 @@
-// tenant create, list, set-default; timeline create, branch, list.
+// Implements `tenant create`, `list` and `set-default`, and `timeline create`, `branch` and `list`.
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -24,7 +24,7 @@ namespace {
 
 using nlohmann::json;
 
-// One that is not there yet, but is written down. Call under the lock.
+// Returns the record of a root timeline that is yet to be created in storage. The caller must hold the cluster lock.
 TimelineConfig new_root(const TimelineId& id, const std::string& branch_name, const NewCluster& wanted) {
   TimelineConfig timeline;
   timeline.id = id;
@@ -39,10 +39,10 @@ bool is_as_wanted(const TimelineConfig& timeline, const NewCluster& wanted) {
          timeline.creation->data_checksums == wanted.data_checksums;
 }
 
-// What an interrupted 'tenant create' left: the command goes on with it when it is repeated.
+// Finds a matching tenant left by an interrupted 'tenant create', so that the repeated command can finish it.
 TenantConfig* find_unfinished_tenant(ClusterConfig& config, const TenantCreateOptions& options) {
   for (TenantConfig& tenant : config.tenants) {
-    if (!tenant.project.name.empty()) continue;  // the API's
+    if (!tenant.project.name.empty()) continue;  // Skip tenants that the API created.
     if (tenant.timelines.size() != 1 || !is_as_wanted(tenant.timelines.front(), options.cluster)) continue;
     const bool is_wanted = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
     const bool has_id = options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
@@ -68,7 +68,7 @@ Result<TenantConfig*> add_tenant(ClusterConfig& config, const TenantCreateOption
   return &config.tenants.back();
 }
 
-// Before anything is written down or created anywhere.
+// Checks that storage is available. Call it before anything is recorded or created.
 Status check_storage(const ClusterConfig& config, const TenantId& tenant) {
   HELIUM_TRY(check_pageserver(config, tenant));
   return check_safekeeper_majority(config);
@@ -157,7 +157,7 @@ Status create_timeline_command(const TimelineCreateOptions& options) {
   TenantTimelineId id{tenant->id, TimelineId()};
   const TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
   if (unfinished != nullptr && is_as_wanted(*unfinished, options.cluster)) {
-    id.timeline = unfinished->id;  // an interrupted command's: this one goes on
+    id.timeline = unfinished->id;  // Resume the creation that an interrupted command began.
   } else {
     HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
     HELIUM_ASSIGN(id.timeline, choose_timeline_id(cluster.config, options.timeline_id));
@@ -174,7 +174,8 @@ Status create_timeline_command(const TimelineCreateOptions& options) {
 
 namespace {
 
-// An interrupted 'timeline branch' of that name: what it had chosen may not be what is wanted now.
+// Finishes an interrupted 'timeline branch' with the same name. Returns kExists if that command chose a different
+// ancestor or LSN than is requested now.
 Status finish_interrupted_branch(Cluster& cluster, const TenantId& tenant_id, const TimelineId& id, const TimelineId& ancestor_id,
                                  const Lsn& wanted) {
   HELIUM_TRY(finish_creation(cluster, tenant_id, id));
@@ -194,7 +195,7 @@ Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::strin
   const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(check_may_have_children(ancestor));
   HELIUM_ASSIGN(Catalog catalog, load_catalog(cluster, ancestor.id));
-  if (!catalog.roles.empty()) {  // else the API knows of no role, and the branch is left as PostgreSQL has it
+  if (!catalog.roles.empty()) {  // If the API knows no roles, the branch keeps the roles that PostgreSQL has.
     HELIUM_ASSIGN(catalog, observe_catalog(cluster, {tenant.id, ancestor.id}));
   }
   TimelineConfig& timeline = tenant.timelines.emplace_back(ancestor.offshoot(id.timeline, {std::nullopt, point.lsn, point.exact}));

@@ -1,4 +1,5 @@
-// helium endpoint start --timing: the lines that the agent and PostgreSQL logged meanwhile, by their times.
+// Implements `helium endpoint start --timing`, which prints the lines that the agent and PostgreSQL logged during the
+// start, sorted by time.
 
 #include "base/timestamp.h"
 #include "cli/commands.h"
@@ -24,7 +25,8 @@ Status time_start(const std::string& name, bool take_over, StartWarmth warmth) {
     for (const std::string& each : log.read()) {
       const LogLine line = read_log_line(each);
       const Result<Timestamp> time = parse_timestamp(line.time + "Z");
-      if (!time || *time < begun || *time > answered) continue;  // by another log_line_prefix or log_timezone, say
+      // This can happen with a custom log_line_prefix or log_timezone.
+      if (!time || *time < begun || *time > answered) continue;
       steps.emplace(*time, fmt::format("{:9}{}", whose, line.text.substr(line.time.size())));
     }
   }

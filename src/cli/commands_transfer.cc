@@ -1,5 +1,5 @@
-// An import may take hours, so it does not hold the cluster's lock, and control.db hears of it last. Until then its record is its
-// folder at the pageserver, imports/TENANT-TIMELINE, which the command keeps locked.
+// An import may take hours, so it does not hold the cluster lock, and it is recorded in control.db only at the end.
+// Until then, its only record is the pageserver's directory imports/TENANT-TIMELINE, which the command keeps locked.
 
 #include "cli/commands_transfer.h"
 
@@ -43,7 +43,7 @@ struct ImportFolder {
 fs::path imports_at(const Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).folder / "imports"; }
 std::string import_path(const TenantTimelineId& id) { return timeline_path(id) + "/import"; }
 
-// Call under the cluster's lock. Fails while its command lives.
+// Locks an import directory. Fails if the command that owns it is still running. The caller must hold the cluster lock.
 Result<ImportFolder> lock_import(const fs::path& path) {
   const std::string name = path.filename().string();
   ImportFolder folder{{}, path, {}};
@@ -59,7 +59,8 @@ Result<ImportFolder> begin_import(Cluster& cluster, const ImportOptions& options
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
-  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(tenant->id) + "/config"));  // it is attached
+  // Check that the tenant is attached.
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(tenant->id) + "/config"));
   const fs::path path = imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
   HELIUM_TRY(make_folders(path / "pgdata"));
   return lock_import(path);
@@ -71,7 +72,8 @@ Status pause_import() {
   return {};
 }
 
-// The copy, ready for the pageserver. Returns a line with its roles and databases, then the report for the user.
+// Copies the source and prepares the copy for the pageserver. Returns one line with its roles and databases, followed
+// by the report for the user.
 Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder& folder, const ImportOptions& options) {
   HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
   HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
@@ -94,8 +96,10 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
   return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed, or its disk is full: import again", kTransferProgram) : text);
 }
 
-// The source's code has run in the copy as PostgreSQL's user, and may still run. The pageserver must not read root's files for
-// it. A folder is ours before we look into it, so what we see there stays.
+// Makes root the owner of the staged directories, and checks that they hold only regular files with one link that root
+// does not own. Code from the source has run in the copy as PostgreSQL's user and may still be running, and it must not
+// trick the pageserver into reading root's files. Each directory changes owner before it is listed, so its entries
+// cannot change after the check.
 Status take_copy_back(const fs::path& path) {
   struct stat status {};
   if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
@@ -127,7 +131,8 @@ Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
   }
 }
 
-// The step that makes it count. Safekeepers hear of it when its first endpoint starts, as of a branch.
+// Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
+// when its first endpoint starts.
 Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name,
                                    const control::Catalog& catalog) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
@@ -136,7 +141,8 @@ Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id,
   HELIUM_ASSIGN(const json made, call_pageserver(cluster.config, "GET", timeline_path(id)));
   TimelineConfig timeline;
   timeline.id = id.timeline;
-  timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;  // taken meanwhile
+  // Use a fallback name if the requested one was taken during the import.
+  timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
   HELIUM_ASSIGN(timeline.start_lsn, lsn_field(made, "initdb_lsn"));
   timeline.pg_version = static_cast<int>(number_field(made, "pg_version"));
   timeline.system_id = made.value("system_identifier", "");
@@ -161,7 +167,7 @@ Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOpti
   return {};
 }
 
-// The pageserver does not work on it any more, and has its timeline only if that has a name.
+// Ends the import at the pageserver, and deletes its timeline unless it was recorded as a branch.
 Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_TRY(cluster.load());
   const TenantConfig* tenant = cluster.config.find_tenant(id.tenant);
@@ -174,7 +180,8 @@ Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
     if (polls > 0) std::this_thread::sleep_for(kImportPoll);
   }
   if (tenant->find_timeline(id.timeline) != nullptr) return {};
-  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(id.tenant) + "/config"));  // so "not found" is of the timeline
+  // Check that the tenant is attached, so that kNotFound below refers to the timeline.
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(id.tenant) + "/config"));
   const Result<json> made = call_pageserver(cluster.config, "GET", timeline_path(id));
   if (made || made.error().code != ErrorCode::kNotFound) HELIUM_TRY(call_pageserver(cluster.config, "DELETE", timeline_path(id)));
   return {};
@@ -212,7 +219,7 @@ Status import_timeline(const ImportOptions& options) {
   for (const int number : {SIGINT, SIGTERM}) {
     std::signal(number, [](int caught) {
       import_interrupted = true;
-      std::signal(caught, SIG_DFL);  // a second one does not wait for the clearing
+      std::signal(caught, SIG_DFL);  // A second signal exits without waiting for the cleanup.
     });
   }
   Status done = run_import(cluster, folder, options);

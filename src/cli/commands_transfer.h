@@ -1,4 +1,4 @@
-// timeline import and export (docs/import_export.md). The program helium_transfer does the work on files.
+// The commands `timeline import` and `export` (docs/import_export.md). The program helium_transfer processes the files.
 
 #pragma once
 
@@ -10,11 +10,12 @@ namespace helium::cli {
 struct ImportOptions {
   std::string tenant_id;
   std::string branch_name = "imported";
-  std::string from, from_server;  // one of them
+  std::string from, from_server;  // Exactly one of these is set.
 };
 Status import_timeline(const ImportOptions& options);
 
-// What killed imports left: their copies, and timelines that got no name. Trouble is told. Takes the cluster's lock.
+// Removes what killed imports left: their staged copies, and timelines that never got a branch name. Prints errors
+// instead of returning them. Takes the cluster lock.
 void clear_dead_imports(Cluster& cluster);
 
 struct ExportOptions {
@@ -23,7 +24,7 @@ struct ExportOptions {
   Moment moment;
   std::string to;
 };
-// Becomes another program: returns only when it fails.
+// Execs helium_transfer, so it returns only on failure.
 Status export_timeline(const ExportOptions& options);
 
 }  // namespace helium::cli

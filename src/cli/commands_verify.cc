@@ -1,4 +1,5 @@
-// verify: stored WAL and pages of a branch, and the pages of a running compute against storage's.
+// Implements `helium verify`. It checks the stored WAL and pages of a branch, and compares the pages of a running
+// compute with those in storage.
 
 #include <fmt/format.h>
 
@@ -25,17 +26,17 @@ using nlohmann::json;
 using Rows = std::vector<std::vector<std::string>>;
 
 constexpr auto kPoll = std::chrono::milliseconds(100);
-constexpr int kPollsPerLine = 10;                        // of progress
-constexpr Timeout kComputePatience = std::chrono::hours(24);  // every page of its cache travels once
+constexpr int kPollsPerLine = 10;                        // Polls between two progress lines.
+constexpr Timeout kComputePatience = std::chrono::hours(24);  // Every cached page is transferred once.
 constexpr size_t kDifferencesShown = 10;
 
 std::atomic<bool> interrupted{false};
 
-// What a name stands for.
+// The branch or endpoint that the name on the command line refers to.
 struct Target {
   TenantTimelineId id;
   TimelineConfig branch;
-  std::optional<Endpoint> running;  // an endpoint that runs
+  std::optional<Endpoint> running;  // Set if the name refers to a running primary endpoint.
 };
 
 Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
@@ -64,7 +65,8 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
   return target;
 }
 
-// The pageserver verifies what it has. That must be all that was acknowledged, as far as it is asked for.
+// Waits until the pageserver has ingested all acknowledged WAL in the requested range, because it verifies only what it
+// has.
 Status await_range(const ClusterConfig& config, const Target& target, const VerifyOptions& options) {
   HELIUM_ASSIGN(const Lsn wanted, options.to_lsn.empty() ? Lsn::max() : parse_lsn(options.to_lsn));
   HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, target.id));
@@ -90,7 +92,7 @@ void show_progress(const json& state) {
   if (phase == "pages") fmt::print(stderr, "pages: {} of {} rebuilt\n", done, all);
 }
 
-// Starts the pageserver's part and waits for its end.
+// Starts the verification at the pageserver and waits for it to finish.
 Result<json> verify_storage(const ClusterConfig& config, const Target& target, const VerifyOptions& options) {
   json wish{{"records", options.records}, {"pages", options.pages}, {"safekeepers", json::array()}};
   if (!options.from_lsn.empty()) wish["from_lsn"] = options.from_lsn;
@@ -112,7 +114,7 @@ Result<json> verify_storage(const ClusterConfig& config, const Target& target, c
   }
 }
 
-// The agent's part. Its answer comes when all is done; meanwhile it is asked how far it is.
+// Runs the verification at the agent. The response arrives only at the end, so a second thread polls the progress.
 Result<json> verify_compute(const Cluster& cluster, const Endpoint& endpoint) {
   std::atomic<bool> ended{false};
   std::thread watcher([&] {

@@ -1,4 +1,4 @@
-// What the storage daemons and agents that run say to a request without a token. Blocking.
+// Checks whether the running storage daemons and agents reject a request without a token. Blocking.
 
 #pragma once
 
@@ -9,7 +9,7 @@ namespace helium::cli {
 
 struct Door {
   std::string name;
-  std::optional<bool> is_closed;  // nullopt: no answer
+  std::optional<bool> is_closed;  // True if the request was rejected, nullopt if there was no response.
   std::string describe() const { return !is_closed ? "not answering" : *is_closed ? "closed" : "open"; }
 };
 

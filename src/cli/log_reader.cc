@@ -12,7 +12,7 @@
 namespace helium::cli {
 namespace {
 
-// An endpoint's folder is PostgreSQL's user's, who might put a link or a pipe there.
+// PostgreSQL's user owns the endpoint's directory, and could replace a log with a symlink or a pipe.
 Fd open_log(const std::string& path) { return open_untrusted_file(path, O_RDONLY).value_or(Fd()); }
 
 // A log is rotated long before it reaches these limits. Of a larger file, only the end is read.
@@ -40,7 +40,7 @@ std::vector<std::string> LogReader::read() {
       take(file_);
       file_ = std::move(present);
       offset_ = 0;
-    } else if (named.st_size < offset_) {  // its front was moved
+    } else if (named.st_size < offset_) {  // Rotation moved the start of the file to the ".1" file.
       const Fd front = open_log(path_.string() + ".1");
       take(front);
       offset_ = front && ::fstat(front.get(), &held) == 0 && offset_ - held.st_size <= named.st_size ? offset_ - held.st_size : 0;

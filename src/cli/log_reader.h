@@ -1,6 +1,6 @@
-// LogReader: the lines of one log as they come, across both kinds of rotation (base/log_file.h).
+// LogReader reads new lines from one log file, and follows both kinds of rotation (base/log_file.h).
 //
-// Errors: none; a file that is not there has no lines yet. Not thread safe.
+// It reports no errors, and treats a missing file as empty. Not thread safe.
 
 #pragma once
 
@@ -15,7 +15,7 @@ namespace helium::cli {
 class LogReader {
  public:
   explicit LogReader(std::filesystem::path path) : path_(std::move(path)) {}
-  // Whole lines that were not returned before.
+  // Returns the complete lines that earlier calls have not returned.
   std::vector<std::string> read();
 
  private:
@@ -28,11 +28,11 @@ class LogReader {
 };
 
 struct LogLine {
-  std::string time;   // "2026-01-31 23:59:59.999", so that it sorts; empty if the line has none
-  std::string level;  // of a daemon's line
-  std::string text;   // for people: all of it, without control characters
+  std::string time;   // Sortable, like "2026-01-31 23:59:59.999". Empty if the line has no timestamp.
+  std::string level;  // Set only for lines that a daemon logged.
+  std::string text;   // The whole line in human-readable form, without control characters.
 };
-// Of a daemon's JSON, PostgreSQL's text, or anything else. Pure.
+// Parses a line of a daemon's JSON log, of PostgreSQL's text log, or of any other format. Does no I/O.
 LogLine read_log_line(const std::string& line);
 
 }  // namespace helium::cli

@@ -13,7 +13,7 @@
 namespace helium::cli {
 namespace {
 
-constexpr size_t kOtherDatabasesChecked = 20;  // each needs a connection
+constexpr size_t kOtherDatabasesChecked = 20;  // Each one needs its own connection.
 
 // pg_catalog is searched first, which decides between functions with the same argument types. Among overloads
 // PostgreSQL takes the best match from any schema on the path, so the query looks for a tenant's overloads of a name of
@@ -40,14 +40,16 @@ constexpr const char* kFindingsQuery = R"(
 
 struct TenantFindings {
   std::string encoding;
-  bool has_tenants = false;          // the server has a role that is no superuser
-  bool has_database_limits = false;  // ALTER DATABASE has set a timeout or the like for some database
+  bool has_tenants = false;          // The server has a role that is not a superuser.
+  bool has_database_limits = false;  // ALTER DATABASE has set a timeout or similar for some database.
   bool has_overloads = false;
-  bool has_event_triggers = false;           // and a tenant owns this database, or has objects or privileges in it
-  std::vector<std::string> other_databases;  // URIs of the other databases of which that is true
+  // Event triggers exist, and a tenant owns this database or has objects or privileges in it.
+  bool has_event_triggers = false;
+  // URIs of the other databases that a tenant owns or has objects or privileges in.
+  std::vector<std::string> other_databases;
 };
 
-// Empty if psql fails.
+// Runs kFindingsQuery in one database. Returns nullopt if psql fails.
 std::optional<TenantFindings> examine_database(const std::vector<std::string>& words, const std::string& database,
                                                int pg_version) {
   // run_program passes no descriptors on, so the socket's directory is named through this process.
@@ -99,7 +101,7 @@ std::string psql_session_options(const std::vector<std::string>& words, int pg_v
   const PsqlTarget target = parse_psql_target(words);
   if (target.user != "cloud_admin") return "";
   std::optional<TenantFindings> found = examine_database(words, target.database, pg_version);
-  if (!found) return pg::admin_session_options(pg_version);  // psql itself will say why it cannot connect
+  if (!found) return pg::admin_session_options(pg_version);  // psql itself will report why it cannot connect.
   if (!found->has_tenants) return "";
 
   // \connect keeps the options, so they must also be safe in the other databases.

@@ -1,4 +1,4 @@
-// Tells a cluster that is stopped as a whole from one whose endpoints have lost all of their storage.
+// Distinguishes a fully stopped cluster from one whose running endpoints have lost all of their storage.
 #pragma once
 
 #include <algorithm>

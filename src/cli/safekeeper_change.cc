@@ -19,7 +19,7 @@ using walclient::MembershipChange;
 
 bool has(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
 
-// The first port above all of its kind that nobody has.
+// Returns the first free port above the ports of this kind that the safekeepers already use.
 uint16_t free_port(const ClusterConfig& config, uint16_t SafekeeperConfig::*port) {
   uint16_t candidate = 0;
   for (const SafekeeperConfig& safekeeper : config.safekeepers) candidate = std::max(candidate, safekeeper.*port);
@@ -34,7 +34,7 @@ uint16_t free_port(const ClusterConfig& config, uint16_t SafekeeperConfig::*port
   return candidate;
 }
 
-// Under the lock; the caller stores.
+// Adds a spare safekeeper to `config`. The caller must hold the cluster lock and store the configuration afterwards.
 Status enlist(const Cluster& cluster, ClusterConfig& config, uint64_t id, const SafekeeperAddOptions& options) {
   SafekeeperConfig added;
   added.id = id;
@@ -52,7 +52,7 @@ Status start_it(const Cluster& cluster, uint64_t id) {
   return start_daemons({std::move(daemon)});
 }
 
-// Both are known, and the new one runs. Creates it if there is none of that number.
+// Validates both safekeeper ids and starts the new safekeeper, creating it first if it does not exist.
 Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
   HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -93,7 +93,7 @@ Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
   return start_it(cluster, options.new_id);
 }
 
-// What .helium remembers of the members, so that computes find them.
+// Records the timeline's new membership in the cluster's state, so that computes can find the members.
 Status remember(Cluster& cluster, const TenantId& tenant, const TimelineId& id, const wire::Membership& membership) {
   return cluster.update([&](ClusterConfig& config) -> Status {
     TenantConfig* found = config.find_tenant(tenant);
@@ -104,7 +104,7 @@ Status remember(Cluster& cluster, const TenantId& tenant, const TimelineId& id, 
     timeline->generation = membership.generation;
     std::erase_if(timeline->confirmed_by, [&](uint64_t each) { return !wire::is_in(membership.members, each); });
     for (const wire::Member& member : membership.members) {
-      // A newcomer has its timeline, by the change itself; never make it another one.
+      // The membership change gave a new member the timeline, so never send it a request to create the timeline.
       const bool is_new = std::ranges::find(before, member.id) == before.end();
       const bool is_noted = std::ranges::find(timeline->confirmed_by, member.id) != timeline->confirmed_by.end();
       if (is_new && !is_noted) timeline->confirmed_by.push_back(member.id);
@@ -119,7 +119,7 @@ bool is_used(const ClusterConfig& config, uint64_t safekeeper_id) {
   });
 }
 
-// A change needs a majority that has the timeline.
+// Finishes interrupted timeline creations, because a membership change needs a majority that has the timeline.
 void create_where_it_was_interrupted(Cluster& cluster, uint64_t old_id) {
   const std::vector<SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const SafekeeperConfig& each : safekeepers) {
@@ -132,7 +132,7 @@ void create_where_it_was_interrupted(Cluster& cluster, uint64_t old_id) {
 struct Outcome {
   size_t changed = 0;
   std::vector<std::string> failed;
-  bool is_refused = false;  // the order itself, at every timeline
+  bool is_refused = false;  // True if every timeline rejected the request as invalid.
 };
 
 Status replace_at(Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
@@ -156,10 +156,10 @@ Outcome replace_everywhere(Cluster& cluster, const SafekeeperReplaceOptions& opt
   const std::vector<TenantConfig> tenants = cluster.config.tenants;
   for (const TenantConfig& tenant : tenants) {
     for (const TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.members.empty()) continue;  // they are chosen at its first start
+      if (timeline.members.empty()) continue;  // The members are chosen at the branch's first start.
       if (!has(timeline.members, options.old_id) && !has(timeline.members, options.new_id)) continue;
       const std::string name = fmt::format("branch '{}' ({})", timeline.branch_name, to_string(timeline.id));
-      // One that fails does not make the others less urgent.
+      // Continue after a failure, because the other timelines still need the replacement.
       if (const Status done = replace_at(cluster, options, tenant.id, timeline, name)) {
         ++outcome.changed;
       } else {
@@ -172,8 +172,8 @@ Outcome replace_everywhere(Cluster& cluster, const SafekeeperReplaceOptions& opt
   return outcome;
 }
 
-// New timelines are made at the new one from here on, so that none is missed. (If the order turns out to be refused, that
-// is taken back.)
+// Makes the new safekeeper active and the old one spare. New timelines then use the new one, so the replacement misses
+// none. restore_roles() undoes this if the request is rejected.
 Status switch_roles(Cluster& cluster, const SafekeeperReplaceOptions& options, ClusterConfig& before) {
   return cluster.update([&](ClusterConfig& config) -> Status {
     before = config;
@@ -197,7 +197,7 @@ Status finish_abort(Cluster& cluster, const SafekeeperReplaceOptions& options) {
   HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
     SafekeeperConfig* old = config.find_safekeeper(options.old_id);
     if (is_used(config, options.old_id)) old->role = SafekeeperRole::kActive;
-    // What it has of these timelines is of no use: another attempt takes another one.
+    // The new safekeeper's partial copies are useless, so retire it. A later attempt must use a different one.
     SafekeeperConfig* added = config.find_safekeeper(options.new_id);
     if (added != nullptr && !is_used(config, options.new_id)) added->role = SafekeeperRole::kRetired;
     return {};

@@ -1,7 +1,8 @@
-// helium safekeeper add and replace: another safekeeper for the cluster, and one in the place of another.
+// The commands `helium safekeeper add` and `helium safekeeper replace`.
 //
-// Each call is one run of the program. The memberships are at the safekeepers; .helium remembers addresses, and who is
-// spare or retired. A replacement goes timeline by timeline; one that was interrupted is gone on from by the same command.
+// Each call corresponds to one run of the program. The safekeepers store the memberships. The cluster directory records
+// their addresses, and which of them are spare or retired. A replacement changes one timeline at a time. Running the
+// same command again resumes an interrupted replacement.
 
 #pragma once
 
@@ -13,14 +14,14 @@
 namespace helium::cli {
 
 struct SafekeeperAddOptions {
-  std::optional<uint16_t> pg_port, http_port;  // none: the next ones that are free
+  std::optional<uint16_t> pg_port, http_port;  // If unset, the next free ports are used.
 };
 Status add_safekeeper(const SafekeeperAddOptions& options);
 
 struct SafekeeperReplaceOptions {
   uint64_t old_id = 0;
-  uint64_t new_id = 0;  // one that is not there is added
-  bool abort = false;   // undo a replacement that is not finished
+  uint64_t new_id = 0;  // If no safekeeper has this id, it is added.
+  bool abort = false;   // Undo an unfinished replacement.
 };
 Status replace_safekeeper(const SafekeeperReplaceOptions& options);
 

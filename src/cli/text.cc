@@ -13,7 +13,7 @@ const char* remark_on(const TreeEntry& entry) {
   return entry.is_unfinished ? "  (unfinished: 'helium start' completes it)" : entry.is_archived ? "  (archived)" : "";
 }
 
-// Characters as a terminal shows them: bytes that do not continue a UTF-8 sequence.
+// Returns the width of the text on a terminal, counted as the bytes that are not UTF-8 continuation bytes.
 size_t display_width(const std::string& text) {
   return static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (static_cast<unsigned char>(c) & 0xC0) != 0x80; }));
 }

@@ -1,4 +1,4 @@
-// Goal: lists look as the documentation shows them, byte for byte.
+// Goal: tables and trees match the examples in the documentation, byte for byte.
 
 #include "cli/text.h"
 
