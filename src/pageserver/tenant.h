@@ -89,13 +89,14 @@ class Tenant {
   Status check_active() const;
   // Does any pending work: attaches the tenant, reads its settings, and completes deletions and promotions.
   Status catch_up();
-  // Returns kUnavailable while the first attach is still running, because the object store may be newer than the local
-  // disk. A primary does not start before then. An object store that fails or hangs delays it by a few seconds at most.
-  // After a boot or a copy of the directory (attach_stamp.h), the attach must succeed. Otherwise this returns kExists.
+  // Checks that a primary may start. Returns kUnavailable while the first attach is running, because the object store
+  // may be newer than the local disk. If the object store fails or hangs, the start is allowed after a few seconds.
+  // However, after a reboot or a copy of the directory (attach_stamp.h), this returns kExists until an attach succeeds.
   Status check_primary_may_start() const;
-  std::string attach_error() const;  // why the last attach failed; empty if it did not
-  // The object store has all of it afterwards, it is closed, and its claim is `successor`'s (layer::Claim). One that somebody
-  // else has is only closed.
+  std::string attach_error() const;  // Returns the error of the last attach, or an empty string if it succeeded.
+  // Uploads all data, closes the tenant, and writes a claim that names `successor` as the owner (layer::Claim). If
+  // another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
+  // Claim::kDeleted, nothing is uploaded, and a tenant that another pageserver owns causes kFenced.
   Status give_up(std::string_view successor);
   // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
   Status upload();
@@ -159,7 +160,7 @@ class Tenant {
   Status load();
   Status load_config();
   bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
-  void note_offloaded_wal();  // with tree_mutex_ for itself
+  void note_offloaded_wal();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
   void close();
   TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
   void follow_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
