@@ -31,7 +31,7 @@ struct KeptSettings {
 Result<KeptSettings> load_kept_settings(const std::filesystem::path& endpoint_dir);
 
 Status set_kept_aside(const std::filesystem::path& endpoint_dir);
-// Restores the file if it was set aside.
+// Restores the file if it was set aside. If ALTER SYSTEM has written a newer one, renames it to kRefusedFile instead.
 Status bring_kept_back(const std::filesystem::path& endpoint_dir);
 Status refuse_kept(const std::filesystem::path& endpoint_dir);
 

@@ -46,7 +46,8 @@ struct Call {
   std::vector<Endpoint> endpoints_of(const TimelineConfig& timeline) {
     return endpoints_on(cluster, {project(true).id, timeline.id});
   }
-  Endpoint primary_of(const TimelineConfig& timeline);  // Throws kNotAllowed if the branch has no primary.
+  // Throws kNotAllowed if the branch has no primary, or kLocked if it has none while an operation on it is open.
+  Endpoint primary_of(const TimelineConfig& timeline);
   bool may_see(const TenantConfig& tenant) const { return key.project.empty() || key.project == to_string(tenant.id); }
 
   // Submits an operation. `order` fills it in under the cluster lock.

@@ -47,7 +47,7 @@ struct JobFacts {
   // Returns the live blocks at compacted_lsn(), or null if they cannot be determined. It reads from the store, so the
   // planner calls it only when necessary.
   std::function<const LiveBlocks*()> live_blocks;
-  uint64_t deep_reads = 0;  // number of reads that went through many ancestors
+  uint64_t deep_reads = 0;  // keys read through many ancestors, weighted by the number of ancestors
   Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
   Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
 };

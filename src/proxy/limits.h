@@ -118,7 +118,8 @@ class Guesses {
     Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last turn
   };
   void expire(Time now);
-  // Returns the count, of the endpoint or of the address, that throttles this attempt, or null.
+  // Returns the count that throttles this attempt, or null. That is the client address's count at this endpoint, or
+  // its count over all endpoints.
   Count* slowing_count(const Attempt& key);
 
   const uint32_t per_minute_;

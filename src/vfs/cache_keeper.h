@@ -24,7 +24,8 @@ namespace helium::vfs {
 class CacheKeeper {
  public:
   struct Options {
-    // How long written blocks may wait for the horizon to advance before the cache grows.
+    // How long written blocks may wait for the write clock's horizon (write_clock.h) to pass them, which allows their
+    // eviction. After that time the cache grows instead.
     std::chrono::milliseconds patience;
     // If set, samples are taken frequently, and this is called whenever the horizon advances.
     std::function<void()> stress;

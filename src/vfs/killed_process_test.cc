@@ -104,7 +104,7 @@ TEST_P(KilledProcess, NeverBlocksTheAgent) {
     siginfo_t info{};
     ASSERT_EQ(waitid(P_PID, static_cast<id_t>(victim.pid()), &info, WEXITED | WNOWAIT), 0);
 
-    // For these two calls the agent allocates entries and a chunk, which needs the arena's lock.
+    // The open and the read below make the agent allocate entries and a chunk, which needs the arena's lock.
     put_remote("base/5/400", 4, 'n');
     Program reader = program();
     const auto answer_to = [&](const std::string& command) {

@@ -20,7 +20,8 @@ constexpr const char* kKept = "../postgresql.auto.conf";
 constexpr const char* kKeptTemporary = "../postgresql.auto.conf.new";
 constexpr off_t kSizeMax = 16 << 20;
 
-// PostgreSQL's working directory is the data directory.
+// Returns true if `fd`, whose path is `link_target`, is the file `name` in the data directory. A relative name is
+// enough, because that is PostgreSQL's working directory.
 bool names_file(int fd, const char* link_target, const char* name) {
   const size_t size = strlen(link_target), length = strlen(name);
   if (size <= length || link_target[size - length - 1] != '/' || strcmp(link_target + size - length, name) != 0) return false;
