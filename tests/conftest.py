@@ -1,4 +1,4 @@
-"""How pytest-xdist hands tests out: one at a time, the longest first, so that no worker ends long after the others."""
+"""Makes pytest-xdist schedule tests one at a time, longest first, so that no worker finishes long after the others."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def pytest_xdist_make_scheduler(config, log):
     from xdist.scheduler import LoadScheduling
 
     class OneAtATime(LoadScheduling):
-        """Of the tests that a worker was given one runs and one waits: it must know its next one."""
+        """Gives each worker one running test and one queued test, because a worker must know its next test."""
 
         def _send_tests(self, node, num):
             super()._send_tests(node, min(num, 2 - len(self.node2pending[node])))

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""Cuts test fixtures out of the data directory of a stopped, stock PostgreSQL cluster.
+"""Extracts test fixtures from the data directory of a stopped, stock PostgreSQL cluster.
 
   make_pg_fixtures.py VERSION DATADIR [PG_WALDUMP]
 
 Writes into tests/compat/pgVERSION/:
-  wal.bin         a few whole WAL pages with as many kinds of records as such a window has
-  wal.txt         their records as PostgreSQL's own pg_waldump sees them, if it is given:
+  wal.bin         a few whole WAL pages, chosen to contain as many kinds of records as possible
+  wal.txt         their records as decoded by PG_WALDUMP, if it is given:
                   start, length, xid, previous, resource manager, type, blocks "id:spc/db/rel[_fork]:blkno"
   pg_control.bin  the first 512 bytes of global/pg_control
 """
@@ -32,8 +32,10 @@ def show(value):
 
 
 def page_records(wal, start):
-    """Starts of the records that begin on each page: only what a window needs to be chosen by (types are guessed from
-    the two bytes of the header, so this is no parser)."""
+    """Scans the records that begin on each page, in just enough detail to choose a range of pages.
+
+    This is not a full parser: it guesses a record's type from two bytes of the header.
+    """
     kinds = {}
     position = start
     while position < start + len(wal):
@@ -46,7 +48,7 @@ def page_records(wal, start):
         if position % PAGE <= PAGE - 24:
             info, rmgr = struct.unpack_from("<BB", wal, at + 16)
             kinds.setdefault(position // PAGE, set()).add((rmgr, info & 0xF0))
-            if (rmgr, info & 0xF0) == (0, 0x40):  # a switch: on to the next segment
+            if (rmgr, info & 0xF0) == (0, 0x40):  # a WAL switch: continue in the next segment
                 position = (position // SEGMENT + 1) * SEGMENT
                 continue
         left = total

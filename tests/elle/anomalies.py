@@ -1,24 +1,24 @@
-"""Names of anomalies, and which model forbids which."""
+"""Names the anomalies and defines which consistency model forbids which."""
 
 import dataclasses
 
-# Seen in single reads and writes.
-UNKNOWN_ELEMENT = "unknown-element"        # read, though nobody appended it
-DUPLICATE_ELEMENT = "duplicate-element"    # twice in one list
-INCOMPATIBLE_ORDER = "incompatible-order"  # two reads of a key, neither the beginning of the other
-LOST_APPEND = "lost-append"                # acknowledged, and missing in what was read later
-G1A = "G1a"                                # read of what an aborted transaction appended
-G1B = "G1b"                                # read of what was not the last append of a transaction to that key
+# Anomalies that are visible in single reads and writes.
+UNKNOWN_ELEMENT = "unknown-element"        # an element was read but never appended
+DUPLICATE_ELEMENT = "duplicate-element"    # an element appears twice in one list
+INCOMPATIBLE_ORDER = "incompatible-order"  # neither of two reads of a key is a prefix of the other
+LOST_APPEND = "lost-append"                # an acknowledged append is missing from a later read
+G1A = "G1a"                                # a read saw an append of an aborted transaction
+G1B = "G1b"                                # a read ended at an append that was not its transaction's last to that key
 INTERNAL = "internal"                      # a transaction's read disagrees with what it read or appended before
 LOST_UPDATE = "lost-update"                # two transactions read one version of a key, and both appended to it
 # Cycles.
-G0 = "G0"                      # of ww
-G1C = "G1c"                    # of ww and wr
-G_SINGLE = "G-single"          # with one rw
-G_NONADJACENT = "G-nonadjacent"  # with several rw, no two of them in a row
-G2 = "G2-item"                 # with several rw
+G0 = "G0"                      # only ww edges
+G1C = "G1c"                    # ww and wr edges
+G_SINGLE = "G-single"          # exactly one rw edge
+G_NONADJACENT = "G-nonadjacent"  # several rw edges, no two of them adjacent
+G2 = "G2-item"                 # several rw edges
 
-PROCESS, REALTIME = "-process", "-realtime"  # the cycle needs the order in a session, or that in time
+PROCESS, REALTIME = "-process", "-realtime"  # suffixes: the cycle needs session order or real-time order
 
 _READ_COMMITTED = {UNKNOWN_ELEMENT, DUPLICATE_ELEMENT, INCOMPATIBLE_ORDER, G1A, G1B, G0, G1C}
 _SNAPSHOT = _READ_COMMITTED | {INTERNAL, LOST_UPDATE, G_SINGLE, G_NONADJACENT}
@@ -41,7 +41,7 @@ FORBIDDEN = {
 @dataclasses.dataclass
 class Anomaly:
     name: str
-    text: str  # for people: what was seen, transaction by transaction
+    text: str  # a readable explanation, transaction by transaction
     transactions: list
 
     def __str__(self):
@@ -61,5 +61,5 @@ class Report:
         return [anomaly for anomaly in self.anomalies if anomaly.name in FORBIDDEN[model]]
 
     def models(self):
-        """The models that this history is in keeping with."""
+        """Returns the models that this history satisfies."""
         return [model for model in FORBIDDEN if not self.violations(model)]

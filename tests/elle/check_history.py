@@ -1,4 +1,7 @@
-"""Checks a recorded history: /usr/bin/python3 tests/elle/check_history.py FILE [MODEL]. Status 1: MODEL is violated."""
+"""Checks a recorded history. Exits with status 1 if it violates MODEL.
+
+    /usr/bin/python3 tests/elle/check_history.py FILE [MODEL]
+"""
 
 import sys
 

@@ -1,7 +1,7 @@
 """Finds the anomalies of a list-append history: check(history) -> Report.
 
-Only what is certain is reported: a transaction whose outcome is not known counts as committed if somebody saw what it
-appended, and not at all otherwise; orders of versions come from reads alone.
+Only certain anomalies are reported. A transaction with an unknown outcome counts as committed if a read saw one of its
+appends, and is ignored otherwise. Version orders are derived only from reads.
 """
 
 import collections
@@ -12,8 +12,8 @@ from graph import Graph, components, path
 from history import FAIL, INFO, OK
 
 DATA = frozenset({"ww", "wr"})
-# A broken history can be one big knot. Whatever is in a knot is reported as at least one cycle; these bound how long
-# better (shorter, worse) ones are looked for.
+# A broken history can be one large strongly connected component. At least one cycle is reported for each component.
+# These limits bound the search for shorter or more severe cycles.
 SEARCHES_MAX = 300
 SHORT_PATH = 3
 
@@ -109,7 +109,7 @@ class _Analysis:
                 known[key] = value
 
     def base_reads(self):
-        """(index, key, what was there before the transaction's own appends), once for each key of a transaction."""
+        """Yields (index, key, the list before the transaction's own appends), once for each key of a transaction."""
         seen = set()
         for index, key, value in self.reads:
             if (index, key) in seen:
@@ -123,7 +123,7 @@ class _Analysis:
     # --- pairs
 
     def committed(self):
-        """Acknowledged, or seen by somebody."""
+        """Returns the indexes of the transactions that were acknowledged or whose appends were read."""
         seen = {self.writer[key, element] for key, order in self.order.items() for element in order if (key, element) in self.writer}
         return [index for index, transaction in enumerate(self.history)
                 if transaction.outcome == OK or (transaction.outcome == INFO and index in seen)]
@@ -139,7 +139,8 @@ class _Analysis:
                 self.report(LOST_UPDATE, f"{who} all read key {key} as {list(base)[-3:]} (length {len(base)}) and appended to it", indices)
 
     def check_lost_appends(self):
-        """Against the first read of its key that began later: a cycle would tell as well, but less plainly."""
+        """Checks each append against the first later read of its key. This gives a clearer report than a cycle
+        would."""
         by_key = collections.defaultdict(list)
         for index, key, value in self.reads:
             if not self.history[index].may_be_stale:
@@ -168,7 +169,7 @@ class _Analysis:
             for before, after, element in zip(writers, writers[1:], order[1:]):
                 if before is not None and after is not None:
                     self.graph.add(before, after, "ww", f"appended {element} to key {key} behind it")
-            for element, writer in unseen[key]:  # committed, and not in the longest version: so it came behind
+            for element, writer in unseen[key]:  # committed but not in the longest version, so appended after it
                 if writers and writers[-1] is not None:
                     self.graph.add(writers[-1], writer, "ww", f"appended {element} to key {key} behind it")
         for index, key, base in self.base_reads():
@@ -195,7 +196,8 @@ class _Analysis:
             last[transaction.process] = index
 
     def add_realtime_edges(self):
-        """Not each pair: completions form a chain of moments, and each beginning hangs on the last moment before it."""
+        """Adds real-time order without an edge for each pair. Completions form a chain of nodes, and each transaction
+        follows the last completion before its start."""
         events = []
         for index in self.committed():
             transaction = self.history[index]
@@ -231,7 +233,8 @@ class _Analysis:
                     G2: self.cycle(component, everything, "rw"),
                 }
                 for name, nodes in cycles.items():
-                    # A cycle of a worse kind explains the milder ones, and one without time those with it.
+                    # A more severe cycle explains the milder ones, and a cycle without time edges explains those with
+                    # them.
                     if nodes and not any((worse, s) in found for worse in self.implied_by(name) for s in ("", PROCESS, REALTIME)):
                         found.add((name, suffix))
                         self.report(name + suffix, self.show_cycle(nodes, everything), [n for n in nodes[:-1] if not isinstance(n, tuple)])
@@ -242,7 +245,7 @@ class _Analysis:
                 G2: [G2, G_NONADJACENT, G_SINGLE]}[name]
 
     def cycle(self, component, kinds, needed):
-        """One edge of the kind `needed` and a shortest way back over edges of `kinds`."""
+        """Finds a cycle of one edge of the kind `needed` and a shortest path back over edges of `kinds`."""
         best = None
         edges = [(source, target) for source, target in self.graph.edges_of(needed) if source in component and target in component]
         for source, target in edges[:SEARCHES_MAX]:
@@ -254,7 +257,7 @@ class _Analysis:
         return best
 
     def cycle_without_adjacent(self, component, dependencies):
-        """No rw follows a rw: nodes are doubled, the second half is where a rw leads to."""
+        """Finds a cycle without two adjacent rw edges. Each node is doubled, and rw edges lead to the second copy."""
         def successors(node):
             place, after_rw = node
             steps = [(n, False) for n in self.graph.successors(place, dependencies) if n in component]
@@ -265,7 +268,7 @@ class _Analysis:
         for doubled in components([(node, False) for node in component], successors):
             start = next((node for node in doubled if node[1]), None)
             if start is None:
-                continue  # dependencies alone: G0 or G1c
+                continue  # a cycle without rw edges is G0 or G1c
             for following in successors(start):
                 if following in doubled:
                     back = path(following, start, lambda node: [n for n in successors(node) if n in doubled])

@@ -1,4 +1,4 @@
-"""A graph whose edges have kinds; its strongly connected components, and short cycles in them. Pure."""
+"""A graph with typed edges, and searches for its strongly connected components and short cycles. Does no I/O."""
 
 import collections
 
@@ -21,16 +21,16 @@ class Graph:
                     yield source, target
 
     def components(self, kinds):
-        """Those with more than one node, as sets."""
+        """Returns the strongly connected components that have more than one node, as sets."""
         return components(list(self.edges), lambda node: self.successors(node, kinds))
 
     def path(self, start, end, kinds, within):
-        """A shortest one, as a list of nodes from start to end; None if there is none."""
+        """Returns a shortest path as a list of nodes from start to end, or None if there is none."""
         return path(start, end, lambda node: [n for n in self.successors(node, kinds) if n in within])
 
 
 def components(nodes, successors):
-    """Tarjan's algorithm with a stack of its own: histories are deeper than Python's recursion."""
+    """Tarjan's algorithm with an explicit stack, because histories exceed Python's recursion limit."""
     index, low, on_stack, stack, found = {}, {}, set(), [], []
     for root in nodes:
         if root in index:

@@ -1,8 +1,8 @@
-"""What clients did: one Transaction for each attempt, as a client saw it. Plain values; stored as JSON lines.
+"""A history has one Transaction for each attempt, as the client saw it. It is stored as JSON lines.
 
-Outcomes: `ok`: acknowledged; `fail`: surely not committed; `info`: the answer never came, so it may have been committed.
-Times are nanoseconds of one monotonic clock. Operations are ("append", key, element) and ("r", key, list); the list of a
-read that was never answered is None. An element is appended to a key once in a whole history.
+The outcome is `ok` (acknowledged), `fail` (certainly not committed) or `info` (no response, so possibly committed).
+Times are nanoseconds of one monotonic clock. Operations are ("append", key, element) and ("r", key, list). The list is
+None if the read got no response. An element is appended to a key only once in a history.
 """
 
 import dataclasses
@@ -13,13 +13,13 @@ OK, FAIL, INFO = "ok", "fail", "info"
 
 @dataclasses.dataclass
 class Transaction:
-    process: int  # one session; a client whose outcome is not known goes on as another process
+    process: int  # identifies a session; after an unknown outcome the client continues as a new process
     outcome: str
     invoked: int
     completed: int | None
     ops: list
-    # Read-only, answered by a server that did not know yet that another one had replaced it: what it saw is a state of
-    # the past. Orders in time and in its session are not demanded of it.
+    # Set for a read-only transaction on a server that did not yet know that it was replaced. Such a transaction may see
+    # an old state, so real-time order and session order are not required of it.
     may_be_stale: bool = False
     note: str = ""
 

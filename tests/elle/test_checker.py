@@ -1,8 +1,8 @@
-"""Goal: each anomaly is found, and what is no anomaly is not reported.
+"""Goal: the checker finds each anomaly and reports no false ones.
 
-Method: histories by hand, a line for each transaction: "ok: a x 1, r y [2]" (a: append, r: read). Lines run at the same
-time as all others, unless a history says when. Then random histories from a model database, serializable by
-construction, which must pass, also when their outcomes are forgotten, and must fail when one read is doctored.
+Method: handwritten histories have one line per transaction, such as "ok: a x 1, r y [2]" (a: append, r: read). All
+transactions are concurrent unless a line gives times. Random histories come from a model database that is serializable
+by construction. They must pass, even with unknown outcomes, and must fail when one read is corrupted.
 """
 
 import random
@@ -60,7 +60,7 @@ ANOMALIES = [
     ("lost-update", "snapshot isolation", "read committed", """ok: r x [], a x 1
                                                                ok: r x [], a x 2
                                                                ok: r x [1 2]"""),
-    # A skewed read: the second one saw y's new version and x's old one.
+    # Read skew: the second transaction saw the new version of y and the old version of x.
     ("G-single", "snapshot isolation", "read committed", """ok: a x 1, a y 1
                                                             ok: r x [], r y [1]
                                                             ok: r x [1]"""),
@@ -91,16 +91,16 @@ ANOMALIES = [
     ("G0-realtime", "strong snapshot isolation", "serializable", """ok at=0-1: a x 1
                                                                     ok at=2-3: a x 2
                                                                     ok at=4-5: r x [2 1]"""),
-    # x was appended to before y, in time; a reader that ran all the while saw y alone.
+    # The append to x finished before the append to y began, but a concurrent reader saw only y.
     ("G-single-realtime", "strong snapshot isolation", "serializable", """ok at=0-1: a x 1
                                                                           ok at=2-3: a y 1
                                                                           ok at=0-9: r x [], r y [1]
                                                                           ok at=0-9: r x [1]"""),
-    # An acknowledged append that nobody ever sees again.
+    # No later read sees an acknowledged append.
     ("lost-append", "strict serializable", "serializable", """ok at=0-1: a x 1
                                                               ok at=2-3: a x 2
                                                               ok at=4-5: r x [1]"""),
-    # The outcome is not known, but somebody saw it: so it was committed, as a whole.
+    # The outcome is unknown, but a read saw one append, so the whole transaction was committed.
     ("G-single", "snapshot isolation", "read committed", """info: a x 1, a y 1
                                                             ok: r x [], r y [1]
                                                             ok: r x [1]"""),
@@ -152,7 +152,7 @@ def test_what_is_no_anomaly_is_not_reported(name):
 
 
 def test_a_stale_read_is_stale_and_nothing_else():
-    """What a replaced server may do: serve an old state. Not a mix of states."""
+    """A replaced server may serve an old state, but not a mix of states."""
     report = check("""ok at=0-1: a x 1, a y 1
                       ok stale=yes at=2-3: r x [], r y [1]
                       ok at=4-5: r x [1]""")
@@ -160,7 +160,7 @@ def test_a_stale_read_is_stale_and_nothing_else():
 
 
 def random_history(seed, transactions=400, clients=8):
-    """A database that runs one transaction at a time, at a moment within the time that its client waited."""
+    """Simulates a database that runs transactions serially, each at some moment while its client waits."""
     rng = random.Random(seed)
     lists, history, element, now = {}, [], 0, 0
     free_at = [0] * clients
@@ -199,7 +199,7 @@ def test_random_serial_histories_are_clean():
 
 
 def test_a_doctored_read_is_found():
-    """One read of a clean history loses its last element, or goes back to a state of long ago."""
+    """One read of a clean history loses its last element or returns a much older state."""
     found = 0
     for seed in range(30):
         history = random_history(seed)
@@ -210,7 +210,7 @@ def test_a_doctored_read_is_found():
         kind, key, value = history[t].ops[i]
         history[t].ops[i] = (kind, key, value[:rng.randrange(len(value))])
         found += "strict serializable" not in checker.check(history).models()
-    # Not each one is an anomaly: a read that overlapped the append may well have come before it.
+    # Not every change is an anomaly, because a read that overlapped the append may have preceded it.
     assert found >= 25, found
 
 

@@ -1,4 +1,7 @@
-"""Storage's ports spoken by hand, with any token: docs/protocols/page_service.md and wal_commit.md."""
+"""Minimal clients for the storage protocols that can present any token.
+
+The protocols are described in docs/protocols/page_service.md and wal_commit.md.
+"""
 
 import http.client
 import socket
@@ -33,7 +36,7 @@ class Speaker:
         self.socket.close()
 
     def rest(self):
-        """All that comes until the server ends the connection."""
+        """Returns all bytes received until the server closes the connection."""
         return self.input.read()
 
 
@@ -79,7 +82,7 @@ class WalService(Speaker):
 
 
 class Push(WalService):
-    """A proposer that has greeted."""
+    """A proposer connection that has sent its greeting."""
 
     def __init__(self, cluster, token, safekeeper=1):
         super().__init__(cluster, token, "START_WAL_PUSH", safekeeper)
@@ -94,7 +97,7 @@ class Push(WalService):
         return answer
 
     def vote(self, term):
-        """Whether it is granted."""
+        """Requests a vote for the term. Returns whether the safekeeper granted it."""
         return self.say(b"v" + self.generation + struct.pack("<Q", term) + PROPOSER)[13] == 1
 
     def elected(self, term):

@@ -1,4 +1,7 @@
-"""A real S3 server for tests: Ceph's gateway, one monitor and one store in memory, all in one folder and on 127.0.0.1."""
+"""A real S3 server for tests: Ceph's gateway with one monitor and one in-memory store.
+
+All files are in one directory, and all ports are on 127.0.0.1.
+"""
 
 import base64
 import contextlib
@@ -42,7 +45,7 @@ public addr = v2:127.0.0.1:{monitor_port}
 
 
 def _create_bucket(server, port):
-    """Helium never does that. Signed by version 2, which takes one line."""
+    """Creates the bucket, which Helium never does. Uses signature version 2 because it takes only one line of code."""
     date = email.utils.formatdate(usegmt=True)
     signature = base64.b64encode(hmac.digest(server.secret.encode(), f"PUT\n\n\n{date}\n/{server.bucket}".encode(), "sha1")).decode()
     with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
@@ -53,7 +56,7 @@ def _create_bucket(server, port):
 
 @contextlib.contextmanager
 def ceph_server(folder):
-    """Gives endpoint, bucket, key_id and secret. Installs Ceph if it is missing."""
+    """Runs the server and yields its endpoint, bucket, key_id and secret. Installs Ceph if it is missing."""
     subprocess.run([ROOT / "scripts" / "deps", "ceph"], check=True)
     (folder / "osd").mkdir(parents=True)
     port, fsid, osd_id = free_port_block(), str(uuid.uuid4()), str(uuid.uuid4())

@@ -1,4 +1,4 @@
-"""Fixtures: a cluster per test, in a folder of its own, taken down afterwards; its logs are read."""
+"""Fixtures that give each test a cluster in its own directory, then destroy the cluster and check its logs."""
 
 import os
 import pathlib
@@ -15,7 +15,7 @@ from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 @pytest.fixture
 def folder():
-    """A place for one cluster. Not pytest's own: that one is private to root, and computes drop root."""
+    """A directory for one cluster. pytest's own directory is private to root, and computes drop root privileges."""
     path = pathlib.Path(tempfile.mkdtemp(prefix="helium-test-"))
     path.chmod(0o755)
     yield path
@@ -32,14 +32,14 @@ def make_cluster(make_cluster_of):
 
 @pytest.fixture
 def make_cluster_of(folder, request):
-    """Makes clusters of a class derived from Cluster."""
+    """A factory for clusters of a given subclass of Cluster."""
     clusters = []
 
     def make(kind, name="cluster", **options):
         if request.node.get_closest_marker("auth_off"):
             options["auth"] = False
         cluster = kind.__new__(kind)
-        clusters.append(cluster)  # before it starts: a half-started cluster is taken down as well
+        clusters.append(cluster)  # before the start, so that a half-started cluster is also destroyed
         cluster.__init__(folder / name, **options)
         return cluster
 
@@ -63,7 +63,7 @@ def cluster(make_cluster):
 
 @pytest.fixture
 def cluster_of_version(make_cluster, version):
-    """The same, for a test with the parameter `version`."""
+    """Like `cluster`, but with the PostgreSQL version in the test's `version` parameter."""
     if not (PG_DISTRIB_DIR / f"v{version}").exists():
         pytest.skip(f"no PostgreSQL {version}: see scripts/pg_versions")
     return make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
@@ -71,7 +71,7 @@ def cluster_of_version(make_cluster, version):
 
 @pytest.fixture(scope="module")
 def api():
-    """Of a cluster with all its daemons, which the tests of a file share."""
+    """The API client of a cluster that runs all daemons. The tests of one file share this cluster."""
     with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
         os.chmod(path, 0o755)
         cluster = ControlledCluster.__new__(ControlledCluster)
@@ -86,7 +86,8 @@ def api():
 
 @pytest.fixture(scope="module")
 def main(api):
-    """The first branch of a project there, with a table t of one row: 1. Tests leave it so."""
+    """The first branch of a project in the shared cluster. Its table t has the single row 1, and tests must not change
+    it."""
     branch = api.project(name="shared")
     branch.sql("CREATE TABLE t AS SELECT 1 AS x")
     return branch
@@ -94,7 +95,10 @@ def main(api):
 
 @pytest.fixture(params=["daily", pytest.param("full", marks=pytest.mark.long)])
 def size(request):
-    """size(10, 60): seconds, rounds or rows. Who asks is two tests: with the first numbers in ./check, with the second in --long."""
+    """Chooses a number of seconds, rounds or rows, as in size(10, 60).
+
+    A test that uses this fixture has two variants. ./check uses the first number, and ./check --long uses the second.
+    """
     return lambda daily, full: daily if request.param == "daily" else full
 
 
@@ -118,5 +122,5 @@ def _print_logs(cluster):
 
 @pytest.fixture
 def warm(monkeypatch):
-    """Endpoints that are started from here on keep their caches and prewarm, as those of users do."""
+    """Makes endpoints that start from now on keep their caches and prewarm, as they do in production."""
     monkeypatch.delenv("HELIUM_COLD")

@@ -1,4 +1,4 @@
-"""A cluster with helium_control, and a client that checks each answer of the API against Neon's published OpenAPI description."""
+"""A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description."""
 
 import datetime
 import functools
@@ -19,7 +19,7 @@ from harness import BIN, ROOT, Cluster, _keep_images, _lend_images, wait_until
 
 @functools.cache
 def node_modules():
-    """Neon's own clients."""
+    """Returns the directory that contains Neon's own clients, and installs them if necessary."""
     return pathlib.Path(subprocess.run([ROOT / "scripts" / "neon_clients"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
 
 
@@ -42,7 +42,7 @@ def validator(method, template, status):
 def check_answer(method, path, status, body):
     fitting = [each for each, methods in description()["paths"].items()
                if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
-    is_later = "/logs/" in path  # than the description: neon 6 checks these answers by itself
+    is_later = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
     assert fitting or status >= 400 or is_later, f"{method} {path} is not described"
     if fitting and status != 204:
         validator(method, min(fitting, key=lambda each: each.count("{")), status).validate(body)
@@ -53,7 +53,7 @@ class Api:
         self.cluster, self.key = cluster, key
 
     def send(self, method, path, body=None, headers=None):
-        """(status, JSON)"""
+        """Sends a request. Returns the HTTP status and the JSON body."""
         connection = http.client.HTTPConnection("127.0.0.1", self.cluster.api_port, timeout=180)
         try:
             connection.request(method, "/api/v2" + path, json.dumps(body) if isinstance(body, dict) else body,
@@ -66,7 +66,7 @@ class Api:
         return status, content
 
     def __call__(self, method, path, body=None, headers=None, wait=True):
-        """Must succeed; returns when its operations have."""
+        """Sends a request that must succeed. With `wait`, returns after its operations have finished."""
         status, content = self.send(method, path, body, headers)
         assert status in (200, 201, 202) or (status == 204 and "hard_delete" in path), (method, path, status, content)
         if wait and content and method != "GET":
@@ -88,12 +88,12 @@ class Api:
                 assert self.operation(each)["status"] == status, self.operation(each)
 
     def project(self, **options):
-        """Its first branch."""
+        """Creates a project and returns its first branch."""
         return Branch(self, self("POST", "/projects", {"project": options}))
 
 
 class Branch:
-    """As the answer to its creation tells it. `project`, `path` and `endpoint` are paths of the API."""
+    """A branch as described by the response to its creation. `project`, `path` and `endpoint` are API paths."""
 
     def __init__(self, api, answer):
         self.api, self.answer = api, answer
@@ -124,17 +124,18 @@ class Branch:
         return int((self.folder / "compute_ctl.pid").read_text())
 
     def connect(self, **options):
-        """Through the proxy, which wakes it."""
+        """Connects through the proxy, which wakes the endpoint."""
         return psycopg.connect(self.uri, autocommit=True, **options)
 
     def sql(self, query, **options):
-        """The first value, if there is one."""
+        """Runs a query. Returns the first value of the result, if there is one."""
         with self.connect(**options) as connection:
             cursor = connection.execute(query)
             return cursor.fetchone()[0] if cursor.description else None
 
     def timelines(self):
-        """Of its project: the ids that the command line knows, which must be those that the pageserver has."""
+        """Returns the project's timeline ids as the command line lists them. Asserts that the pageserver has the
+        same."""
         cluster = self.api.cluster
         known = {each["timeline_id"] for each in json.loads(cluster.helium("timeline", "list", "--json", "--tenant-id", self.project_id))}
         assert known == {each["timeline_id"] for each in cluster.pageserver("GET", f"/v1/tenant/{self.project_id}/timeline")}
@@ -142,7 +143,7 @@ class Branch:
 
 
 def as_admin(branch, query):
-    """At the endpoint's own port, which it wakes first."""
+    """Wakes the endpoint and runs a query as the administrator on the endpoint's own port."""
     branch.api("POST", branch.endpoint + "/start")
     port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
     with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", autocommit=True) as admin:
@@ -164,7 +165,7 @@ class ControlledCluster(Cluster):
         return Api(self, self.helium("api-key", "create", *arguments).splitlines()[-1])
 
     def configure(self, **settings):
-        """In force from the next request on."""
+        """Changes the control plane's settings. They take effect with the next request."""
         config = json.loads((self.repo / "config.json").read_text())
         config["control"] |= settings
         (self.repo / "new.json").write_text(json.dumps(config))

@@ -1,7 +1,7 @@
-"""A Helium cluster under test: started, killed, looked at and cleaned up.
+"""Starts, kills, inspects and cleans up a Helium cluster under test.
 
-Everything is reached the way users reach it. Processes are ended by the pids in their pid files. Ports come
-from a range below the kernel's ephemeral ports, a block for each cluster.
+The harness uses the same interfaces as users do. It ends processes by the pids in their pid files. Each cluster gets a
+block of ports from a range below the kernel's ephemeral ports.
 """
 
 import contextlib
@@ -22,20 +22,21 @@ import urllib.request
 import psycopg
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-# Tests restart an endpoint to read from storage, by whichever command. Those of warm starts ask for the fixture `warm`.
+# Tests restart an endpoint to make it read from storage, so all starts are cold. Tests of warm starts use the fixture
+# `warm`.
 os.environ.setdefault("HELIUM_COLD", "1")
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
 USER = "cloud_admin"
-# Every cluster of this process has this password, and every client brings it. The user's password file is never touched.
+# All clusters and clients of this process use this password. The user's password file is never touched.
 PASSWORD = secrets.token_hex(12)
 os.environ |= {"HELIUM_ADMIN_PASSWORD": PASSWORD, "PGPASSWORD": PASSWORD, "PGPASSFILE": "/dev/null/pgpass"}
 
-# Where stock servers of other versions are: vNN/bin/postgres.
+# The directory with stock servers of other versions, as vNN/bin/postgres.
 PG_DISTRIB_DIR = pathlib.Path(subprocess.run([ROOT / "scripts" / "pg_versions", "--dir"], capture_output=True, text=True,
                                              check=True).stdout.strip())
 
-# Images that pageservers' initdb made, for the clusters that follow: a second of processor time each.
+# A cache of the images that pageservers made with initdb. Reusing one saves a cluster a second of CPU time.
 INITDB_IMAGES = BIN.parent / "initdb_images"
 
 PORTS_PER_CLUSTER = 44
@@ -52,11 +53,11 @@ def _is_free(port):
             return False
 
 
-_reserved = {}  # first port of a block: a UDP socket there, which nothing else uses
+_reserved = {}  # first port of a block -> the UDP socket that reserves the block
 
 
 def _reserve(first):
-    """Until this process ends the block is its own: another test run that looks for ports meanwhile passes it over."""
+    """Reserves a block of ports until this process exits, so that concurrent test runs skip it."""
     if first in _reserved:
         return True
     mark = socket.socket(type=socket.SOCK_DGRAM)
@@ -70,7 +71,7 @@ def _reserve(first):
 
 
 def free_port_block():
-    """The first of PORTS_PER_CLUSTER consecutive ports that nobody uses. Workers have ranges of their own, while those last."""
+    """Returns the first of PORTS_PER_CLUSTER consecutive free ports. Each worker tries its own range first."""
     worker = int(re.sub(r"\D", "", os.environ.get("PYTEST_XDIST_WORKER", "gw0")) or 0)
     # Two test runs on one machine rarely start in the same block.
     shift = os.getppid() % 20
@@ -82,7 +83,7 @@ def free_port_block():
 
 
 def wait_until(condition, timeout=30, what="the condition", interval=0.05):
-    """Polls until condition() is true (its value is returned) or the timeout passed."""
+    """Polls until condition() is true and returns its value. Fails after `timeout` seconds."""
     deadline = time.monotonic() + timeout
     while True:
         value = condition()
@@ -93,11 +94,11 @@ def wait_until(condition, timeout=30, what="the condition", interval=0.05):
         time.sleep(interval)
 
 
-_cluster_at = {}  # port: the cluster that got it last
+_cluster_at = {}  # port -> the cluster that used it last
 
 
 def http(method, port, path, body=None, timeout=60):
-    """One request, as the control plane; the JSON of a 2xx answer. Raises urllib.error.HTTPError otherwise."""
+    """Sends a request with the control plane's token. Returns the JSON of a 2xx response, or raises HTTPError."""
     data = json.dumps(body).encode() if body is not None else None
     request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data=data, method=method,
                                      headers={"Content-Type": "application/json"})
@@ -126,11 +127,11 @@ def pid_alive(pid):
     except OSError:
         return False
     state, threads = fields[0], int(fields[17])
-    return state not in "ZX" or threads > 1  # the first thread may be a zombie before the last one has gone
+    return state not in "ZX" or threads > 1  # the first thread can be a zombie before the last one has exited
 
 
 def _lend_images(cache):
-    """The pageserver finds there what an earlier one made; it only reads them."""
+    """Puts the cached initdb images into a pageserver's cache directory. The pageserver only reads them."""
     cache.mkdir(mode=0o700, exist_ok=True)
     for image in INITDB_IMAGES.glob("initdb_*"):
         with contextlib.suppress(FileExistsError):
@@ -141,7 +142,7 @@ def _keep_images(cache):
     for image in cache.glob("initdb_*"):
         if image.is_symlink() or image.suffix == ".partial" or (INITDB_IMAGES / image.name).exists():
             continue
-        with contextlib.suppress(OSError):  # another test was quicker, or the build is somebody else's
+        with contextlib.suppress(OSError):  # another test was faster, or another user owns the build directory
             INITDB_IMAGES.mkdir(exist_ok=True)
             copy = INITDB_IMAGES / f".{os.getpid()}-{image.name}"
             shutil.copytree(image, copy)
@@ -149,7 +150,7 @@ def _keep_images(cache):
 
 
 class HeliumError(Exception):
-    """A `helium` command that failed: .status, .stderr."""
+    """Raised when a `helium` command fails. Has the attributes `status` and `stderr`."""
 
     def __init__(self, arguments, result):
         super().__init__(f"helium {' '.join(arguments)}: exit status {result.returncode}: {result.stderr.strip()}")
@@ -202,11 +203,11 @@ class Cluster:
         return self.run(*arguments, **options).stdout
 
     def refused(self, *arguments, status=1):
-        """Runs a command that must fail with one line that says why; returns that line."""
+        """Runs a command that must fail with a one-line error message. Returns that line."""
         result = self.run(*arguments, check=False)
         assert result.returncode == status, f"helium {arguments}: status {result.returncode}, {result.stderr}"
         lines = result.stderr.rstrip("\n").split("\n")
-        while lines and lines[0].endswith(" ..."):  # what it waited for: more of it on a slow machine
+        while lines and lines[0].endswith(" ..."):  # skip progress lines, of which a slow machine prints more
             lines.pop(0)
         first, *rest = lines or [""]
         assert first.startswith("error: "), result.stderr
@@ -224,7 +225,7 @@ class Cluster:
         return self.helium("init", *self.port_options(), *self.auth_options, *self.init_options)
 
     def start(self):
-        """Storage alone: tests start their endpoints themselves."""
+        """Starts only the storage daemons. Tests start their endpoints themselves."""
         return self.helium("start", "--no-endpoints")
 
     def stop(self, mode="fast"):
@@ -251,7 +252,7 @@ class Cluster:
         return found.group(1), found.group(2)
 
     def endpoint(self, name="main", branch=None, settings=None, start=True, take_over=False, options=()):
-        """Creates (and starts) an endpoint on the branch of the same name, or on the one named."""
+        """Creates an endpoint and by default starts it. `branch` defaults to the endpoint's name."""
         endpoint = Endpoint(self, name, branch or name, settings or {})
         endpoint.options = options
         endpoint.create()
@@ -273,7 +274,7 @@ class Cluster:
         return int(self.pid_file(daemon).read_text())
 
     def kill(self, daemon):
-        """kill -9 of "pageserver", "storage_broker" or "skN"."""
+        """Sends SIGKILL to "pageserver", "storage_broker" or "skN"."""
         pid = self.pid(daemon)
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not pid_alive(pid), what=f"the end of {daemon}", interval=0.01)
@@ -300,7 +301,7 @@ class Cluster:
     # --- HTTP
 
     def token(self, holder="control"):
-        """That of "endpoint-main", "safekeeper-1", …; None with authentication off."""
+        """Returns the token of a holder such as "endpoint-main" or "safekeeper-1", or None if authentication is off."""
         with contextlib.suppress(FileNotFoundError):
             return re.search(r"^token (\S+)$", (self.repo / "keys" / "holders" / holder).read_text(), re.M).group(1)
 
@@ -355,7 +356,7 @@ class Cluster:
         unexpected = self.unexpected_log_lines()
         assert not unexpected, "log lines that no expect_log() allowed:\n" + "\n".join(unexpected[:20])
 
-    # --- the end
+    # --- cleanup
 
     def destroy(self):
         """Ends every process of the cluster, whatever state a test left it in."""
@@ -375,7 +376,7 @@ class Cluster:
 
 class Endpoint:
     user = USER
-    options = ()  # of `endpoint create`
+    options = ()  # extra options for `helium endpoint create`
 
     def __init__(self, cluster, name, branch, settings):
         self.cluster = cluster
@@ -411,18 +412,18 @@ class Endpoint:
         self.start()
 
     def forget(self):
-        """Deletes everything local to the (stopped) endpoint and registers it anew."""
+        """Deletes all local files of the stopped endpoint and creates the endpoint again."""
         shutil.rmtree(self.folder)
         self.create()
 
     def kill(self):
-        """Ends the agent, and so every process of PostgreSQL."""
+        """Kills the agent, and with it every PostgreSQL process."""
         pids = [self.agent_pid, *self.postgres_pids()]
         os.kill(pids[0], signal.SIGKILL)
         wait_until(lambda: not any(map(pid_alive, pids)), what="the end of the compute")
 
     def lose(self):
-        """As if its machine had gone, and another one took its place."""
+        """Simulates the loss of the endpoint's machine and its replacement by a new one."""
         self.kill()
         self.forget()
         self.start()
@@ -432,14 +433,14 @@ class Endpoint:
         return int((self.folder / "compute_ctl.pid").read_text())
 
     def postgres_pids(self):
-        """The postmaster and its children: processes of PostgreSQL below this agent."""
+        """Returns the pids of the postmaster and its children."""
         return [pid for pid in _descendants(self.agent_pid) if pid != self.agent_pid]
 
     def status(self):
         return http("GET", self.http_port, "/v1/status")
 
     def metric(self, name):
-        """The agent's helium_compute_NAME."""
+        """Returns the value of the agent's metric helium_compute_NAME."""
         with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/metrics") as answer:
             return float(re.search(rf"^helium_compute_{name} (\S+)$", answer.read().decode(), re.M).group(1))
 
@@ -452,7 +453,7 @@ class Endpoint:
         return psycopg.connect(self.dsn(database), autocommit=autocommit)
 
     def sql(self, query, *parameters, database="postgres"):
-        """Runs one statement; its rows, if it has any."""
+        """Runs one statement and returns its rows, if it has any."""
         with self.connect(database) as connection:
             cursor = connection.execute(query, parameters or None)
             return cursor.fetchall() if cursor.description else None
@@ -461,7 +462,7 @@ class Endpoint:
         return self.sql(query, *parameters, database=database)[0][0]
 
     def lsn(self):
-        """Everything up to here is acknowledged."""
+        """Returns the LSN up to which all WAL is acknowledged."""
         return self.value("SELECT pg_current_wal_flush_lsn()::text")
 
     def wait_for_sql(self, timeout=60):
@@ -486,7 +487,7 @@ class Endpoint:
         self.tool("pgbench", "-i", "-q", "-s", str(scale), *options)
 
     def pgbench(self, seconds=5, clients=4, *options):
-        """Runs pgbench to its end; the number of transactions."""
+        """Runs pgbench to completion and returns the number of transactions."""
         result = self.tool("pgbench", "-n", "-T", str(seconds), "-c", str(clients), "-j", "2", *options,
                            timeout=seconds + 120)
         return int(re.search(r"transactions actually processed: (\d+)", result.stdout).group(1))
@@ -495,7 +496,7 @@ class Endpoint:
         return PgbenchRun(self, seconds, clients, options)
 
     def check_pgbench_sums(self):
-        """TPC-B's invariant; returns the number of history rows."""
+        """Checks the TPC-B invariant and returns the number of history rows."""
         with self.connect(autocommit=False) as connection:
             connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             def scalar(query):
@@ -515,7 +516,7 @@ class Endpoint:
 
 
 class PgbenchRun:
-    """pgbench in the background. Its log counts the transactions that clients saw committed."""
+    """Runs pgbench in the background. Its log counts the transactions that clients saw committed."""
 
     def __init__(self, endpoint, seconds, clients, options):
         self.endpoint = endpoint
@@ -527,18 +528,18 @@ class PgbenchRun:
         self.timeout = seconds + 120
 
     def finish(self):
-        """Waits for the end; transactions processed. Fails when a client was aborted."""
+        """Waits for pgbench to exit and returns the number of transactions. Fails if a client was aborted."""
         stdout, stderr = self.process.communicate(timeout=self.timeout)
         assert self.process.returncode == 0, stdout[-2000:] + stderr[-3000:]
         return int(re.search(r"transactions actually processed: (\d+)", stdout).group(1))
 
     def stop(self):
-        """Ends a load that has served its purpose."""
+        """Terminates pgbench early."""
         self.process.terminate()
         self.abandon()
 
     def abandon(self):
-        """Waits for the end of a run whose server went away."""
+        """Waits for pgbench to exit after its server has gone away."""
         stdout, _ = self.process.communicate(timeout=self.timeout)
         found = re.search(r"transactions actually processed: (\d+)", stdout)
         return int(found.group(1)) if found else 0

@@ -1,4 +1,4 @@
-"""A proxy without a cluster around it, an agent that is played by hand, and a client that speaks the protocol itself."""
+"""A proxy without a cluster, a fake agent that the test controls, and a client that speaks the raw protocol."""
 
 import base64
 import contextlib
@@ -31,7 +31,7 @@ def mac(key, text):
 
 @functools.cache
 def scram_keys(password, salt):
-    """The client's, the stored one, the server's."""
+    """Returns the SCRAM client key, stored key and server key."""
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 4096)
     return mac(salted, b"Client Key"), hashlib.sha256(mac(salted, b"Client Key")).digest(), mac(salted, b"Server Key")
 
@@ -46,12 +46,12 @@ def tls_context(*protocols):
 
 
 def metric(port, name, label=""):
-    """The sum of the series that have `label` among their labels."""
+    """Returns the sum of the metric's series that have `label` among their labels."""
     return sum(float(value) for labels, value in re.findall(rf"^{name}({{.*}})? (\S+)$", http("GET", port, "/metrics"), re.M) if label in labels)
 
 
 class Refused(Exception):
-    """An ErrorResponse, or "closed"."""
+    """Raised when the peer sends an ErrorResponse, or with "closed" when it closes the connection."""
 
 
 class Wire:
@@ -74,7 +74,7 @@ class Wire:
         return self.read(struct.unpack("!I", self.read(4))[0] - 4)
 
     def until(self, wanted):
-        """The payload of the next message of that kind."""
+        """Returns the payload of the next message of the kind `wanted`."""
         while True:
             kind, payload = self.read(1), self.packet()
             if kind == b"E":
@@ -88,7 +88,7 @@ class Wire:
 
 
 class Client(Wire):
-    """Steps return it, and wait for nothing that a later one can wait for."""
+    """A protocol client whose steps can be chained. A step does not wait for a response that a later step can read."""
 
     def __init__(self, port, source="127.0.0.1"):
         super().__init__(socket.create_connection(("127.0.0.1", port), source_address=(source, 0)))
@@ -132,7 +132,7 @@ class Client(Wire):
 
 
 class LoneProxy:
-    """It knows ep-a, whose agent and PostgreSQL the caller plays: role ann, password "secret"."""
+    """A proxy with one route, ep-a, whose agent and PostgreSQL the caller simulates. Role ann has password "secret"."""
 
     SALT = b"0123456789abcdef"
 
@@ -177,14 +177,14 @@ class LoneProxy:
         return client.begin_scram().prove("secret")
 
     def authenticate(self, client):
-        """Returns PostgreSQL's end, behind the startup packet."""
+        """Authenticates the client. Returns PostgreSQL's end of the connection, positioned after the startup packet."""
         self.prove(client)
         backend = Wire(self.postgres.accept()[0])
         backend.packet()
         return backend
 
     def log_in(self, client, password="secret"):
-        """The same, to the end of the login; `password` is the one that PostgreSQL has."""
+        """Like authenticate(), but completes the login. `password` is the password that PostgreSQL has."""
         backend = self.authenticate(client)
         first = backend.send(message(b"R", b"\0\0\0\x0aSCRAM-SHA-256\0\0")).until(b"p").split(b"n,,", 1)[1]
         challenge = first[3:] + b"y,s=" + base64.b64encode(self.SALT) + b",i=4096"

@@ -1,4 +1,4 @@
-"""Fixtures for a cluster whose object store is a bucket of the light S3 server."""
+"""Fixtures for a cluster whose object store is a bucket of the S3 server in s3_server.py."""
 
 import pytest
 
@@ -12,7 +12,7 @@ def write_keys(path, key_id, secret):
 
 
 def s3_options(server, folder, prefix="cluster"):
-    """For `helium init`, or a daemon."""
+    """Returns the object store options for `helium init` or a daemon."""
     return ["--object-store", f"s3://{server.bucket}/{prefix}", "--s3-endpoint", server.endpoint,
             "--s3-keys-file", write_keys(folder / f"{prefix}.keys", server.key_id, server.secret)]
 
@@ -24,8 +24,8 @@ def s3_server():
 
 
 @pytest.fixture
-def make_s3_cluster(s3_server, make_cluster, folder):  # in this order the server outlives the clusters
-    """As make_cluster. The objects are s3_server.keys(f"{name}/")."""
+def make_s3_cluster(s3_server, make_cluster, folder):  # this order makes the server outlive the clusters
+    """Like make_cluster, but with S3 as the object store. s3_server.keys(f"{name}/") lists the cluster's objects."""
 
     def make(name="cluster", init_options=(), **options):
         return make_cluster(name, init_options=[*s3_options(s3_server, folder, name), *init_options], **options)

@@ -1,7 +1,8 @@
-"""A light S3 server for tests: one bucket in memory, signatures and checksums checked, faults on demand.
+"""A small S3 server for tests. It keeps one bucket in memory, verifies signatures and checksums, and injects faults.
 
-It shares no code with the client, and test_s3.py runs one battery against it and against Ceph. As a program it serves until
-its input ends, and answers each line with the value of that expression (src/store/s3_test_support.h).
+It shares no code with the client, and test_s3.py runs the same tests against it and against Ceph. When run as a
+program, it evaluates each input line as an expression and prints the value, until its input ends
+(src/store/s3_test_support.h).
 """
 
 import base64
@@ -23,7 +24,7 @@ from html import escape
 from urllib.parse import parse_qsl, quote, unquote
 from xml.etree import ElementTree
 
-FAULTS = {  # and any status, such as "503": the request is refused with it
+FAULTS = {  # an HTTP status such as "503" is also a fault, and rejects the request with that status
     "lost": "it is done, and the connection closed without an answer",
     "lost_as_500": "it is done, and the answer says that it failed",
     "cut": "it is done, and the connection closed after half of the answer's body",
@@ -60,7 +61,7 @@ class S3Server(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self, tls=None):
-        """tls: the files of a certificate and of its key."""
+        """`tls` is a pair of paths: a certificate and its key."""
         super().__init__(("127.0.0.1", 0), _Handler)
         if tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -79,7 +80,7 @@ class S3Server(socketserver.ThreadingTCPServer):
         self.server_close()
 
     def handle_error(self, *arguments):
-        if not isinstance(sys.exc_info()[1], OSError):  # clients go away
+        if not isinstance(sys.exc_info()[1], OSError):  # clients may disconnect at any time
             super().handle_error(*arguments)
 
     def reset(self):
@@ -100,13 +101,14 @@ class S3Server(socketserver.ThreadingTCPServer):
             return sorted(key for key in self.objects if key.startswith(prefix))
 
     def inject(self, kind, match="", times=1, skip=0):
-        """Of the requests that the regular expression finds, `skip` pass and `times` meet the fault; None: all."""
+        """Injects a fault into `times` requests that match the regular expression, after `skip` of them. None means
+        all."""
         assert kind in FAULTS or kind.isdigit(), kind
         with self.lock:
             self._faults.append(types.SimpleNamespace(kind=kind, match=match, times=times, skip=skip))
 
     def heal(self):
-        """Ends all faults; returns how many were not used up."""
+        """Removes all faults and returns how many of them were not used up."""
         with self.lock:
             left = sum(fault.times != 0 for fault in self._faults)
             self.healed.set()
@@ -264,7 +266,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def list(self):
         assert self.query["list-type"] == "2"
-        mark = "+/=&"  # a token must be escaped on both ways
+        mark = "+/=&"  # forces a continuation token to be escaped in both directions
         after = self.query.get("continuation-token", mark)[len(mark):]
         keys = [key for key in self.server.keys(self.query.get("prefix", "")) if key > after and self.server.flaw != "stale_lists"]
         page = keys[:min(int(self.query.get("max-keys", 1000)), 1000)]

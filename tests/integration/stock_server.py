@@ -1,4 +1,4 @@
-"""A stock PostgreSQL of any version on a data directory, with no Helium in it: the source of an import, or an export."""
+"""A stock PostgreSQL server of any version without Helium. Tests import from it or start it on an export."""
 
 import os
 import shutil
@@ -15,7 +15,8 @@ each_version_15_daily = pytest.mark.parametrize("version", [
 
 
 class StockServer(Endpoint):
-    """Has an endpoint's SQL and tools. As a context it runs, and ends as by a crash unless it was stopped."""
+    """Has the SQL and tool methods of Endpoint. As a context manager it starts the server, and on exit it stops a
+    server that is still running as if it had crashed."""
 
     def __init__(self, data, port, version=15, user=USER, **settings):
         self.data, self.pg_port, self.version, self.user, self.settings = data, port, version, user, settings
@@ -49,13 +50,13 @@ class StockServer(Endpoint):
         self.stop("immediate")
 
     def trust(self):
-        """Connections from this machine need no password."""
+        """Allows connections from this machine without a password."""
         (self.data / "pg_hba.conf").write_text("host all all 127.0.0.1/32 trust\n")
         return self
 
 
 def location(path):
-    """An empty folder for a tablespace."""
+    """Creates an empty directory for a tablespace."""
     path.mkdir(mode=0o700)
     if os.getuid() == 0:
         shutil.chown(path, "postgres")
@@ -63,14 +64,17 @@ def location(path):
 
 
 def fill(server, tablespace):
-    """Something of all that a data directory has beside tables. Needs max_prepared_transactions and track_commit_timestamp."""
+    """Creates every kind of state that a data directory holds besides tables.
+
+    The server needs max_prepared_transactions and track_commit_timestamp.
+    """
     with server.connect() as one, server.connect() as other:
         one.execute(f"CREATE TABLESPACE far LOCATION '{tablespace}'")
         one.execute("CREATE TABLE t (id int PRIMARY KEY, x int) TABLESPACE far; INSERT INTO t SELECT generate_series(1, 1000), 0;"
                     "CREATE UNLOGGED TABLE fleeting (id int PRIMARY KEY); INSERT INTO fleeting VALUES (1);"
                     "SELECT pg_replication_origin_create('o'); SELECT pg_replication_origin_advance('o', '1/234')")
         one.execute("BEGIN; SELECT FROM t FOR KEY SHARE")
-        other.execute("UPDATE t SET x = 1 WHERE id <= 50")  # who did that stands in a multixact only
+        other.execute("UPDATE t SET x = 1 WHERE id <= 50")  # the updater's id is stored only in a multixact
         one.execute("INSERT INTO t VALUES (0, 1000); PREPARE TRANSACTION 'waits'")
         one.execute("SELECT pg_create_physical_replication_slot('kept', true)")
 
@@ -85,5 +89,5 @@ def check_filled(server, of_a_branch=False):
 
 
 def amcheck(server):
-    """Of the database postgres."""
+    """Runs pg_amcheck on the database postgres."""
     server.tool("pg_amcheck", "--heapallindexed", "--parent-check", "--install-missing")

@@ -1,4 +1,4 @@
-"""A stock PostgreSQL standby of a branch: made by pg_basebackup from an endpoint, fed by a safekeeper."""
+"""A stock PostgreSQL standby of a branch. It starts from a base backup of an endpoint and streams from a safekeeper."""
 
 import os
 import pathlib
@@ -13,7 +13,7 @@ AS_USER = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"] 
 
 
 def connection_string(cluster, timeline_id, safekeeper=1, application_name=None, **settings):
-    """For tools and for primary_conninfo: which timeline is meant travels in the options."""
+    """Returns a connection string for tools and primary_conninfo. Its `options` select the timeline."""
     options = {"tenant_id": cluster.tenant_id, "timeline_id": timeline_id} | settings
     text = (f"host=127.0.0.1 port={cluster.safekeeper_port + safekeeper - 1} user={USER} password={cluster.token()} "
             "options='" + " ".join(f"-c {name}={value}" for name, value in options.items()) + "'")
@@ -21,7 +21,7 @@ def connection_string(cluster, timeline_id, safekeeper=1, application_name=None,
 
 
 class StockStandby:
-    """Its data directory lies in `folder`; PostgreSQL runs as an ordinary user, as it must."""
+    """The data directory is inside `folder`. PostgreSQL runs as an ordinary user, because it refuses root."""
 
     def __init__(self, endpoint, folder, port):
         self.endpoint = endpoint
@@ -39,7 +39,8 @@ class StockStandby:
         return result
 
     def backup(self, *options, trust=True):
-        """pg_basebackup from the endpoint, checked by pg_verifybackup. It trusts nobody, unless it is told to."""
+        """Takes a base backup of the endpoint and runs pg_verifybackup. The copy needs passwords unless `trust` is
+        set."""
         self.data.parent.chmod(0o777)
         self.run("pg_basebackup", "-D", str(self.data), "-h", "127.0.0.1", "-p", str(self.endpoint.pg_port), "-U", USER,
                  "-c", "fast", *options)
@@ -48,11 +49,11 @@ class StockStandby:
             self.trust()
 
     def trust(self):
-        """Connections from this machine need no password."""
+        """Allows connections from this machine without a password."""
         (self.data / "pg_hba.conf").write_text("host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n")
 
     def follow(self, safekeeper=1, name="stock_standby"):
-        """Makes it a standby of the branch at that safekeeper."""
+        """Configures the server as a standby that streams the branch from this safekeeper."""
         conninfo = connection_string(self.cluster, self.endpoint.timeline_id, safekeeper, name).replace("'", "''")
         with open(self.data / "postgresql.auto.conf", "a") as settings:
             settings.write(f"port = {self.port}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = ''\n"
@@ -87,11 +88,12 @@ class StockStandby:
         return re.search(r"system identifier:\s+(\d+)", self.run("pg_controldata", str(self.data)).stdout).group(1)
 
     def amcheck(self):
-        """As far as it goes without locks: every B-tree, and that each heap tuple is in its index."""
+        """Runs the checks that need no locks: the structure of every B-tree, and that each heap tuple is in its
+        index."""
         result = self.run("pg_amcheck", "-h", "127.0.0.1", "-p", str(self.port), "--heapallindexed", "--all", check=False)
         assert result.returncode == 0, result.stdout + result.stderr
 
     def complaints(self):
-        """Lines of its log that speak of damage."""
+        """Returns the log lines that indicate damage."""
         return [line for line in self.log.read_text(errors="replace").splitlines()
                 if re.search(r"PANIC|WARNING|inconsistent|checksum|corrupt", line)]

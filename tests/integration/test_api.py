@@ -1,4 +1,5 @@
-"""The API, by what PostgreSQL then does. Every answer is checked against the published description (control_plane.py)."""
+"""Tests the API by its effects on PostgreSQL. control_plane.py validates every response against the OpenAPI
+description."""
 
 import concurrent.futures
 import contextlib
@@ -35,7 +36,7 @@ def test_branches_are_made_reset_restored_deleted_and_recovered(api, main):
     password = api("POST", f"{dev.path}/roles/neondb_owner/reset_password")["role"]["password"]
     assert (main.sql("TABLE t"), dev.sql("TABLE t", password=password)) == (1, 3) and is_refused(dev)
 
-    # Its id, its endpoint and its password of today stay, whatever it becomes.
+    # A restore keeps the branch's id, its endpoint and its current password.
     back = {"source_branch_id": dev.id, "source_lsn": lsn}
     assert "preserve_under_name" in api.refused(422, "POST", f"{dev.path}/restore", back)
     api("POST", f"{dev.path}/restore", back | {"preserve_under_name": "before"})
@@ -127,7 +128,7 @@ def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_righ
     def state():
         return next(each["status"] for each in cluster.status()["endpoints"] if each["id"] == dev.endpoint_id)
 
-    def is_suspended_asleep():  # one that is still busy with its last client is stopped, and tried again
+    def is_suspended_asleep():  # an endpoint still busy with its last client is stopped instead, so retry
         api("POST", f"{dev.endpoint}/start")
         api("POST", f"{dev.endpoint}/suspend")
         return state() == "asleep"
@@ -143,7 +144,7 @@ def test_a_suspended_endpoint_is_asleep_as_long_as_its_copy_of_the_roles_is_righ
     api("POST", f"{dev.path}/restore", {"source_branch_id": main.id})
     assert state() == "stopped"
     (dev.folder / "roles").unlink()
-    os.mkfifo(dev.folder / "roles")  # as its superuser could
+    os.mkfifo(dev.folder / "roles")  # the endpoint's superuser could do this
     assert state() == "stopped"
     api("DELETE", dev.path)
 
@@ -382,7 +383,8 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
     head = f"POST /api/v2{main.project}/branches HTTP/1.1\r\nAuthorization: Bearer {api.key}\r\n"
     count = api("GET", f"{main.project}/branches/count")
     with contextlib.ExitStack() as stack:
-        slow = [stack.enter_context(connect(head + rest)) for rest in 150 * ["X: ", "Content-Length: 2\r\n\r\n{"]]  # more than its workers
+        # There are more slow connections than the server has workers.
+        slow = [stack.enter_context(connect(head + rest)) for rest in 150 * ["X: ", "Content-Length: 2\r\n\r\n{"]]
         for status, text in ((400, head + "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"),
                              (400, head + "Transfer-Encoding: xchunked\r\n\r\n"), (400, head + "Authorization: x\r\n\r\n"),
                              (400, head + "Content-Length: 0\r\nContent-Length: 2\r\n\r\n{}"), (400, "\0\1\2\r\n\r\n"),
@@ -391,7 +393,8 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
                              (413, head + "Transfer-Encoding: chunked\r\n\r\nfffffff\r\n"),
                              (413, head + "Transfer-Encoding: chunked\r\n\r\n1;" + "x" * 200000)):
             with connect(text) as connection:
-                answer = connection.makefile("rb").read()  # to its end: nothing behind it is taken for a request
+                # read to the end: the remaining bytes must not count as a request
+                answer = connection.makefile("rb").read()
             assert answer.startswith(b"HTTP/1.1 %d " % status) and answer.count(b"HTTP/1.1") == 1, (text[:300], answer)
         slow[-1].sendall(b"x")
         assert slow[-1].recv(12) == b"HTTP/1.1 400"

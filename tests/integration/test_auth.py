@@ -1,7 +1,7 @@
-"""Goal: what docs/security.md says is closed, is.
+"""Goal: everything that docs/security.md describes as protected is protected.
 
-Method: real tokens in the wrong hands, and false ones, at each port of one cluster; beside each refusal the right token, which
-gets through. The broker's port is in src/broker/broker_test.cc.
+Method: each port of one cluster receives forged tokens and valid tokens of the wrong holder. Each rejection is paired
+with the correct token, which must be accepted. src/broker/broker_test.cc tests the broker's port.
 """
 
 import base64
@@ -46,13 +46,13 @@ def shared():
 
 @pytest.fixture
 def main(shared):
-    """Whatever a test has tried, it still commits afterwards."""
+    """The shared endpoint. After each test it must still be able to commit."""
     yield shared.endpoints["main"]
     shared.endpoints["main"].sql("INSERT INTO t VALUES (0)")
 
 
 def opened_by(cluster, token):
-    """What of branch main."""
+    """Returns the services of branch main that accept this token."""
     main = cluster.endpoints["main"]
     term, lsn = main.status()["term"], cluster.initdb_lsn
     opened = set()
@@ -103,7 +103,7 @@ def test_a_stranger_opens_nothing(shared, main):
                   encoded(b'{"alg":"none"}') + "." + encoded(b'{"sub":"control"}') + ".",
                   "helium1_" + encoded(compute[:49]), "helium1_" + encoded(compute[:49] + bytes(64)),  # no signature
                   *("helium1_" + encoded(compute[:8] + role + compute[9:]) for role in (b"\1", b"\7")),
-                  (ROOT / "tests/compat/credentials_v1").read_text().split()[3]):  # another cluster's
+                  (ROOT / "tests/compat/credentials_v1").read_text().split()[3]):  # a token of another cluster
         assert opened_by(shared, token) == set(), token
     assert set(json.loads(shared.helium("auth", "status", "--json"))["processes"].values()) == {"closed"}
     main.sql("CREATE ROLE without_password LOGIN")
@@ -129,7 +129,7 @@ def test_a_token_ends_with_the_next_start_though_the_counter_is_lost(shared, mai
     later = wait_for_all_members(shared)
     assert later // TERMS_PER_START == term // TERMS_PER_START + 1
     assert b"of_the_successor" not in stream.rest()
-    assert opened_by(shared, token) == {"push"}  # where it learns that it is over
+    assert opened_by(shared, token) == {"push"}  # there the old compute learns that it was replaced
     last_of_its_start = later - later % TERMS_PER_START - 1
     assert not Push(shared, token).vote(last_of_its_start)
     for forge in (Push.vote, Push.elected, Push.append):
@@ -159,7 +159,7 @@ def test_a_compute_names_no_members_but_one_that_lags_learns_them_from_its_peers
 
 
 def test_a_compute_sends_the_pageserver_nowhere(shared, main):
-    """A pageserver that has no source of WAL follows a hint at once. The broker would give it one."""
+    """A pageserver without a WAL source would follow a hint at once. The broker is killed so that it has no source."""
     token, term = shared.token("endpoint-main"), main.status()["term"]
     main.stop("immediate")
     shared.kill("storage_broker")
@@ -175,7 +175,7 @@ def test_a_compute_sends_the_pageserver_nowhere(shared, main):
     shared.start()
 
 
-# Says of each connection what it was told.
+# A fake server that prints what it receives on each connection.
 IMPOSTOR = """
 import os, socket, sys, threading
 os.setuid(54321)
@@ -264,7 +264,8 @@ def test_rotation_ends_old_tokens_and_no_session(shared, main):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         writer = pool.submit(write)
         try:
-            step = len(list((shared.repo / "keys" / "holders").iterdir())) + 3  # when some have their new tokens
+            # at this step only some holders have new tokens
+            step = len(list((shared.repo / "keys" / "holders").iterdir())) + 3
             assert shared.run("auth", "rotate", check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
             assert "cut short" in shared.helium("auth", "status")
             shared.helium("auth", "rotate")
@@ -273,7 +274,8 @@ def test_rotation_ends_old_tokens_and_no_session(shared, main):
             done.set()
     writer.result()
     assert session.execute("DELETE FROM t WHERE x = 1").rowcount == len(written)
-    assert session.execute("SELECT count(*) FROM information_schema.sql_features").fetchone()[0] > 0  # from the pageserver
+    # read from the pageserver
+    assert session.execute("SELECT count(*) FROM information_schema.sql_features").fetchone()[0] > 0
     shared.wait_for_ingest(main.lsn())
     assert [opened_by(shared, token) for token in old] == [set()] * 3
 

@@ -1,8 +1,11 @@
-"""Replication slots, decoding snapshots and statistics outlive the compute's disk.
+"""Replication slots, decoding snapshots and statistics survive the loss of the compute's disk.
 
-Goal: what PostgreSQL told a client about a slot is true after the compute has been killed and begun anew from nothing; a
-clean stop keeps the statistics; nobody who can run SQL can forge such a file; a branch has none of its parent's slots.
-Method: test_decoding and psycopg on endpoints that are killed and whose folder is deleted; forged messages by SQL.
+Goal: what PostgreSQL reported to a client about a slot still holds after the compute is killed and restarted without
+local files. A clean stop preserves the statistics. A SQL user cannot forge such a file. A branch has none of its
+parent's slots.
+
+Method: test_decoding and psycopg run on endpoints that are killed and whose directory is deleted. Forged messages are
+sent by SQL.
 """
 
 import os
@@ -20,7 +23,7 @@ LOGICAL = {"wal_level": "logical"}
 
 
 def kill(endpoint):
-    """Ends the agent and every process of PostgreSQL, and removes everything local."""
+    """Kills the agent and all PostgreSQL processes, and removes all local files."""
     postgres = endpoint.postgres_pids()
     os.kill(endpoint.agent_pid, signal.SIGKILL)
     for pid in postgres:
@@ -33,7 +36,7 @@ def slots(endpoint):
 
 
 def changes(endpoint, slot="s"):
-    """The rows that test_decoding gives, once; transactions' begins and ends left out."""
+    """Consumes the slot's changes and returns the inserted values."""
     rows = endpoint.sql("SELECT data FROM pg_logical_slot_get_changes(%s, NULL, NULL, 'include-xids', 'false')", slot)
     return [int(found.group(1)) for (data,) in rows if (found := re.search(r"INSERT: i\[integer\]:(\d+)", data))]
 
@@ -64,11 +67,12 @@ def test_sequences_go_on_after_a_clean_stop(cluster):
         endpoint.restart()
         assert following(endpoint) == [number, number]
         assert endpoint.value("SELECT is_called FROM untouched") is False
-    # 10 values were a session's, and are gone with it, as on a stock server.
+    # A session had cached 10 values, which are lost with it, as on a stock server.
     assert endpoint.value("SELECT nextval('cached')") == 31
     assert endpoint.value("SELECT nextval('cached')") == 61
 
-    # A branch of a stopped endpoint goes on there; one of a running endpoint skips what was logged ahead.
+    # A branch of a stopped endpoint continues with the next value. A branch of a running endpoint skips the values that
+    # were logged ahead.
     endpoint.stop()
     cluster.branch("stopped")
     branch = cluster.endpoint("stopped")
@@ -81,7 +85,7 @@ def test_sequences_go_on_after_a_clean_stop(cluster):
     assert following(branch) == [37, 37]
     branch.stop()
 
-    # After a kill no value comes twice, whatever was asked for since.
+    # After a kill no value is returned twice, whichever calls came before it.
     endpoint.sql("SELECT setval('s', 1000)")
     given = endpoint.value("SELECT nextval('s')")
     kill(endpoint)
@@ -93,7 +97,7 @@ def test_sequences_go_on_after_a_clean_stop(cluster):
 
 @pytest.mark.long
 def test_a_start_takes_any_amount_of_mappings(cluster):
-    """A consumer is off while a large schema's catalog is rewritten: 56 MB of mappings, one of them above 16 MB."""
+    """A consumer is offline while a large catalog is rewritten. That makes 56 MB of mapping files, one above 16 MB."""
     settings = LOGICAL | {"autovacuum": "off", "synchronous_commit": "off"}
     endpoint = cluster.endpoint(settings=settings)
     endpoint.sql("CREATE TABLE cdc (i int)")
@@ -129,7 +133,7 @@ def test_a_logical_slot_gives_each_change_once_across_kills(cluster):
         assert slots(endpoint) == ["s"]
         assert changes(endpoint) == wanted
         assert changes(endpoint) == []
-        endpoint.sql("CHECKPOINT")  # which is when PostgreSQL saves how far SQL has read
+        endpoint.sql("CHECKPOINT")  # PostgreSQL saves the slot's position at a checkpoint
         kill(endpoint)
         endpoint.start()
         assert changes(endpoint) == [], "what was confirmed before a checkpoint came again"
@@ -140,7 +144,7 @@ def test_a_logical_slot_gives_each_change_once_across_kills(cluster):
 
 
 def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(cluster):
-    """restart_lsn moves to where a snapshot was written; without that file, what was open there would be left out."""
+    """restart_lsn moves to a saved snapshot. Without that file, decoding would skip the transactions open there."""
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
@@ -156,7 +160,7 @@ def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(clust
             changes(endpoint)
             return parse_lsn(endpoint.value("SELECT restart_lsn::text FROM pg_replication_slots")) > parse_lsn(before)
 
-        # The restart point cannot pass the oldest open transaction, but the snapshots lie behind it.
+        # The restart point cannot pass the oldest open transaction, but the snapshots are later than that.
         for _ in range(3):
             moved()
         other.execute("INSERT INTO t VALUES (2)")
@@ -170,7 +174,7 @@ def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(clust
     assert [i for i in changes(endpoint) if i != 0] == [1, 2]
     for _ in range(3):
         moved()
-    # Old snapshots go here, and so from storage.
+    # This checkpoint removes old snapshots, locally and from storage.
     endpoint.sql("CHECKPOINT")
     left = endpoint.sql("SELECT * FROM pg_ls_dir('pg_logical/snapshots') ORDER BY 1")
     kill(endpoint)
@@ -180,7 +184,7 @@ def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(clust
 
 
 def test_changes_before_a_rewrite_of_the_catalog_are_decoded_after_it(cluster):
-    """VACUUM FULL moves the catalog's rows that the old changes are to be read with; mapping files say where to."""
+    """VACUUM FULL moves the catalog rows that are needed to decode old changes. Mapping files record the new places."""
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     with endpoint.connect() as connection:
@@ -211,7 +215,7 @@ def test_physical_slots_are_kept_and_temporary_ones_are_not(cluster):
     with endpoint.connect() as connection:
         connection.execute("SELECT pg_create_physical_replication_slot('temporary', true, true)")
         kill(endpoint)
-    # Fewer places than there are slots: as many as the timeline needs (rule 27).
+    # If max_replication_slots is below the number of slots, it is raised to what the timeline needs (rule 27).
     endpoint.settings = {"max_replication_slots": "2"}
     endpoint.forget()
     endpoint.start()
@@ -244,7 +248,7 @@ def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
     endpoint.start()
     assert endpoint.value(inserted) == 100
     assert changes(endpoint) == [], "the shutdown's state of the slot was lost"
-    # After a crash they are the last ones that were kept.
+    # After a crash the statistics are the last ones that were saved.
     kill(endpoint)
     endpoint.start()
     assert endpoint.value(inserted) == 100
@@ -252,7 +256,7 @@ def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
 
 
 def forged_messages(path, content):
-    """Payloads of the right form with any code; one too short; one of another version."""
+    """Yields well-formed payloads with arbitrary authentication codes, a truncated one, and one of another version."""
     head = struct.pack("<BBHI", 1, 0, len(path), len(content)) + path + content
     yield head + bytes(32)
     yield head
@@ -272,7 +276,7 @@ def test_a_forged_message_changes_nothing_and_is_counted(cluster):
                 for transactional in (False, True):
                     connection.execute("SELECT pg_logical_emit_message(%s, 'helium/aux', %s::bytea)", [transactional, payload])
                     sent += 1
-        # Of another prefix: somebody else's, and none of ours.
+        # A message with a different prefix is not Helium's and is ignored.
         connection.execute("SELECT pg_logical_emit_message(false, 'helium/auxiliary', 'x'::bytea)")
     cluster.wait_for_ingest(endpoint.lsn())
     assert refused_messages(cluster) == sent
@@ -290,7 +294,7 @@ def test_a_branch_has_none_of_its_parents_slots(cluster):
     child = cluster.endpoint("child", settings=LOGICAL)
     assert slots(child) == []
     assert child.sql("SELECT i FROM t") == [(1,)]
-    # Its own of the same name is another one.
+    # A slot of the same name on the branch is a separate slot.
     child.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     child.sql("INSERT INTO t VALUES (2)")
     child.stop()

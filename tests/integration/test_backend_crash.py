@@ -1,4 +1,4 @@
-"""A backend killed in the middle of writes leads to a clean new start, by itself."""
+"""When a backend is killed during writes, the endpoint restarts cleanly by itself."""
 
 import os
 import random
@@ -44,7 +44,7 @@ def test_the_postmaster_is_killed(cluster):
 
 
 def test_a_panic_of_postgres_is_a_new_start_too(cluster):
-    """SIGABRT of the checkpointer: every process goes, and the quorum's end of WAL is where it goes on."""
+    """SIGABRT of the checkpointer ends all processes, and PostgreSQL restarts at the quorum's end of WAL."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     pid = endpoint.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")

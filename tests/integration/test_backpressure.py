@@ -1,4 +1,4 @@
-"""Writers are slowed while the pageserver lags, that is to be seen, and nothing keeps them waiting once there is no reason."""
+"""Writers are throttled while the pageserver lags. The throttling is visible, and it ends when the lag does."""
 
 import concurrent.futures
 import json
@@ -16,12 +16,12 @@ def limited_endpoint(cluster, *limits):
     main = cluster.endpoint(start=False)
     cluster.helium("endpoint", "set", "main", *(f"--backpressure={limit}" for limit in limits))
     main.start()
-    write(main, 1, 1)  # its catalogs are local from here on
+    write(main, 1, 1)  # caches the catalogs
     return main
 
 
 def write(endpoint, records, size=1 << 20):
-    """At the hard limit a megabyte takes ten seconds: twenty outlast every wait here."""
+    """At the hard limit each megabyte takes ten seconds, so twenty take longer than any wait in these tests."""
     with endpoint.connect() as session:
         for _ in range(records):
             session.execute(f"SELECT pg_logical_emit_message(true, 'filler', repeat('x', {size}))")
@@ -50,7 +50,7 @@ def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_
         assert "backpressure" in cluster.refused("endpoint", "set", "main", "--backpressure", bad)
     assert "not slowed" in cluster.helium("endpoint", "status", "main")
 
-    claims.rename(away)  # nothing is uploaded without them
+    claims.rename(away)  # the pageserver uploads nothing without its claims
     writer = writing(main, 20)
     wait_until_held(main, "uploaded")
     assert "the pageserver has not uploaded" in cluster.helium("endpoint", "status", "main")
@@ -64,7 +64,7 @@ def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_
     away.rename(claims)
     cluster.start_daemon("pageserver")
     wait_until(lambda: main.status()["backpressure"]["uploaded"]["lsn"], 60, "news of uploads")
-    writing(main, 2, 12 << 20).result(60)  # records beyond the hard limit, which fill no layer
+    writing(main, 2, 12 << 20).result(60)  # these records exceed the hard limit but fill no layer
     wait_until(lambda: not main.status()["backpressure"]["slowed_by"], 60, "that an idle timeline catches up")
 
     claims.rename(away)

@@ -1,4 +1,4 @@
-"""Bad input and bad luck: a clear error, and nothing lost."""
+"""Invalid input and failures of the environment give a clear error and lose no data."""
 
 import http.server
 import os
@@ -21,7 +21,7 @@ from test_vanilla_wal import wal_folder
 
 
 class Taken:
-    """Something else listens on a port."""
+    """Occupies a port, as another program would."""
 
     def __init__(self, port):
         self.socket = socket.socket()
@@ -54,7 +54,8 @@ def test_a_taken_endpoint_port_is_passed_over_or_named(cluster):
         endpoint = cluster.endpoint()
         assert endpoint.pg_port == cluster.endpoint_port + 2
     endpoint.stop()
-    # Nobody chose its port: it takes another. What somebody chose is kept, and whoever has it is named.
+    # An endpoint whose port was assigned automatically moves to another one. A port that the user chose is kept, and
+    # the error names the process that occupies it.
     with Taken(endpoint.pg_port):
         output = endpoint.start()
         assert f"port {endpoint.pg_port}" in output and str(os.getpid()) in output and "instead" in output, output
@@ -99,7 +100,7 @@ def test_a_command_that_waits_says_for_whom(cluster):
 
 
 def test_a_port_that_speaks_something_else(cluster):
-    """A foreign HTTP server where the pageserver should be, and a mute socket where a safekeeper should be."""
+    """An unrelated HTTP server has the pageserver's port, and a socket that never responds has a safekeeper's port."""
     cluster.kill("pageserver")
     cluster.pid_file("pageserver").unlink()
     server = http.server.HTTPServer(("127.0.0.1", cluster.pageserver_http), http.server.SimpleHTTPRequestHandler)
@@ -145,7 +146,7 @@ def test_garbage_on_every_port_harms_nobody(cluster):
 
 
 def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
-    cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
+    cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("cannot fetch block", "cannot ask storage", "compacting layers failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT i, md5(i::text) AS x FROM generate_series(1, 20000) i")
@@ -165,7 +166,7 @@ def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
     damaged.write_bytes(body)
     cluster.start_daemon("pageserver")
 
-    # Whatever needs it fails with its name; what does not, works.
+    # Reads that need the damaged file fail with its name, and other reads work.
     try:
         endpoint.start()
         with pytest.raises(psycopg.Error):
@@ -180,7 +181,7 @@ def test_a_damaged_layer_file_is_told_and_confined(make_cluster):
     cluster.helium("endpoint", "create", "other", "--tenant-id", other)
     cluster.helium("endpoint", "start", "other")
 
-    # Repaired from a backup: all is back.
+    # After the file is restored from a backup, all data is readable again.
     cluster.helium("pageserver", "stop")
     damaged.write_bytes(intact)
     cluster.start_daemon("pageserver")
@@ -199,7 +200,7 @@ def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
     with segments[-1].open("r+b") as file:
         file.seek(max(position - 300_000, 0))
         file.write(os.urandom(4096))
-    # It may refuse to serve, or serve less; it must not take anybody along.
+    # The damaged safekeeper may refuse to start or serve less, but it must not affect other processes.
     result = cluster.run("safekeeper", "start", "1", check=False)
     assert result.returncode in (0, 1)
     endpoint.start()
@@ -215,7 +216,7 @@ def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
 
 @pytest.fixture
 def small_disk(folder):
-    """A file system of 72 MB; needs root. A test names it before make_cluster, so that the cluster ends before its disk goes."""
+    """A file system of 72 MB. Needs root. List it before make_cluster, so that the cluster stops before the unmount."""
     if os.geteuid() != 0:
         pytest.skip("mounting needs root")
     mount_point = folder / "small"
@@ -228,7 +229,7 @@ def small_disk(folder):
 
 
 def put_on(cluster, number, mount_point):
-    """Moves a stopped safekeeper's folder to another disk."""
+    """Moves a stopped safekeeper's directory to another disk."""
     folder = cluster.repo / "safekeepers" / f"sk{number}"
     target = mount_point / f"sk{number}"
     shutil.move(folder, target)
@@ -291,7 +292,7 @@ def test_commits_wait_while_two_disks_are_full_and_go_on_when_there_is_room(smal
 
 
 def test_a_lost_safekeeper_folder_is_no_vote_for_an_empty_log(cluster):
-    """No amnesia: a safekeeper that lost its state does not come back as itself."""
+    """A safekeeper that has lost its state must not rejoin under its old identity."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 5000) AS x")
     cluster.kill("sk3")
@@ -301,7 +302,7 @@ def test_a_lost_safekeeper_folder_is_no_vote_for_an_empty_log(cluster):
     cluster.kill("sk1")
     shutil.rmtree(cluster.repo / "safekeepers" / "sk1")
     cluster.run("safekeeper", "start", "1", check=False)
-    # Safekeepers 2 and 3 are a majority and hold all of it; 1 must not get in between.
+    # Safekeepers 2 and 3 are a majority and have all WAL. Safekeeper 1 must not interfere.
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM t") == 6000
     with pytest.raises(Exception):
@@ -338,7 +339,7 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
 
 
 def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
-    cluster = make_cluster(init_options=["--object-store", "none"])  # or it would come from there
+    cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("cannot fetch block", "cannot ask storage", "compacting layers failed")
     cluster.expect_log("timeline cannot be loaded", "WAL stream ended")
     endpoint = cluster.endpoint()

@@ -1,4 +1,5 @@
-"""Branches: exactly the rows of their moment, writes apart both ways, branches of branches of branches."""
+"""A branch has exactly the rows of its branch point and is isolated from its parent's writes and vice versa, at any
+depth."""
 
 import threading
 import time
@@ -11,7 +12,7 @@ from harness import format_lsn, parse_lsn
 
 
 def test_a_branch_now_and_one_at_an_earlier_lsn_see_the_rows_of_their_moments(cluster):
-    """pgbench history counts prove it; the load goes on while the branches are made."""
+    """Branches are created under pgbench load, and the row counts of pgbench_history identify their moments."""
     main = cluster.endpoint()
     main.pgbench_init(2)
     moments = []  # (LSN, rows at that LSN)
@@ -78,7 +79,7 @@ def test_writes_stay_apart_both_ways(cluster):
 
 
 def test_dropped_and_truncated_tables_live_on_elsewhere(cluster):
-    """What one branch drops, truncates or vacuums away, the other one keeps, and the other way around."""
+    """A branch keeps the data that its parent drops, truncates or vacuums, and vice versa."""
     main = cluster.endpoint()
     for table in ("dropped", "truncated", "shrunk"):
         main.sql(f"CREATE TABLE {table} AS SELECT i AS x FROM generate_series(1, 20000) i")
@@ -112,7 +113,7 @@ def test_a_branch_of_a_branch_of_a_branch(cluster):
             cluster.branch(name, ancestor=names[level - 1])
             endpoints.append(cluster.endpoint(name))
         endpoints[level].sql("INSERT INTO t SELECT %s, i FROM generate_series(1, 1000) i", level)
-    for ancestor in endpoints[:-1]:  # later writes above must not show below
+    for ancestor in endpoints[:-1]:  # later writes to ancestors must not appear in descendants
         ancestor.sql("INSERT INTO t SELECT 99, i FROM generate_series(1, 500) i")
     for endpoint in endpoints:
         endpoint.stop("immediate")
@@ -128,7 +129,7 @@ def test_a_branch_of_a_branch_of_a_branch(cluster):
 
 
 def test_branches_of_one_that_was_never_started(cluster):
-    """No endpoint ever ran on the middle branch: its end is where it began."""
+    """No endpoint ever ran on the middle branch, so it ends at its branch point."""
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
     _, first = cluster.branch("middle")
@@ -151,7 +152,7 @@ def test_a_branch_point_is_rounded_down_to_a_transaction_end(cluster):
 
 
 def test_branching_when_the_compute_is_gone(cluster):
-    """Nobody but the safekeepers knows the end then, and one of them is behind."""
+    """Only the safekeepers know the end of the WAL, and one of them lags."""
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (x int)")
     cluster.kill("sk1")
@@ -167,7 +168,7 @@ def test_branching_when_the_compute_is_gone(cluster):
 
 
 def test_branching_is_as_quick_whatever_the_size(cluster):
-    """The figure is in bench/; here a branch of a database is compared with branches of one a thousand times smaller."""
+    """Compares the time to branch two databases whose sizes differ a thousandfold. bench/ has the absolute figures."""
     main = cluster.endpoint()
     cluster.branch("small")
     cluster.endpoint("small").sql("CREATE TABLE t ()")
@@ -178,7 +179,8 @@ def test_branching_is_as_quick_whatever_the_size(cluster):
         cluster.branch(f"{parent}{number}", parent)
         return time.monotonic() - begin
 
-    ratios = sorted(seconds("main", n) / seconds("small", n) for n in range(7))  # in turn, so that both meet the same load
+    # alternating, so that both see the same load
+    ratios = sorted(seconds("main", n) / seconds("small", n) for n in range(7))
     assert ratios[3] < 5, ratios
 
 
@@ -216,7 +218,7 @@ def test_a_branch_of_a_stopped_timeline_starts_after_everything_restarted(cluste
 
 
 def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
-    """PostgreSQL names the place behind a page's end twice. Where no record ends no branch begins, however it is asked for."""
+    """A WAL page boundary has two LSNs in PostgreSQL. A branch can never begin at an LSN where no record ends."""
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
     switched, named = main.sql("SELECT pg_switch_wal()::text, pg_current_wal_insert_lsn()::text")[0]
@@ -225,7 +227,7 @@ def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
     assert parse_lsn(at) <= parse_lsn(named)
     assert cluster.endpoint("named").value("SELECT x FROM t") == 1
 
-    # The pageserver is behind, and hears of nobody.
+    # The pageserver lags, and without the broker it finds no safekeeper.
     cluster.checkpoint()
     cluster.kill("storage_broker")
     main.sql("INSERT INTO t SELECT generate_series(2, 500)")

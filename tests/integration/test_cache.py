@@ -1,7 +1,8 @@
-"""Databases larger than the cache: what leaves comes back as PostgreSQL needs it, and the budget holds.
+"""With a database larger than the cache, evicted blocks are fetched again correctly and the cache stays within its
+budget.
 
-Buffers are few, so that pages are written and read again within one statement. Under stress every block that may leave does so
-at once, and one that differs from storage's is an error in the log, which fails the test.
+Shared buffers are small, so pages are written and read again within one statement. In stress mode every evictable block
+is evicted immediately. A block that differs from storage's version logs an error, which fails the test.
 """
 
 import json
@@ -36,7 +37,7 @@ def small(make_cluster, monkeypatch):
 
 
 def wide_table(session, name, pages, kind=""):
-    """Ten rows to a page."""
+    """Creates a table with ten rows per page."""
     session.execute(f"CREATE {kind} TABLE {name} (i int, pad text) WITH (fillfactor = 10)")
     session.execute(f"INSERT INTO {name} SELECT i, repeat('x', 40) FROM generate_series(1, {10 * pages}) i")
 
@@ -46,7 +47,8 @@ def largest_size(endpoint):
 
 
 def turn_over(endpoint):
-    """Under stress: what is in buffers now is written, pushed out of them, and has left the cache if it may."""
+    """Writes all shared buffers and replaces their contents. In stress mode the cache then evicts the blocks that it
+    can."""
     endpoint.sql("CHECKPOINT")
     endpoint.sql("CREATE EXTENSION IF NOT EXISTS pg_prewarm")
     endpoint.sql("SELECT pg_prewarm(r) FROM generate_series(1, 4), unnest('{pg_proc,pg_attribute,pg_description}'::regclass[]) r")
@@ -76,7 +78,7 @@ def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepar
     assert endpoint.metric("cache_blocks_evicted_unsettled_total") > 1000
     assert largest_size(endpoint) < 2 * BUDGET
     endpoint.sql("COMMIT PREPARED 'p'")
-    # An idle server: nothing but hints are written.
+    # On an idle server only hint bits are written.
     assert endpoint.sql("SELECT count(*), sum(t.i) FROM t, prepared") == [(16000, -8000)]
     assert largest_size(endpoint) < 2 * BUDGET
     verified(endpoint)
@@ -165,7 +167,10 @@ def test_builds_copies_and_unlogged_tables_while_every_block_leaves(small, versi
 
 
 def test_vacuum_finds_what_splits_have_moved_behind_it(small):
-    """It stands at a pinned leaf; later leaves split into free pages that it has passed. Only their cycle id tells it so."""
+    """VACUUM waits at a pinned leaf while later leaves split into free pages that it has passed.
+
+    It can detect these splits only by their cycle id.
+    """
     endpoint = small(15, "auto", stress=True)
     with endpoint.connect() as session, endpoint.connect(autocommit=False) as pin:
         session.execute("CREATE TABLE t AS SELECT 10 * i AS i FROM generate_series(1, 20000) i; CREATE INDEX ON t (i)")
@@ -182,7 +187,7 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(small):
         session.execute("INSERT INTO t SELECT 10 * i + 1 FROM generate_series(15001, 19000) i")
         os.kill(pid, signal.SIGSTOP)
         try:
-            pin.rollback()  # now nobody but VACUUM keeps the leaves from being settled
+            pin.rollback()  # now only VACUUM keeps the leaves from being settled
             turn_over(endpoint)
         finally:
             os.kill(pid, signal.SIGCONT)

@@ -1,4 +1,4 @@
-"""While the pageserver is away, a timeout, a cancel and a termination end a read, with PostgreSQL's own error."""
+"""While the pageserver is down, a timeout, a cancel or a termination ends a read with PostgreSQL's own error."""
 
 import concurrent.futures
 import os

@@ -1,4 +1,4 @@
-"""The agent's side of roles, databases and sleep, without a control plane or a proxy."""
+"""Tests the agent's handling of roles, databases and sleep, without a control plane or a proxy."""
 
 import contextlib
 import urllib.error

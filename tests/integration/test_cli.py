@@ -1,4 +1,4 @@
-"""The command line: lists as JSON, help everywhere, errors in one line that say what to do."""
+"""Tests the command line: JSON lists, help for every command, and one-line errors that say what to do."""
 
 import contextlib
 import json
@@ -153,7 +153,7 @@ def test_settings_stay_with_the_endpoint(cluster):
     for _ in range(2):
         assert endpoint.value("SHOW work_mem") == "7MB"
         endpoint.restart()
-    # What PostgreSQL would refuse at a start is refused before anything is stored.
+    # Settings that PostgreSQL would reject at startup are rejected before anything is stored.
     refused = {"shared_buffers=lots": "shared_buffers", "no_such_setting=1": "no_such_setting",
                "shared_preload_libraries=nosuch": '"nosuch"', "ssl=on": "certificate", "shared_buffers=900GB": "shared memory"}
     for setting, said in refused.items():
@@ -161,7 +161,8 @@ def test_settings_stay_with_the_endpoint(cluster):
             message = cluster.refused("endpoint", *command, "-c", setting)
             assert said in message and message.count("\n") <= 1, message
     assert not (cluster.repo / "endpoints" / "second").exists()
-    # What only a later start finds, it finds before it takes the branch over: the first endpoint goes on, and is the one to start.
+    # An error that only shows at startup is detected before the take-over. The first endpoint keeps running and remains
+    # the one that 'helium start' starts.
     postgres = endpoint.status()["postgres_pid"]
     gone = cluster.endpoint("gone", branch="main", settings={"work_mem": "5MB"}, start=False)
     registration = gone.folder / "endpoint.json"
@@ -171,7 +172,7 @@ def test_settings_stay_with_the_endpoint(cluster):
     assert endpoint.status()["postgres_pid"] == postgres
     assert [json.loads((each.folder / "endpoint.json").read_text())["wanted"] for each in (endpoint, gone)] == ["running", "stopped"]
     gone.stop(destroy=True)
-    # Settings and ports can be changed; a restart puts them into force.
+    # Settings and ports can be changed, and take effect at a restart.
     output = cluster.helium("endpoint", "set", "main", "-c", "work_mem=9MB", "--unset", "application_name",
                             "--port", str(endpoint.pg_port + 6))
     assert "endpoint restart main" in output
@@ -220,7 +221,7 @@ def test_unknown_words_get_a_suggestion(make_cluster):
 
 
 def startup_answer(port, parameters):
-    """What a server says to a startup packet with these parameters, up to its first error or its readiness."""
+    """Sends a startup packet with these parameters. Returns the response up to the first error or ReadyForQuery."""
     body = b"".join(key.encode() + b"\0" + value.encode() + b"\0" for key, value in parameters.items()) + b"\0"
     with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
         connection.sendall(struct.pack("!ii", len(body) + 8, 196608) + body)
@@ -229,7 +230,7 @@ def startup_answer(port, parameters):
 
 
 def test_two_clusters_on_one_set_of_ports(make_cluster):
-    """The second one's commands do not touch the first one's storage; both are named."""
+    """Commands for the second cluster do not touch the first cluster's storage, and the errors name both clusters."""
     first = make_cluster()
     second = make_cluster("second", start=False)
     for port in ("pageserver_port", "pageserver_http", "broker_port", "broker_http", "safekeeper_port", "safekeeper_http",
@@ -247,14 +248,16 @@ def test_two_clusters_on_one_set_of_ports(make_cluster):
     assert str(first.repo) in second.refused("start")
     assert str(first.repo) in second.refused("safekeeper", "start", "1")
     assert "not running" in second.helium("stop")
-    # The WAL service of the first refuses the second's computes, and takes those that name none, as stock tools do.
+    # The first cluster's WAL service rejects the second cluster's computes. It accepts clients that name no cluster,
+    # such as stock tools.
     options = f"-c tenant_id={first.tenant_id} -c timeline_id={first.main_id}"
     greeting = {"user": "cloud_admin", "replication": "true", "options": options}
     foreign = {"helium-cluster": ids[1], "helium-cluster-folder": str(second.repo)}
     refusal = startup_answer(first.safekeeper_port, greeting | foreign)
     assert refusal[:1] == b"E" and ids[0].encode() in refusal and ids[1].encode() in refusal, refusal
     assert startup_answer(first.safekeeper_port, greeting)[:1] == b"R"
-    # A cluster of an earlier release has no id: it gets one when it starts, and what runs without one goes on.
+    # A cluster of an earlier release has no id. It gets one at its next start, and processes without an id keep
+    # working.
     first.stop()
     config = json.loads((first.repo / "config.json").read_text())
     del config["cluster_id"]
@@ -267,7 +270,7 @@ def test_two_clusters_on_one_set_of_ports(make_cluster):
 
 
 def cluster_processes(cluster):
-    """Pids of the daemons, agents and PostgreSQL servers that work in the cluster's folder."""
+    """Returns the pids of the daemons, agents and PostgreSQL servers that run in the cluster's directory."""
     pids = set()
     for name in os.listdir("/proc"):
         if name.isdigit():
@@ -284,7 +287,7 @@ def test_processes_end_when_their_folder_is_deleted(cluster):
     endpoint = cluster.endpoint()
     logs = {path.name: path.open() for path in cluster.log_files() if path.name != "postgres.log"}
     assert len(cluster_processes(cluster)) > 6
-    while cluster.repo.exists():  # PostgreSQL may make a file meanwhile
+    while cluster.repo.exists():  # PostgreSQL may create a file in the meantime
         shutil.rmtree(cluster.repo, ignore_errors=True)
     wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
     with pytest.raises(OSError):
@@ -292,14 +295,14 @@ def test_processes_end_when_their_folder_is_deleted(cluster):
     for name, log in logs.items():
         with log:
             assert "folder was deleted" in log.read(), name
-    # The place and the ports are free.
+    # The directory and the ports can be reused.
     cluster.init()
     cluster.start()
     cluster.create_tenant()
 
 
 def dies_at(cluster, step, *arguments):
-    """Runs a command that dies, as by kill -9, at that step; whether it did (or came to its end before)."""
+    """Runs a command that kills itself with SIGKILL at this step. Returns False if it finished before that step."""
     result = cluster.run(*arguments, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
     assert result.returncode in (0, -signal.SIGKILL), result
     return result.returncode != 0
@@ -308,7 +311,7 @@ def dies_at(cluster, step, *arguments):
 def test_commands_that_are_killed_can_be_repeated(make_cluster):
     cluster = make_cluster(start=False)
     cluster.init()
-    # start: each daemon that runs is found, whenever its starter died.
+    # start: every running daemon is found again, at whichever step the command died.
     for step in (2, 4, 10):
         assert dies_at(cluster, step, "start")
         assert len(re.findall("already running", cluster.start())) == step // 2
@@ -326,7 +329,7 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
     assert not cluster_processes(cluster)
     cluster.start()
 
-    # tenant create: what was begun is shown, and the command repeated goes on with it.
+    # tenant create: an unfinished creation is listed, and repeating the command resumes it.
     def known(json_list):
         return sorted(tenant.get("tenant_id") or tenant["id"] for tenant in json_list)
     step, created = 1, set()
@@ -340,7 +343,8 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
         assert main["state"] == "active"
         step += 3
     assert step > 10
-    # The last one is the default; a branch of it, at each step. 'start' finishes one that is not repeated.
+    # Make one tenant the default and interrupt a branch creation at each step. If the command is not repeated, 'start'
+    # finishes the creation.
     cluster.helium("tenant", "set-default", sorted(created)[0])
     step = 1
     while dies_at(cluster, step, "timeline", "branch", "--branch-name", f"b{step}"):
@@ -349,7 +353,7 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
             assert "Finishing" in output or f": b{step} " not in cluster.helium("timeline", "list")
         else:
             again = cluster.run("timeline", "branch", "--branch-name", f"b{step}", check=False)
-            assert again.returncode == 0 or "already" in again.stderr, again  # it died behind its last step
+            assert again.returncode == 0 or "already" in again.stderr, again  # it died after its last step
             assert cluster.helium("timeline", "list").count(f": b{step} ") == 1
         assert "unfinished" not in cluster.helium("timeline", "list")
         step += 1
@@ -362,12 +366,12 @@ def test_commands_that_are_killed_can_be_repeated(make_cluster):
 def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
-    # A restart that fails for want of storage is made up for.
+    # If a restart fails because storage is down, the next 'start' starts the endpoint.
     for number in ("1", "2"):
         cluster.helium("safekeeper", "stop", number, "-m", "immediate")
     assert "helium start" in cluster.refused("endpoint", "restart", "main", "-m", "immediate")
     assert f":{endpoint.pg_port}/" in cluster.helium("start")
-    # So is a creation that was interrupted, and can never be finished.
+    # 'start' reports an interrupted creation that can never be finished, and still starts the endpoint.
     cluster.stop()
     with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as state, state:
         state.execute("INSERT INTO timelines (number, revision, tenant, id, branch_name, start_lsn, pg_version, creation) "
@@ -385,7 +389,7 @@ def test_start_brings_back_the_endpoints_that_ran(cluster):
     cluster.branch("idle")
     cluster.endpoint("idle").stop()
     one.sql("CREATE TABLE t AS SELECT 42 AS x")
-    for pid in cluster_processes(cluster):  # the power fails
+    for pid in cluster_processes(cluster):  # simulates a power failure
         try:
             os.kill(pid, signal.SIGKILL)
         except ProcessLookupError:
@@ -398,14 +402,14 @@ def test_start_brings_back_the_endpoints_that_ran(cluster):
     assert f":{one.pg_port}/" in output and f":{dev.pg_port}/" in output
     assert statuses() == {"main": "running", "two": "stopped", "dev": "running", "idle": "stopped"}
     assert one.value("SELECT x FROM t") == 42
-    # 'stop' ends what runs, and 'start' goes on where it was; all: one of each branch.
+    # 'stop' ends all processes, and 'start' restores the previous state. --all starts one endpoint per branch.
     cluster.stop()
     cluster.helium("start", "--no-endpoints")
     output = cluster.helium("endpoint", "start", "--all")
     assert "two is left alone" in output
     assert statuses() == {"main": "running", "two": "stopped", "dev": "running", "idle": "running"}
     assert cluster.helium("endpoint", "start", "--all").count("already running") == 3
-    # They end nobody who serves, and neither does a restart.
+    # Neither these commands nor a restart end a running primary.
     postgres = one.status()["postgres_pid"]
     for endpoint, wanted in ((one, "stopped"), (two, "running")):
         registration = endpoint.folder / "endpoint.json"
@@ -419,7 +423,7 @@ def test_start_brings_back_the_endpoints_that_ran(cluster):
 
 @pytest.mark.quick
 def test_held_packages_are_not_taken_for_missing(folder):
-    """dpkg calls an installed package that is on hold "hi"; apt-get must not be asked for it."""
+    """dpkg reports an installed package that is on hold as "hi". It must not be passed to apt-get."""
     (folder / "dpkg-query").write_text('#!/bin/sh\nshift 3\nfor name; do echo "hi  $name"; done\n')
     (folder / "apt-get").write_text("#!/bin/sh\necho apt-get was called >&2\nexit 1\n")
     for name in ("dpkg-query", "apt-get"):

@@ -1,4 +1,4 @@
-"""Reads of what the compute does not have: they go ahead of the reader, and `endpoint status` says how they fare."""
+"""Blocks that the compute lacks are read ahead, and `endpoint status` reports statistics on these reads."""
 
 import concurrent.futures
 import time
@@ -33,7 +33,7 @@ def test_scans_do_not_ask_block_by_block(small, version):
         endpoint.sql(query)
         ahead = endpoint.metric("cache_blocks_readahead_total") - before
         print(table, ahead)
-        if (table, version) != ("bitmap", 18):  # its I/O workers read at the same time, and give no advice
+        if (table, version) != ("bitmap", 18):  # its I/O workers read concurrently and give no prefetch advice
             assert ahead > (PAGES / 6 if table == "bitmap" else PAGES / 3), table
         assert endpoint.value(f"SELECT sum(i) FROM {table}") == SUM
 
@@ -48,7 +48,7 @@ def test_status_says_who_waits_while_the_pageserver_is_away(small, size):
     endpoint.restart("immediate")
 
     def waiting(table):
-        """A scan, once it waits."""
+        """Starts a scan and returns when it is blocked."""
         query = f"SELECT sum(i) FROM (SELECT i FROM {table} LIMIT %s) s"
         session.execute(query, [1])
         cluster.kill("pageserver")

@@ -1,4 +1,4 @@
-"""The failure matrix of docs/control.md, cell by cell: who is killed, during what."""
+"""Tests each cell of the failure matrix in docs/control.md: which process is killed during which operation."""
 
 import concurrent.futures
 import contextlib
@@ -25,7 +25,7 @@ def allow_logs_of_killed_daemons(api):
 
 @pytest.fixture
 def dev(api, main):
-    """A branch whose endpoint runs, and has written 2."""
+    """A branch with a running endpoint that has set t.x to 2."""
     branch = main.child()
     branch.sql("UPDATE t SET x = 2")
     yield branch
@@ -44,7 +44,8 @@ def without(cluster, *daemons):
 
 
 def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
-    """helium_control dies at that moment of the request, and is started again. The answer to the same request then."""
+    """Kills helium_control at this moment of the request and restarts it. Returns the response to the repeated
+    request."""
     cluster, once = api.cluster, {"Idempotency-Key": str(uuid.uuid4())}
     cluster.kill("control")
     cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": moment})
@@ -94,7 +95,7 @@ def test_control_dies_suspending_and_waking(api, main, dev, when):
     assert dev.state() == "idle"
     interrupt(api, f"{when} start", "POST", f"{dev.endpoint}/start")
     assert dev.state() == "active" and dev.sql("TABLE t") == 2
-    assert (dev.folder / "compute.log").read_text().count("compute_ctl started") == 2  # one that ran is adopted
+    assert (dev.folder / "compute.log").read_text().count("compute_ctl started") == 2  # a running agent is adopted
 
 
 @WHEN
@@ -166,7 +167,7 @@ def test_a_drop_that_is_resumed_spares_a_namesake(api, dev):
 
 
 def test_an_order_that_is_stored_runs_though_its_answer_was_an_error(api, dev):
-    api.cluster.configure()  # the next change writes config.json anew, behind its commit
+    api.cluster.configure()  # the next change rewrites config.json after its commit
     (obstacle := api.cluster.repo / "config.json.tmp").mkdir()
     try:
         assert api.send("POST", f"{dev.endpoint}/suspend")[0] >= 400

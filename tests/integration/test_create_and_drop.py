@@ -1,12 +1,13 @@
-"""A compute lives on while tables and databases are made and dropped.
+"""A compute keeps working while many tables and databases are created and dropped.
 
-Goal: what they used in the compute's shared memory serves the next ones, and nothing else comes to harm by that.
-Method: an endpoint whose table of files and blocks holds some 8,000 files and 3,000 chunks (HELIUM_ARENA_MB), and many more
-made and dropped in it, while a table that stays is changed and read.
+Goal: their space in the compute's shared memory is reused, without damage to other data.
+
+Method: the endpoint's shared memory holds about 8,000 files and 3,000 chunks (HELIUM_ARENA_MB). The test creates and
+drops many more than that, while it changes and reads a permanent table.
 """
 
 ROUNDS = 12
-TABLES = 100  # in a round; each has four files, and blocks in three
+TABLES = 100  # per round; each has four files, three of them with blocks
 
 CREATE = f"""DO $$ BEGIN
   FOR i IN 1..{TABLES} LOOP
@@ -27,7 +28,7 @@ def test_a_small_table_of_files_is_never_full(cluster):
         assert endpoint.value(f"SELECT x FROM t{TABLES}") == "x"
         endpoint.sql("UPDATE kept SET n = n + 1 WHERE id %% 10 = %s", number % 10)
         endpoint.sql(DROP)
-        endpoint.sql("CHECKPOINT")  # PostgreSQL removes the files behind it
+        endpoint.sql("CHECKPOINT")  # PostgreSQL removes the files after the checkpoint
         if number % 10 == 0:
             endpoint.sql("CREATE DATABASE another")
             assert endpoint.value("SELECT count(*) > 0 FROM pg_class", database="another")

@@ -1,4 +1,4 @@
-"""Goal: what docs/service.md says. Method: one cluster, made and run by a container's first process."""
+"""Tests the behavior described in docs/service.md, on one cluster that a container's first process creates and runs."""
 
 import json
 import os
@@ -48,7 +48,8 @@ def test_a_container_that_was_killed_at_its_first_start_gets_its_tenant_at_the_n
 
 def test_psql_and_the_connection_string_bring_an_endpoint_up(served):
     assert served.helium("psql", "-XAtc", "CREATE TABLE t AS SELECT 42", "-c", "TABLE t") == "SELECT 1\n42\n"
-    served.helium("psql", "-Xc", "ALTER DATABASE postgres SET search_path = app, public")  # there is no tenant's role
+    # the cluster has no tenant role
+    served.helium("psql", "-Xc", "ALTER DATABASE postgres SET search_path = app, public")
     assert served.helium("psql", "-XAtc", "SHOW search_path") == "app, public\n"
     served.helium("psql", "-Xc", "ALTER DATABASE postgres RESET search_path")
     served.branch("start")
@@ -70,7 +71,7 @@ def test_logs_are_merged_and_followed(served):
         follower.stdout.readline()
         served.helium("psql", "-Xc", "DO $$ BEGIN RAISE LOG 'news'; END $$")
         assert any(line.startswith("main/postgres") and line.endswith("news\n") for line in follower.stdout)
-    assert follower.returncode == 0  # with its reader
+    assert follower.returncode == 0  # it exits when its reader closes the pipe
 
 
 def test_a_crashed_daemon_comes_back_and_the_doctor_tells_of_the_rest(served):

@@ -1,4 +1,4 @@
-"""helium timeline export: stock PostgreSQL starts on what it writes, and on nothing half."""
+"""Stock PostgreSQL starts on the output of `helium timeline export`, and never on a partial export."""
 
 import os
 import random
@@ -16,7 +16,7 @@ from stock_standby import AS_USER
 
 
 def export(cluster, name, *options, version=15):
-    """The server that is to run on it; `lsn` is what the command named."""
+    """Exports a branch and returns a stock server for the result. Its `lsn` is the LSN that the command printed."""
     server = StockServer(cluster.folder.parent / name, cluster.first_port + 38, version)
     output = cluster.helium("timeline", "export", "--to", str(server.data), *options, timeout=900)
     server.lsn = parse_lsn(re.search(r"at Lsn (\S+)", output).group(1))
@@ -96,7 +96,7 @@ def test_exports_at_random_lsns_under_load(make_cluster, version):
 
 
 def begin_export(cluster, target, *options):
-    """One that has its lease and cannot get on: it looks for the page service where nobody listens."""
+    """Starts an export that takes its lease and then blocks, because it is given a wrong page service address."""
     config = cluster.repo / "config.json"
     text = config.read_text()
     config.write_text(text.replace(f'"port": {cluster.pageserver_port}', f'"port": {cluster.first_port + 39}'))
@@ -120,7 +120,7 @@ def test_an_export_holds_its_lsn_and_is_whole_or_does_not_start(cluster, folder)
     assert process.wait(60) == 1 and not target.exists()
 
     process = begin_export(cluster, target, "--lsn", lsns[1])
-    lsns[1] = open(f"/proc/{process.pid}/cmdline").read().split("\0")[-3]  # as it was rounded
+    lsns[1] = open(f"/proc/{process.pid}/cmdline").read().split("\0")[-3]  # the LSN after rounding
     process.kill()
     process.wait()
     assert not (target / "PG_VERSION").exists()

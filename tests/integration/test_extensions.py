@@ -1,8 +1,10 @@
-"""Extensions as Debian ships them for PostgreSQL 15, each over the loss of its compute.
+"""Debian's extensions for PostgreSQL 15 survive the loss of their compute.
 
-Goal: what an extension has stored is there after a kill that leaves nothing local, and it goes on working.
-Method: use, lose, use again; indexes answer as a scan does; at the end storage is compared with the compute, page by page.
-Installs the packages. pgvector is built into a copy of the installation.
+Goal: an extension keeps its data and keeps working after a kill that leaves no local files.
+
+Method: each test uses an extension, destroys the compute, and uses the extension again. Index scans must agree with
+sequential scans. Finally storage is compared with the compute page by page. The tests install the packages, and build
+pgvector into a copy of the installation.
 """
 
 import fcntl
@@ -32,7 +34,7 @@ def packages():
 
 @pytest.fixture
 def start(make_cluster):
-    """start(extension, settings) gives an endpoint that has it."""
+    """start(extension, settings) returns an endpoint with the extension installed."""
     clusters = []
 
     def start_with(extension, settings=None, **options):
@@ -62,7 +64,7 @@ def by_scan(endpoint, query):
 
 
 def exercise_index(endpoint, column, value, method, query, share_found=1.0):
-    """Built, then twice changed, vacuumed and lost."""
+    """Builds an index. Then, twice, changes and vacuums the table and destroys the compute."""
     add = f"INSERT INTO t (x) SELECT {value} FROM generate_series(1, 4000) i"
     endpoint.sql(f"CREATE TABLE t (id serial, x {column}); {add}; CREATE INDEX the_index ON t USING {method}")
     for rest in range(2):
@@ -86,7 +88,7 @@ def test_postgis(start, method):
 
 @pytest.fixture
 def with_pgvector(folder):
-    """Options of `helium init`."""
+    """Returns the `helium init` options for an installation with pgvector."""
     programs = copy_with_pgvector(PG_BIN, PGVECTOR, ["-I/usr/include/postgresql/15/server"], folder / "installation")
     (folder / "v15").symlink_to(programs.parent)
     return ["--pg-distrib-dir", str(folder)]
@@ -106,7 +108,7 @@ def test_a_pgvector_build_of_three_times_the_cache(start, with_pgvector, monkeyp
     endpoint.cluster.expect_log("beyond its budget")
     endpoint.cluster.helium("endpoint", "set", "main", "--cache-size", "4MB")
     endpoint.restart()
-    vector = "(ARRAY[{0} % 40, {0} / 40] || array_fill(1, ARRAY[1098]))::vector(1100)"  # a page for each
+    vector = "(ARRAY[{0} % 40, {0} / 40] || array_fill(1, ARRAY[1098]))::vector(1100)"  # one page per vector
     endpoint.sql(f"CREATE TABLE t AS SELECT id, {vector.format('id')} x FROM generate_series(1, 1700) id")
     endpoint.sql(f"CREATE INDEX the_index ON t USING {method} (x vector_l2_ops)" + (" WITH (lists = 2)" if method == "ivfflat" else ""))
     assert endpoint.value("SELECT pg_relation_size('the_index')") >= 3 * BUDGET
@@ -187,13 +189,14 @@ def test_pgaudit(start):
 
 def test_wal2json(start):
     endpoint = start(None, {"wal_level": "logical"})
-    if endpoint.value("SELECT current_setting('output_plugin_libraries', true)"):  # later minor versions have a list
+    # later minor versions have an allowlist
+    if endpoint.value("SELECT current_setting('output_plugin_libraries', true)"):
         endpoint.settings["output_plugin_libraries"] = "wal2json"
         endpoint.lose()
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'wal2json')")
     endpoint.sql("INSERT INTO t VALUES (1); SELECT pg_switch_wal()")
-    endpoint.restart()  # which puts messages of Helium's own in between
+    endpoint.restart()  # a restart adds Helium's own messages to the WAL
     endpoint.sql("UPDATE t SET id = 2")
     endpoint.lose()
     endpoint.sql("DELETE FROM t")
@@ -203,7 +206,7 @@ def test_wal2json(start):
 
 
 def test_plpython3(start):
-    """Python reads a table's file by itself, after a child process of its own."""
+    """Python runs a child process and then reads a table's file directly."""
     endpoint = start("plpython3u")
     endpoint.sql("""CREATE TABLE t AS SELECT 'needle' AS x FROM generate_series(1, 5000);
         CREATE FUNCTION needles() RETURNS int[] LANGUAGE plpython3u AS $$
@@ -227,7 +230,7 @@ def test_pgtap(start):
 
 
 def test_pg_stat_statements(start):
-    """What was counted since the last stop: test_kept_state.py."""
+    """test_kept_state.py covers the counts since the last stop."""
     endpoint = start("pg_stat_statements", {"shared_preload_libraries": "pg_stat_statements"})
     endpoint.sql("SELECT 1 AS counted, 2")
     endpoint.restart()

@@ -1,6 +1,7 @@
-"""The disk of an endpoint becomes full: statements fail, the server goes on, and comes back even when it was killed then.
+"""When an endpoint's disk is full, statements fail but the server keeps running, and it can restart after a kill.
 
-The endpoints' folder is a small file system of its own, so this needs root: on a tmpfs a folder takes no room, on an ext4 it does.
+The endpoints' directory is a small separate file system, so these tests need root. They use both tmpfs, where a
+directory takes no space, and ext4, where it does.
 """
 
 import contextlib
@@ -22,7 +23,7 @@ VERSIONS = [(15, "ext4"), pytest.param(16, "tmpfs", marks=pytest.mark.long), pyt
 
 @pytest.fixture
 def endpoint_disk(folder):
-    """Mounts a file system of 200 MB as the endpoints' folder of a cluster."""
+    """Mounts a file system of 200 MB as the endpoints' directory of a cluster."""
     if os.geteuid() != 0:
         pytest.skip("mounting needs root")
     mounted = []
@@ -50,9 +51,9 @@ def endpoint_disk(folder):
 
 
 def take_room(path, but=0):
-    """As another program: takes all that is free, but for so many bytes."""
+    """Fills all free space except `but` bytes, as another program might."""
     with path.open("wb") as file:
-        for _ in range(20):  # the endpoint may take room between the two calls: then the disk is fuller than it looked
+        for _ in range(20):  # retry, because the endpoint may use space between the two calls
             disk = os.statvfs(path)
             with contextlib.suppress(OSError):
                 os.posix_fallocate(file.fileno(), 0, max(disk.f_bavail * disk.f_frsize - but, 4096))
@@ -60,7 +61,7 @@ def take_room(path, but=0):
 
 
 def fill(endpoint, table):
-    """Inserts until nothing fits any more: what is logged would leave the cache. How often the counter was raised meanwhile."""
+    """Fills the disk with an unlogged table, which cannot be evicted. Returns how often it incremented the counter."""
     endpoint.sql(f"CREATE UNLOGGED TABLE {table} (pad text)")
     kept = misses = 0
     while misses < 5:
@@ -70,7 +71,7 @@ def fill(endpoint, table):
             misses = min(misses, 1)
         except psycopg.errors.DiskFull:
             misses += 1
-        endpoint.sql("UPDATE counter SET n = n + 1")  # needs no room in its file
+        endpoint.sql("UPDATE counter SET n = n + 1")  # needs no new space in its file
         kept += 1
     return kept
 
@@ -87,7 +88,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     take_room(other, but=60 * MEGABYTE)
     endpoint = cluster.endpoint(settings={"autovacuum": "off", "max_wal_size": "1GB"}, start=False)
 
-    # Too small for a start: said at once, in one line, before anybody's term is touched.
+    # If the disk is too small, the start fails immediately with a one-line error, before any election.
     message = cluster.refused("endpoint", "start", "main")
     assert re.search(r"a start needs 64 MB of room in '\S+/endpoints/main', and (5\d|60) MB are free", message), message
     assert len(message.splitlines()) == 1, message
@@ -97,16 +98,16 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     endpoint.sql("CREATE TABLE counter (n int) WITH (fillfactor = 10)")
     endpoint.sql("INSERT INTO counter VALUES (0)")
     began = endpoint.value("SELECT pg_postmaster_start_time()")
-    # A table may be larger than the disk; a temporary file may not, but the cache makes way for it.
+    # A table may be larger than the disk. A temporary file may not, but the cache shrinks to make space for it.
     endpoint.sql("CREATE TABLE large (pad text) WITH (fillfactor = 10)")
     endpoint.sql("INSERT INTO large SELECT repeat('l', 500) FROM generate_series(1, 30000)")
     assert endpoint.value("SELECT pg_relation_size('large')") > 200 * MEGABYTE
     with pytest.raises(psycopg.errors.DiskFull):
         endpoint.sql("WITH w AS MATERIALIZED (SELECT repeat('t', 1000) || i FROM generate_series(1, 300000) i) SELECT count(w) FROM w")
     count = fill(endpoint, "first")
-    # However much WAL comes then: far more than is reserved for it, while max_wal_size would let all of it stay.
+    # Write far more WAL than the space reserved for it, although max_wal_size would allow keeping all of it.
     endpoint.sql("DELETE FROM first")
-    # It comes in steps: where a writer is quicker than checkpoints can be on a busy machine, PostgreSQL starts anew.
+    # Write in steps. If a writer outpaces the checkpoints on a busy machine, PostgreSQL restarts.
     for _ in range(20):
         endpoint.sql("SELECT count(pg_logical_emit_message(false, 'load', repeat('x', 1000000))) FROM generate_series(1, 5)")
         time.sleep(0.2)
@@ -125,17 +126,18 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     wait_until(has_room, 60, "room after DROP TABLE")
     assert endpoint.value("SELECT pg_postmaster_start_time()") == began, "the server restarted"
 
-    # Full again, to the last byte, by somebody else's file too; then everything is killed.
+    # Fill the disk again to the last byte, partly with another program's file. Then kill the processes.
     count += fill(endpoint, "second")
     take_room(other)
-    agent = [endpoint.agent_pid] if file_system == "ext4" else []  # as after a power cut: then the command finds no room either
+    # as after a power cut, so the command also finds the disk full
+    agent = [endpoint.agent_pid] if file_system == "ext4" else []
     for pid in agent + endpoint.postgres_pids():
-        with contextlib.suppress(ProcessLookupError):  # they follow each other
+        with contextlib.suppress(ProcessLookupError):  # killing one process can end the others
             os.kill(pid, signal.SIGKILL)
     if agent:
         wait_until(lambda: not pid_alive(agent[0]), 30, "the end of the agent")
         with contextlib.suppress(OSError), other.open("ab", buffering=0) as file:
-            while file.write(bytes(1024)):  # what it had taken back, or given
+            while file.write(bytes(1024)):  # take the space that was freed
                 pass
         endpoint.start()
 
@@ -148,7 +150,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
     wait_until(answers, 60, "the restart on a disk that its own files had filled")
     assert endpoint.value("SELECT count(*) FROM large") == 30000
 
-    # Stopped at once, it keeps nothing: the next start could not use it.
+    # An immediate stop keeps no cache, because the next start could not use it.
     endpoint.stop("immediate")
     kept = sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*") if path.is_file())
     assert kept < MEGABYTE, f"a stopped endpoint costs {kept} bytes"

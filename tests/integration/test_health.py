@@ -81,7 +81,7 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
         wait_for_gauge(cluster, "storage_daemon_up", 'daemon="pageserver"', 0)
         connection.execute("INSERT INTO t VALUES (2)")
 
-    # Without a compute and without the broker, nothing tells the restarted pageserver where to find the WAL.
+    # Without a compute and without the broker, the restarted pageserver cannot find a source of WAL.
     main.kill()
     cluster.helium("storage_broker", "stop")
     cluster.helium("pageserver", "start")

@@ -1,5 +1,7 @@
-"""Goal: history has a window, space comes back, and what a branch, a lease or a copied database needs stays.
-Branches are found by time, restored, reset and deleted. Method: the command line, as a user has it.
+"""Goal: history outside the retention window is removed and its space is freed, except what a branch, a lease or a
+copied database needs. Branches can be created by time, restored, reset and deleted.
+
+Method: the tests use the command line, as a user would.
 """
 
 import json
@@ -17,7 +19,7 @@ def size(cluster, branch="main"):
 
 
 def files_of(cluster, some_id):
-    """Whatever has the id in its path and is more than a mark."""
+    """Returns the files that have the id in their path, except marker files."""
     return [path for path in cluster.repo.rglob("*") if some_id in str(path) and path.is_file() and path.stat().st_size > 200]
 
 

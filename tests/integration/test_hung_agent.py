@@ -142,7 +142,7 @@ def test_killing_a_hung_agent_is_reported_as_an_unclean_stop(cluster):
         result = cluster.run(*command, env=short_timeout, check=False)
         assert result.returncode == 1 and "did not stop cleanly (its agent did not respond" in result.stderr, result
     endpoint.start()
-    endpoint.stop()  # the report does not outlast a clean stop
+    endpoint.stop()  # a clean stop clears the report
 
 
 def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):

@@ -1,4 +1,4 @@
-"""helium timeline import: stock clusters in every state and wrapping come whole, or are refused and leave nothing."""
+"""`helium timeline import` imports a stock cluster in any state and format completely, or fails and leaves nothing."""
 
 import concurrent.futures
 import json
@@ -28,7 +28,7 @@ def new_source(cluster, version=15, *initdb_options, **settings):
 
 
 def imported(cluster, name, *source, **settings):
-    """A running endpoint on it; `said` is the command's output."""
+    """Imports a branch and returns a running endpoint on it. Its `said` is the command's output."""
     said = cluster.helium("timeline", "import", "--branch-name", name, *map(str, source), timeout=900)
     endpoint = cluster.endpoint(name, settings=settings)
     endpoint.said = said
@@ -36,7 +36,7 @@ def imported(cluster, name, *source, **settings):
 
 
 def check_whole(endpoint):
-    """Returns how many of pgbench's transactions came."""
+    """Checks the imported data and returns the number of pgbench transactions in it."""
     came = endpoint.check_pgbench_sums()
     check_filled(endpoint)
     endpoint.tool("pgbench", "-n", "-t", "20")
@@ -80,7 +80,7 @@ def test_a_server_under_load_its_tars_and_its_directory(cluster, folder, version
         load = source.start_pgbench(600, 2, "-R", "100")
         before = wait_until(lambda: source.value("SELECT count(*) FROM pgbench_history"))
         live = imported(cluster, "live", "--from-server", source.dsn(), **SETTINGS)
-        if version <= 15:  # what our pg_basebackup takes
+        if version <= 15:  # the versions that our pg_basebackup supports
             source.tool("pg_basebackup", "-D", folder / "tars", "-Ft", "-Z1", "-c", "fast", "--no-sync")
         load.stop()
         wait_until(lambda: source.sql("SELECT slot_name FROM pg_replication_slots") == [("kept",)])
@@ -150,7 +150,7 @@ def test_what_is_damaged_or_would_touch_the_source_is_refused(cluster, folder):
 
 def test_an_interrupted_import_is_whole_or_goes(cluster, size):
     source = export(cluster, "source").data
-    for step in size([3], range(1, 7)):  # 3: the pageserver has it, and it has no name; 4: it has
+    for step in size([3], range(1, 7)):  # at 3 the pageserver has the timeline without a name; at 4 it has a name
         result = cluster.run("timeline", "import", "--from", str(source), "--branch-name", f"step{step}", check=False,
                              env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
         assert result.returncode == -signal.SIGKILL
@@ -208,7 +208,7 @@ def test_other_kinds_of_backups_and_an_endpoint_as_sources(cluster, folder):
         check_filled(endpoint)
         assert endpoint.value("SELECT 1", database="elsewhere") == 1
     checkpoint, segment = re.search(r"file (\w+).\nCHECKPOINT LOCATION: (\S+)", (folder / "plain/backup_label").read_text()).group(2, 1)
-    for length in (parse_lsn(checkpoint) % 2**24 + 120, 2**24):  # zeros behind the checkpoint
+    for length in (parse_lsn(checkpoint) % 2**24 + 120, 2**24):  # zeros after the checkpoint
         os.truncate(folder / "plain/pg_wal" / segment, length)
     assert "WAL ends before end of online backup" in refusal(cluster, folder / "plain")
 

@@ -1,4 +1,4 @@
-"""An import says what will stop working or become dangerous, and the API knows its roles and databases at once."""
+"""An import reports what will stop working or become unsafe, and the API lists its roles and databases immediately."""
 
 import tarfile
 

@@ -1,4 +1,4 @@
-"""Indexes of every built-in type are created and used, and survive the loss of the compute's folder."""
+"""Indexes of every built-in type are created and used, and survive the loss of the compute's directory."""
 
 import pytest
 
@@ -28,7 +28,7 @@ def test_indexes_of_every_type_survive(cluster, when):
     def check():
         for name, (_, query, expected) in INDEXES.items():
             with endpoint.connect() as connection:
-                # Every other index is out of the way, and sequential scans too.
+                # Keep the planner from using other indexes or a sequential scan.
                 connection.execute("SET enable_seqscan = off")
                 connection.execute("BEGIN")
                 for other in INDEXES:
@@ -44,7 +44,7 @@ def test_indexes_of_every_type_survive(cluster, when):
     endpoint.forget()
     endpoint.start()
     check()
-    # Changed by the new compute: splits, deletions, vacuum.
+    # The new compute changes the indexes by splits, deletions and vacuum.
     endpoint.sql("DELETE FROM t WHERE id > 5000")
     endpoint.sql("VACUUM t")
     endpoint.sql("INSERT INTO t SELECT i, ARRAY[i % 50, 100 + i % 7], point(i % 100, i / 100), 'word' || i"
@@ -73,8 +73,11 @@ def test_an_unlogged_table_has_its_indexes_after_a_restart(cluster):
 
 
 def test_a_copied_database_has_its_brin_summaries(cluster):
-    """WAL does not tell what the revmap of a database made with STRATEGY wal_log has. If it came back empty, the revmap's
-    growth over the first page of summaries would make those of the template the valid ones again."""
+    """WAL does not contain the revmap of a database that was created with STRATEGY wal_log.
+
+    If the revmap came back empty, its growth over the first summary page would make the template's summaries valid
+    again.
+    """
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE DATABASE template")
     for statement in ("CREATE EXTENSION pageinspect",
@@ -92,7 +95,7 @@ def test_a_copied_database_has_its_brin_summaries(cluster):
     endpoint.start()
     assert endpoint.value(entries, database="copy") == before
 
-    # Rows far from all others in early ranges; then the revmap grows over the page with these ranges' first summaries.
+    # Put outliers into early ranges. Then grow the revmap over the page with the first summaries of these ranges.
     endpoint.sql("DELETE FROM t WHERE k BETWEEN 22000 AND 22500", database="copy")
     endpoint.sql("VACUUM (INDEX_CLEANUP on) t", database="copy")
     endpoint.sql("INSERT INTO t SELECT 5000000 + generate_series(1, 500)", database="copy")

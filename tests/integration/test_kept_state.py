@@ -1,7 +1,9 @@
-"""What PostgreSQL keeps beside its WAL, a compute that begins with an empty disk has again.
+"""A compute that starts with an empty disk gets back the state that PostgreSQL keeps outside its WAL.
 
-Goal: tables do not grow with the number of starts; statistics outlive a crash; old WAL is there for who reads it, and only then.
-Method: what SQL shows before and after, on endpoints whose folder is deleted in between.
+Goal: tables do not grow with the number of starts, statistics survive a crash, and old WAL is fetched only when it is
+read.
+
+Method: the tests compare query results before and after the endpoint's directory is deleted.
 """
 
 import pytest
@@ -41,7 +43,7 @@ def test_a_queue_does_not_grow_over_stops(cluster_of_version):
     assert endpoint.value("SELECT pg_relation_size('job')") < first * 1.1
     cluster.helium("verify", "main", "--pages")
 
-    # A branch has the map of the last stop, whose room is gone: PostgreSQL finds out.
+    # A branch has the free space map of the last stop. That space is used by now, which PostgreSQL detects.
     cluster.branch("child")
     child = cluster.endpoint("child", settings=QUIET)
     assert child.sql(ROOM) == room
@@ -112,7 +114,7 @@ def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, folder
     endpoint.start()
     endpoint.sql("INSERT INTO t VALUES (2)")
     names.append(endpoint.value("SELECT pg_walfile_name(pg_current_wal_lsn())"))
-    endpoint.restart()  # a stop finishes the segment, and archives all
+    endpoint.restart()  # a stop finishes the segment and archives all segments
     names.append(finish_segment(endpoint))
     wait_until(lambda: endpoint.value("SELECT last_archived_wal FROM pg_stat_archiver") == names[-1], 60, "the archiver")
     assert sorted(path.name for path in archive.iterdir()) == names

@@ -1,7 +1,10 @@
-"""Index builds that are larger than the cache: PostgreSQL logs their pages only at the end, so they leave as page messages.
+"""Tests index builds larger than the cache. PostgreSQL logs their pages only at the end, so evicted pages go to storage
+as page messages.
 
-Goal: the budget holds, and storage ends up with the index that PostgreSQL made, beside aborts, truncations and a stop.
-Method: long keys make few rows a large index; each key is looked up by a compute that has nothing local.
+Goal: the cache stays within its budget and storage gets the index that PostgreSQL built, even with aborts, truncations
+and a stop.
+
+Method: long keys make a large index from few rows. A compute without local files then looks up each key.
 """
 
 import psycopg
@@ -64,7 +67,8 @@ def test_builds_beside_an_abort_truncations_and_a_stop(small, version, method):
         for _ in range(3):
             fill(session, 5000)
             session.execute("DROP INDEX IF EXISTS big")
-            session.execute(build(method) + "; TRUNCATE t")  # in place: the table is this transaction's own
+            # truncates in place, because this transaction created the table
+            session.execute(build(method) + "; TRUNCATE t")
         fill(session, 100)
         session.execute("COMMIT")
         verified(endpoint)

@@ -1,5 +1,7 @@
-"""Goal: no lease lets garbage collection destroy data, and a standby's lease survives every change of its timeline's owner.
-Method: the history window is zero. The standby's agent is stopped by a signal, so it cannot tell the new owner anything.
+"""Goal: no lease lets garbage collection destroy data, and a standby's lease survives every change of its timeline's
+owner.
+
+Method: the history window is zero. The standby's agent is stopped by a signal, so it cannot contact the new owner.
 """
 
 from harness import parse_lsn
@@ -65,7 +67,7 @@ def test_a_standbys_history_survives_every_change_of_owner(cluster):
     assert standby.value("SELECT n FROM t") == 1, "it had not read the table before"
     assert standby.status()["restarts"] == 0
 
-    # A migration waits for the agents that run. The lease lasts for ten minutes after a stop.
+    # A migration waits for running agents. The lease lasts for ten minutes after a stop.
     standby.stop("immediate")
     cluster.helium("pageserver", "add", "--port", str(cluster.first_port + 16), "--http-port", str(cluster.first_port + 17))
     cluster.helium("tenant", "migrate", "--to", "2")

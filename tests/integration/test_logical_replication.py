@@ -1,8 +1,10 @@
-"""A Helium endpoint as subscriber: it may vanish between two applied transactions, and applies each exactly once.
+"""A Helium endpoint as a logical replication subscriber applies each transaction exactly once, even if it is killed.
 
-Goal: a subscriber's progress (replication origins) survives with the data that it speaks of: no row is lost or doubled.
-Method: a publisher on a branch of the subscriber's timeline, made before anything was there. The subscribed table has no
-key, so a transaction that is applied twice shows. The subscriber's compute is killed again and again, its folder deleted.
+Goal: a subscriber's progress (replication origins) stays consistent with its data, so no row is lost or duplicated.
+
+Method: the publisher runs on a branch that was created from the subscriber's empty timeline. The subscribed table has
+no key, so a transaction that is applied twice is visible. The subscriber's compute is killed repeatedly and its
+directory is deleted.
 """
 
 import os
@@ -18,7 +20,7 @@ SUBSCRIBER = {"max_prepared_transactions": "10", "wal_retrieve_retry_interval": 
 
 
 def make_pair(cluster, *options):
-    """Two endpoints, the second subscribed to table t of the first."""
+    """Returns two endpoints. The second subscribes to table t of the first."""
     cluster.branch("publisher")
     publisher = cluster.endpoint("publisher", settings=PUBLISHER)
     subscriber = cluster.endpoint(settings=SUBSCRIBER)
@@ -60,7 +62,7 @@ def check_rows(publisher, subscriber):
 
 
 def progress(subscriber):
-    """How far the subscriber has applied what nobody can take back: apply workers commit asynchronously, hence the flush."""
+    """Returns the LSN up to which changes are durably applied. Flushes, because apply workers commit asynchronously."""
     return parse_lsn(subscriber.value("SELECT max(pg_replication_origin_progress(external_id, true))::text "
                                       "FROM pg_replication_origin_status"))
 
@@ -94,7 +96,7 @@ def test_a_subscriber_that_is_killed_between_applies_loses_and_doubles_nothing(c
         for writer in writers:
             writer.join(60)
     check_rows(publisher, subscriber)
-    # Back and forth by hand, and dropped: what the catalog's functions do lasts, too.
+    # Advancing, rewinding and dropping an origin with the SQL functions is also durable.
     subscriber.sql("SELECT pg_replication_origin_create('mine')")
     subscriber.sql("SELECT pg_replication_origin_advance('mine', '0/1234')")
     subscriber.sql("CREATE TABLE written ()")  # the advance has no transaction id, so its own commit flushes nothing
@@ -113,7 +115,7 @@ def test_a_publisher_that_is_killed_and_begun_from_nothing_keeps_its_subscriber(
             for i in range(100):
                 connection.execute("INSERT INTO t VALUES (%s, %s)", [i, round_number])
         if round_number % 2:
-            caught_up(publisher, subscriber)  # else some of it was never sent
+            caught_up(publisher, subscriber)  # otherwise some changes were never sent
         kill(publisher)
         publisher.forget()
         publisher.start()
@@ -149,7 +151,7 @@ def test_a_branch_of_a_subscriber_leaves_its_parents_slot_alone(cluster):
     publisher, subscriber = make_pair(cluster)
     publisher.sql("INSERT INTO t VALUES (1, 0)")
     caught_up(publisher, subscriber)
-    assert progress(subscriber) > 0  # the row is committed for good, and so on the branch
+    assert progress(subscriber) > 0  # the row is durably committed, so the branch has it
     cluster.branch("copy")
     subscriber.stop()
     copy = cluster.endpoint("copy", settings=SUBSCRIBER)
@@ -159,7 +161,7 @@ def test_a_branch_of_a_subscriber_leaves_its_parents_slot_alone(cluster):
     publisher.sql("INSERT INTO t VALUES (2, 0)")
     copy.sql("DROP SUBSCRIPTION s")
     assert publisher.value("SELECT count(*) FROM pg_replication_slots") == 1
-    # One of its own stays as it is, even before it has applied anything.
+    # A subscription that was created on the branch stays unchanged, even before it has applied anything.
     copy.sql(f"CREATE SUBSCRIPTION own CONNECTION '{publisher.dsn()}' PUBLICATION p WITH (copy_data = false, enabled = false)")
     copy.restart("immediate")
     copy.sql("ALTER SUBSCRIPTION own ENABLE")

@@ -1,4 +1,4 @@
-"""A safekeeper is replaced by another while commits go on: rows acknowledged are all there, whoever dies when."""
+"""A safekeeper is replaced while commits continue. No acknowledged row is lost, whichever process dies at any point."""
 
 import contextlib
 import json
@@ -25,7 +25,7 @@ def members_of(answer):
 
 
 def check_members(cluster, wanted, timeline_id=None):
-    """All of them agree, the change is over, and each of them counts."""
+    """Checks that all members agree on the membership, that the change is complete, and that each member counts."""
     def agree():
         answers = [membership(cluster, number, timeline_id) for number in wanted]
         return all(members_of(a) == wanted and not a["membership"]["new_members"] and not a["filling"] for a in answers)
@@ -33,13 +33,13 @@ def check_members(cluster, wanted, timeline_id=None):
 
 
 def lose(cluster, number):
-    """The safekeeper's machine is gone, with its disk."""
+    """Simulates the loss of a safekeeper's machine and disk."""
     cluster.kill(f"sk{number}")
     shutil.rmtree(cluster.repo / "safekeepers" / f"sk{number}")
 
 
 class Writer:
-    """Inserts numbers one by one; remembers each that was acknowledged."""
+    """Inserts numbers one by one and records each one that was acknowledged."""
 
     def __init__(self, endpoint):
         import threading
@@ -92,7 +92,7 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
     check_members(cluster, [1, 2, 4])
     before = len(writer.acknowledged)
     wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits after the change")
-    # The newcomer is as good as the others: commits need it now.
+    # Kill an old member, so that commits depend on the new one.
     cluster.kill("sk1")
     before = len(writer.acknowledged)
     wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits by the newcomer and another one")
@@ -101,18 +101,18 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
     acknowledged = writer.finish()
     assert endpoint.check_pgbench_sums() == transactions
     check_rows(endpoint, acknowledged)
-    # The compute was never restarted; now it is, with nothing local left, and without one of the old members.
+    # Restart the compute for the first time, without local files and without one of the old members.
     endpoint.stop("immediate")
     cluster.kill("sk2")
     endpoint.forget()
-    cluster.refused("safekeeper", "replace", "1", "3")  # retired: it never comes back
+    cluster.refused("safekeeper", "replace", "1", "3")  # a retired safekeeper cannot rejoin
     wait_until(lambda: cluster.run("endpoint", "start", "main", check=False).returncode == 0, 60, "a start")
     assert endpoint.check_pgbench_sums() == transactions
     check_rows(endpoint, acknowledged)
 
 
 def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
-    """Dead, its disk gone; one after the other, until none of the first three is left. Idle branches as well."""
+    """The three original safekeepers lose their disks and are replaced one after another, on idle branches too."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
@@ -133,7 +133,7 @@ def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
         wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits after the change")
     acknowledged = writer.finish()
     check_rows(endpoint, acknowledged)
-    # The agent starts PostgreSQL anew by itself, and finds none of the safekeepers that it was started with.
+    # The agent restarts PostgreSQL by itself, after all the safekeepers that it was started with are gone.
     postmaster = int((endpoint.folder / "pgdata" / "postmaster.pid").read_text().splitlines()[0])
     os.kill(postmaster, signal.SIGKILL)
     wait_until(lambda: postmaster not in endpoint.postgres_pids(), 10, "its end")
@@ -144,7 +144,7 @@ def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
     check_rows(endpoint, acknowledged)
     idle.start()
     assert idle.value("SELECT count(*) FROM t") == 2000
-    # A timeline that begins now begins at those that are there.
+    # A new timeline starts on the current safekeepers.
     cluster.helium("timeline", "create", "--branch-name", "fresh")
     fresh = cluster.endpoint("fresh")
     assert fresh.value("SELECT 1") == 1
@@ -152,7 +152,7 @@ def test_a_lost_safekeeper_is_replaced_and_the_next_ones_too(cluster):
 
 
 def test_the_command_may_die_at_any_message(cluster):
-    """kill -9 of the command line; each next one goes on, until one comes to the end."""
+    """The command is killed with SIGKILL repeatedly. Each new command resumes the work, until one finishes."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     writer = Writer(endpoint)
@@ -190,13 +190,13 @@ def test_two_commands_at_once_agree_on_one_outcome(cluster):
         return subprocess.Popen([cluster.bin / "helium", "safekeeper", "replace", *arguments], cwd=cluster.folder,
                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
-    # The same order twice: both say that it is done.
+    # Two identical requests both report success.
     runs = [begin("3", "4"), begin("3", "4")]
     for run in runs:
         _, stderr = run.communicate(timeout=120)
         assert run.returncode == 0, stderr
     check_members(cluster, [1, 2, 4])
-    # Orders that contradict each other: one of them is carried out, the other one says why not.
+    # Of two conflicting requests one succeeds, and the other reports why it failed.
     runs = [begin("1", "5"), begin("2", "5")]
     results = [run.communicate(timeout=120) + (run.returncode,) for run in runs]
     codes = sorted(code for _, _, code in results)
@@ -211,7 +211,7 @@ def test_two_commands_at_once_agree_on_one_outcome(cluster):
 
 
 def test_a_member_without_its_memory_never_votes(cluster):
-    """Its disk is wiped and it comes up again under its own number: no election, no commit counts on it."""
+    """A safekeeper restarts under its old id with an empty disk. It must not count in any election or commit."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 100) AS x")
@@ -228,7 +228,7 @@ def test_a_member_without_its_memory_never_votes(cluster):
     start.send_signal(signal.SIGINT)
     start.wait(10)
     with pytest.raises(Exception):
-        membership(cluster, 3)  # nobody made it anew
+        membership(cluster, 3)  # the timeline was not created there again
     cluster.start_daemon("sk2")
     endpoint.stop("immediate")
     endpoint.start()
@@ -240,12 +240,13 @@ def test_a_member_without_its_memory_never_votes(cluster):
 
 
 def test_a_first_start_that_is_killed_chooses_the_members_for_ever(cluster):
-    """Generation 1 has the same members for everybody, though a safekeeper is replaced before the start is repeated."""
+    """All safekeepers agree on the members of generation 1, even if one is replaced before the start is repeated."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     for step in range(1, 10):
         timeline_id = cluster.branch(f"b{step}")[0]
         endpoint = cluster.endpoint(f"b{step}", start=False)
-        cluster.helium("safekeeper", "stop", "2", "-m", "immediate")  # all are told at once: this one shall miss it
+        # all are notified at once, and this one must miss it
+        cluster.helium("safekeeper", "stop", "2", "-m", "immediate")
         cluster.run("endpoint", "start", endpoint.name, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
         with contextlib.suppress(urllib.error.HTTPError):
             membership(cluster, 1, timeline_id)

@@ -1,4 +1,4 @@
-"""Neon's own command lines and SDK, as npm has them, with nothing changed but the base URL."""
+"""Runs Neon's command-line clients and SDK from npm against the API, changing only the base URL."""
 
 import json
 import os
@@ -15,7 +15,7 @@ def node(api, folder):
     if int(subprocess.run(["node", "-v"], capture_output=True, text=True).stdout[1:].split(".")[0]) < 20:
         pytest.skip("Neon's clients need Node.js 20")
 
-    # As systemd-resolved and macOS do, and glibc alone does not.
+    # Resolve *.localhost to 127.0.0.1, as systemd-resolved and macOS do. glibc alone does not.
     (folder / "resolver.js").write_text("""for (const dns of [require("dns"), require("dns/promises")]) {
         const lookup = dns.lookup;
         dns.lookup = (host, ...rest) => lookup(host.endsWith(".localhost") ? "127.0.0.1" : host, ...rest); }
@@ -63,7 +63,7 @@ def test_the_sdk_makes_a_branch_and_the_command_line_wakes_it(node, main):
 
 
 def test_the_calls_of_the_create_branch_action(node, main):
-    """By the library that it uses. It puts its connection strings together from the endpoint's host."""
+    """Uses the same library as the action, which builds its connection strings from the endpoint's host."""
     seen = node("-e", """(async projectId => {
         const api = require("@neondatabase/api-client").createApiClient({ apiKey: process.env.NEON_API_KEY, baseURL: process.env.NEON_API_HOST });
         const named = async search => (await api.listProjectBranches({ projectId, search, limit: 10000 })).data.branches;
@@ -81,7 +81,7 @@ def test_the_calls_of_the_create_branch_action(node, main):
 
 
 def test_the_calls_of_branchbench(api):
-    """A commit of its is an LSN, from which it branches, and to which it resets."""
+    """In BranchBench a commit is an LSN, from which it branches and to which it resets."""
     size = {"autoscaling_limit_min_cu": 2.0, "autoscaling_limit_max_cu": 2.0, "suspend_timeout_seconds": -1}
     root = api.project(name="project_macro_1", region_id="aws-us-east-1", history_retention_seconds=172800, default_endpoint_settings=size)
     root.sql("CREATE TABLE t AS SELECT 1 AS x")

@@ -1,6 +1,6 @@
-"""Goal: the object store is the truth, the pageserver's disk a cache: it may be small, damaged or gone.
+"""Goal: the object store is authoritative. The pageserver's disk is a cache that may be small, damaged or lost.
 
-Method: pgbench's sums and amcheck, by a compute that has nothing, after the disk was taken away.
+Method: after the disk is removed, a compute without local files checks pgbench's sums and runs amcheck.
 """
 
 import json
@@ -77,7 +77,7 @@ def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster
 
 
 def test_a_pageserver_of_the_first_release_goes_on(make_cluster):
-    """tests/compat/README.md says what is in there. Its safekeepers are not: computes run on new branches."""
+    """tests/compat/README.md describes the archive. It has no safekeeper data, so computes run on new branches."""
     cluster = make_cluster(start=False)
     cluster.init()
     with tarfile.open(ROOT / "tests" / "compat" / "pageserver_v1.tar.xz") as stored:

@@ -1,4 +1,4 @@
-"""WAL leaves the safekeepers' disks for the object store, and is there when somebody needs it (docs/offload.md)."""
+"""WAL moves from the safekeepers' disks to the object store, and stays available to readers (docs/offload.md)."""
 
 import random
 import re
@@ -19,7 +19,7 @@ def local_segments(cluster, safekeeper, timeline_id=None):
 
 
 def stored(cluster, timeline_id=None):
-    """name -> path of the finished segments in the store."""
+    """Returns {name: path} for the finished segments in the object store."""
     folder = cluster.repo / "object_store" / "wal" / cluster.tenant_id / (timeline_id or cluster.main_id)
     return {path.name: path for path in folder.glob("*") if SEGMENT.fullmatch(path.name)}
 
@@ -38,7 +38,7 @@ def write(endpoint, megabytes):
 
 
 def wait_until_offloaded(cluster, timeout=60):
-    """All members know that all finished segments are in the store."""
+    """Waits until all members know that all finished segments are in the object store."""
 
     def done():
         for n in SAFEKEEPERS:
@@ -51,17 +51,17 @@ def wait_until_offloaded(cluster, timeout=60):
 
 
 def receive_all(cluster, folder, upto, safekeeper=1):
-    """pg_receivewal from the first segment on, until `upto` is there; the folder of segments."""
+    """Runs pg_receivewal from the first segment up to `upto`. Returns the directory with the segments."""
     target = folder / f"received-{safekeeper}-{time.monotonic_ns()}"
     target.mkdir()
     first = parse_lsn(cluster.initdb_lsn) // SEGMENT_SIZE
-    # It begins anew with a segment that it finds half done.
+    # pg_receivewal starts at the beginning of a partial segment that it finds.
     with (target / f"{segment_name(first)}.partial").open("wb") as file:
         file.truncate(SEGMENT_SIZE)
     port = cluster.safekeeper_port + safekeeper - 1
     address = connection_string(cluster, cluster.main_id).replace(f"port={cluster.safekeeper_port}", f"port={port}")
     receiver = subprocess.run([PG_BIN / "pg_receivewal", "-D", target, "-d", address, "--no-loop", "-s", "1",
-                               # It ends when it has more than that.
+                               # pg_receivewal exits once it has received WAL beyond --endpos.
                                "--endpos", format_lsn(parse_lsn(upto) - 1)], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, timeout=120)
     assert receiver.returncode == 0, receiver.stderr
     for path in target.glob("*.partial"):
@@ -88,7 +88,7 @@ def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_clust
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
-    # A writer that goes on while safekeepers are killed, also in the midst of an upload.
+    # A writer keeps running while safekeepers are killed, sometimes during an upload.
     for round_number in range(4):
         write(endpoint, 30)
         victim = f"sk{random.randrange(3) + 1}"
@@ -106,7 +106,8 @@ def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_clust
     assert finished >= 8
     names = sorted(stored(cluster))
     assert names[:finished] == [segment_name(first + n) for n in range(finished)], "a gap"
-    # Everywhere but the last segments have left. (The one where recovery begins stays, and the next is prepared.)
+    # All safekeepers keep only their last segments, including the one where recovery begins and the preallocated next
+    # one.
     wait_until(lambda: all(len(local_segments(cluster, n)) <= 3 for n in SAFEKEEPERS), 60, "trimmed disks")
     endpoint.stop("immediate")
 
@@ -116,7 +117,7 @@ def test_finished_wal_goes_to_the_store_and_every_reader_gets_it_back(make_clust
         cluster.start_daemon(f"sk{n}")
     check_received(cluster, receive_all(cluster, folder, last, safekeeper=2), last)
 
-    # A pageserver that begins anew asks for all WAL from the first LSN on, and a compute for what it needs.
+    # A pageserver that starts over requests all WAL from the first LSN, and a compute requests the WAL that it needs.
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM t") == rows
     metrics = [cluster.safekeeper(n, path="/metrics") for n in SAFEKEEPERS]
@@ -149,7 +150,7 @@ def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster,
                     assert one[name] == other[name], name
                 assert one["term_history"][-1] == other["term_history"][-1], "its beginning may be forgotten"
         if life == 2:
-            # A tool that reads from the first LSN on wakes one of them.
+            # A tool that reads from the first LSN makes one safekeeper restore the timeline.
             def restores():
                 return float(re.search(r"^safekeeper_restores_total (\S+)", cluster.safekeeper(3, path="/metrics"), re.M).group(1))
 
@@ -159,7 +160,7 @@ def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster,
         endpoint.start()
         assert endpoint.value("SELECT count(*) FROM t") == rows
         assert sum(cluster.safekeeper(n)["residency"] == "open" for n in SAFEKEEPERS) >= 2
-    cluster.expect_log("cannot put a timeline to sleep")  # who is killed in the midst of it may say so
+    cluster.expect_log("cannot put a timeline to sleep")  # a safekeeper that is killed during eviction may log this
 
 
 def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):

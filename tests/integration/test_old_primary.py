@@ -1,7 +1,7 @@
 """Goal: on one machine, the PostgreSQL of a replaced primary is dead before the new primary accepts a connection.
 
-Method: stop the old agent with SIGSTOP, so that it cannot hear of the election, and start a new primary in every way
-there is. The old processes are checked at the first moment at which the new primary is known to be open.
+Method: the tests stop the old agent with SIGSTOP, so that it cannot learn of the election, and start a new primary in
+every possible way. They check the old processes as soon as the new primary is known to accept connections.
 """
 
 import contextlib
@@ -61,14 +61,15 @@ def test_a_command_kills_the_old_primary_whose_agent_is_stopped(cluster):
 
 
 def test_an_agent_kills_the_old_primary_without_the_command_that_started_it(cluster):
-    """The new agent opens alone, as it does when it restarts PostgreSQL, or after its command was killed."""
+    """The new agent starts without a command, as it does when it restarts PostgreSQL or after its command was
+    killed."""
     cluster.expect_log(*TAKE_OVER)
     old, new = cluster.endpoint("old", "main"), cluster.endpoint("new", "main", start=False)
     new.start(take_over=True)
     arguments = [each for each in open(f"/proc/{new.agent_pid}/cmdline").read().split("\0") if each not in ("", "--take-over")]
     new.stop("immediate")
     old.start()
-    credentials = cluster.repo / "keys" / "holders" / "endpoint-old"  # a start number that is not over yet
+    credentials = cluster.repo / "keys" / "holders" / "endpoint-old"  # a start number that is still valid
     arguments[arguments.index("--credentials") + 1] = str(credentials)
     postgres = old.postgres_pids()
     with stopped(old.agent_pid), open(new.folder / "compute.log", "a") as log:
@@ -82,7 +83,7 @@ def test_an_agent_kills_the_old_primary_without_the_command_that_started_it(clus
 
 
 def endpoint_by_command(api, branch, name):
-    """A second primary on a branch of the API; the API itself allows only one."""
+    """Starts a second primary on an API branch by the command line, because the API allows only one."""
     api.cluster.helium("endpoint", "create", name, "--tenant-id", branch.project_id, "--branch-name", branch.get()["name"])
     api.cluster.helium("endpoint", "start", name, "--take-over")
     return int((api.cluster.repo / "endpoints" / name / "compute_ctl.pid").read_text())
@@ -100,7 +101,8 @@ def test_a_start_by_the_control_plane_kills_the_old_primary(api, main, way):
         if way == "api":
             api("POST", main.endpoint + "/start")
         else:
-            # The proxy asks the primary that 'helium start' would start for the roles. That must not be the stopped one.
+            # The proxy gets the roles from the primary that 'helium start' would start. That must not be the stopped
+            # one.
             registration = api.cluster.repo / "endpoints" / "old-proxy" / "endpoint.json"
             registration.write_text(registration.read_text().replace('"wanted": "running"', '"wanted": "stopped"'))
             api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": 600}})  # publishes the routes again

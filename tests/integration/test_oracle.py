@@ -1,11 +1,11 @@
-"""The oracle: PostgreSQL's own page images after each record, compared with what our redo made of it.
+"""Compares PostgreSQL's own page image after each record with the result of Helium's redo.
 
-Only records whose redo really ran are counted, and the counts per record type must show that it did.
+Only records whose redo really ran are counted, and the counts per record type must show that it ran.
 """
 
 import pytest
 
-# What the TPC-B load, vacuum and the statements below write, whatever full_page_writes says.
+# The resource managers that TPC-B, vacuum and the statements below use, with or without full_page_writes.
 EXPECTED_RMGRS = {"HEAP", "HEAP2", "BTREE", "SEQ"}
 
 
@@ -14,7 +14,7 @@ def oracle_report(cluster, timeline_id=None):
 
 
 def counters(report):
-    """{record type: (compared, differences)} of a report."""
+    """Returns {record type: (compared, differences)} for a report."""
     return {name: (each["compared"], each["differences"]) for name, each in report["records"].items()}
 
 

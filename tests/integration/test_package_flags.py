@@ -1,7 +1,8 @@
-"""The headers of a package are only compiled with the package's own definitions: some change the size of its classes.
+"""A package's headers must be compiled with the package's own definitions, because some change the size of its classes.
 
-No sanitizer sees what comes of it: the package's library, which writes past our object, was compiled without one.
-Method: what each object file of the build includes (ninja knows), against the command that made it.
+No sanitizer detects a mismatch, because the library that writes past the object is not instrumented.
+
+Method: the test compares the headers of each object file, as ninja lists them, with its compile command.
 """
 
 import json
@@ -11,7 +12,7 @@ import subprocess
 from harness import BIN
 
 BUILD = BIN.parent
-PACKAGES = {  # name for pkg-config: where its headers are
+PACKAGES = {  # pkg-config name -> location of its headers
     "cpp-httplib": "/usr/include/httplib.h",
     "spdlog": "/usr/include/spdlog/",
     "fmt": "/usr/include/fmt/",
@@ -22,7 +23,7 @@ PACKAGES = {  # name for pkg-config: where its headers are
     "liblz4": "/usr/include/lz4",
     "libzstd": "/usr/include/zstd",
 }
-IRRELEVANT = {"-DNOMINMAX"}  # for the headers of another system
+IRRELEVANT = {"-DNOMINMAX"}  # only affects the headers of another operating system
 
 
 def definitions(package):
@@ -31,7 +32,7 @@ def definitions(package):
 
 
 def includes():
-    """{object file: the headers that it was made from}."""
+    """Returns {object file: the headers that it includes}."""
     found, current = {}, None
     for line in subprocess.run(["ninja", "-C", BUILD, "-t", "deps"], capture_output=True, text=True, check=True).stdout.splitlines():
         if line and not line.startswith((" ", "ninja:")):

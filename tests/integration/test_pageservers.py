@@ -1,4 +1,7 @@
-"""Several pageservers: tenants are placed, move under load, and leave one that died; of two owners the older changes nothing."""
+"""With several pageservers, tenants are placed, migrate under load, and move off a dead pageserver.
+
+If a tenant has two owners, the older one cannot change anything.
+"""
 
 import concurrent.futures
 import contextlib
@@ -19,7 +22,7 @@ PAGES = 3000
 
 
 class TwoPageservers(Cluster):
-    """Daemons "ps1" and "ps2"; there are ports for a third."""
+    """A cluster with the pageservers "ps1" and "ps2", and ports for a third."""
 
     def port_options(self):
         self.pageserver_port, self.pageserver_http = self.first_port + 14, self.first_port + 17
@@ -51,7 +54,7 @@ class TwoPageservers(Cluster):
         return {each["id"]: len(each["tenants"]) for each in json.loads(self.helium("pageserver", "list", "--json"))}
 
     def check_only_at(self, number):
-        """Commands, disks and running endpoints agree."""
+        """Checks that commands, disks and running endpoints all place the tenant on this pageserver only."""
         tenant = json.loads(self.helium("tenant", "list", "--json"))[0]
         assert tenant["pageserver"] == number and not {"moving", "unattached", "detached"} & tenant.keys()
         assert [path.parts[-3] for path in self.repo.glob(f"pageserver_*/tenants/{self.tenant_id}")] == [f"pageserver_{number}"]
@@ -69,7 +72,7 @@ def two(make_cluster_of):
 
 
 def cold_endpoint(cluster):
-    """With a table of one row a page, none of which it has."""
+    """Returns an endpoint with an uncached table that has one row per page."""
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql(f"CREATE TABLE t WITH (fillfactor = 10) AS SELECT n, 0 AS seen, repeat('x', 500) FROM generate_series(0, {PAGES - 1}) n")
     main.restart()
@@ -78,14 +81,14 @@ def cold_endpoint(cluster):
 
 @contextlib.contextmanager
 def load(endpoint):
-    """One session reads page after page that only a pageserver has, and commits a change of it. Yields a wait for some more."""
+    """Runs a session that reads and updates uncached pages. Yields a function that waits for further progress."""
     done, errors, enough = [], [], threading.Event()
 
     def work():
         try:
             with endpoint.connect() as session:
                 while not enough.wait(0.02):
-                    n = len(done) * 997 % PAGES  # nothing to read ahead
+                    n = len(done) * 997 % PAGES  # this order defeats read-ahead
                     where = f"ctid >= '({n},0)' AND ctid < '({n + 1},0)'"
                     assert session.execute(f"UPDATE t SET seen = seen + 1 WHERE {where} RETURNING n").fetchall() == [(n,)]
                     done.append(n)
@@ -109,7 +112,7 @@ def load(endpoint):
     assert not errors and endpoint.status()["restarts"] == 0
     metrics = dict(re.findall(r"^helium_compute_(\w+) (\S+)$", http("GET", endpoint.http_port, "/metrics"), re.M))
     assert float(metrics["page_errors_total"]) == 0 and float(metrics["cache_blocks_wanted_total"]) >= min(len(done), PAGES)
-    # Its next life asks where this one did.
+    # After a restart, PostgreSQL reads from the same pageserver.
     os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
     wait_until(lambda: (status := endpoint.status())["restarts"] == 1 and status["status"] == "running", 60, "the next life")
     assert endpoint.sql("SELECT count(*), sum(seen) FROM t") == [(PAGES, len(done))]
@@ -161,7 +164,7 @@ def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_la
     two.helium("timeline", "delete", "main")
     for layer in two.repo.glob(f"pageserver_1/tenants/*/timelines/{two.main_id}/layers/*"):
         layer.unlink()  # as if evicted
-    two.helium("pageserver", "stop")  # which empties its caches
+    two.helium("pageserver", "stop")  # this empties its caches
     two.helium("pageserver", "start", "1")
     wait_until(lambda: kid.status()["pageserver"]["connected"] and two.states(1) == ["Stale"], what="the old one")
     two.helium("pageserver", "start", "2")
@@ -207,7 +210,7 @@ def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
 @pytest.mark.long
 def test_a_branch_that_is_deleted_meanwhile_holds_no_move_up(two):
     two.branch("kid")
-    os.kill(two.pid("ps1"), signal.SIGSTOP)  # the move waits for it a while before it looks at the branches
+    os.kill(two.pid("ps1"), signal.SIGSTOP)  # the move waits for it before it lists the branches
     with concurrent.futures.ThreadPoolExecutor() as pool:
         move = pool.submit(two.migrate, 2)
         wait_until(lambda: two.states(2), what="the attach")
@@ -229,7 +232,7 @@ def test_an_attach_that_comes_after_its_move_was_called_off_is_undone(two):
 
 def test_a_tenant_that_is_deleted_during_a_move_leaves_both_disks(two):
     two.interrupt_move(2, once=lambda: two.placement()[2])
-    two.kill("sk3")  # so no second sweep comes to one of them
+    two.kill("sk3")  # prevents a second sweep of the pageservers
     two.helium("tenant", "delete", two.tenant_id)
     assert not list(two.repo.glob("pageserver_*/tenants/*"))
 
@@ -280,7 +283,7 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     two.ask(2, "POST", tenant + "/attach")
     assert two.states(1) == two.states(2) == ["Active"]
     uploaded = parse_lsn(two.ask(2, "GET", timeline)["remote_consistent_lsn"])
-    two.kill("ps2")  # so that whatever changes from here on is the older one's doing
+    two.kill("ps2")  # so that any further change comes from the older owner
     before = two.objects()
 
     main.sql("UPDATE t SET x = 2 * x")
@@ -299,7 +302,7 @@ def test_fencing_of_two_pageservers_that_both_believe_to_own_a_tenant(two):
     assert two.objects() == before
     assert max(parse_lsn(two.safekeeper(n)["remote_consistent_lsn"]) for n in (1, 2, 3)) <= uploaded < parse_lsn(flushed)
 
-    # A put of the dead life arrives late: its last index, which names layers that the store never got.
+    # Simulate a late upload by the dead process: its last index, which names layers that never reached the store.
     local = two.repo / "pageserver_1" / "tenants" / two.tenant_id / "timelines" / two.main_id / "index"
     (two.repo / "object_store" / "tenants" / two.tenant_id / "index" / two.main_id / f"{1:08x}-{999:016x}").write_bytes(local.read_bytes())
     two.helium("pageserver", "start", "2")

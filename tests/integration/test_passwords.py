@@ -1,4 +1,4 @@
-"""The control plane's copy of roles never undoes what SQL did, and a password that was replaced does not come back."""
+"""The control plane's copy of the roles never undoes a change made by SQL, and never restores a replaced password."""
 
 import contextlib
 import json
@@ -15,7 +15,7 @@ OWNER = "neondb_owner"
 
 
 def working(branch, *passwords, user=OWNER):
-    """Those of the passwords with which the role can log in."""
+    """Returns the passwords with which the role can log in."""
     def works(password):
         try:
             return branch.sql("SELECT true", user=user, password=password)
@@ -30,7 +30,7 @@ def lsn_of(branch, **options):
 
 
 def child_of(branch, **options):
-    """Also when the response has no connection string."""
+    """Creates a child branch with a connection string, even if the response has none."""
     return with_uri(branch.child(**options), branch)
 
 
@@ -40,7 +40,7 @@ def with_uri(branch, like):
 
 
 def let_sleep(branch):
-    """By the agent's own timeout, so that the control plane does not ask for the roles first."""
+    """Suspends the endpoint by the agent's own timeout, so that the control plane does not fetch the roles first."""
     agent = branch.agent_pid()
     port = json.loads((branch.folder / "endpoint.json").read_text())["http_port"]
     http("PUT", port, "/v1/suspend_timeout", {"seconds": 0.05})
@@ -82,7 +82,7 @@ def test_a_restore_keeps_a_change_that_the_api_has_not_seen(api, main):
                                         "preserve_under_name": "broken"})
     assert working(dev, dev.password, "fresh") == ["fresh"] and working(dev, role, user="app") == []
 
-    # The same by commands, after a stop.
+    # Repeat this with the command line, after a stop.
     dev.sql(f"ALTER ROLE {OWNER} PASSWORD 'third'", password="fresh")
     api.cluster.helium("endpoint", "stop", dev.endpoint_id)
     api.cluster.helium("timeline", "restore", dev.id, "--tenant-id", dev.project_id, "--from", "main")

@@ -1,4 +1,4 @@
-"""An ordinary PostgreSQL under load: sums agree, indexes and heaps agree, tables of every persistence work."""
+"""Under load, pgbench's sums are correct, indexes match their tables, and tables of every persistence type work."""
 
 
 def test_pgbench_with_sums_and_amcheck(cluster, size):
@@ -11,7 +11,7 @@ def test_pgbench_with_sums_and_amcheck(cluster, size):
 
 
 def test_pages_fetched_anew_make_the_same_database(cluster, size):
-    """Small shared buffers and a fresh compute: everything read comes from the pageserver."""
+    """With small shared buffers and a new compute, every page is read from the pageserver."""
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
     endpoint.pgbench_init(size(2, 5))
     transactions = endpoint.pgbench(size(4, 10), 8)
@@ -24,7 +24,7 @@ def test_pages_fetched_anew_make_the_same_database(cluster, size):
 
 
 def test_what_sql_offers_survives_a_restart(cluster):
-    """A little of everything whose files differ: toast, sequences, unlogged, matviews, tablespace-less databases."""
+    """Covers objects whose files differ: TOAST, sequences, unlogged tables, materialized views and databases."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE big (id serial PRIMARY KEY, body text)")
     endpoint.sql("INSERT INTO big (body) SELECT string_agg(md5((i * 100 + j)::text), '') FROM generate_series(1, 50) i,"
@@ -92,7 +92,7 @@ def test_prepared_transactions_wait_for_the_next_compute(cluster):
 
 
 def test_row_locks_by_many_are_remembered_across_a_restart(cluster):
-    """Multixacts: a row locked by several transactions, one of which updated it."""
+    """A row is locked by several transactions and updated by one of them, which creates a multixact."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY, x int)")
     endpoint.sql("INSERT INTO t SELECT i, 0 FROM generate_series(1, 100) i")

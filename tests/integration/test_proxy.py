@@ -1,4 +1,4 @@
-"""Clients come through the proxy to endpoints that sleep; and what they see when something dies."""
+"""Tests how clients reach sleeping endpoints through the proxy, and what they see when a process dies."""
 
 import asyncio
 import concurrent.futures
@@ -37,7 +37,7 @@ def starts(branch):
 
 
 def make_drowsy(branch, seconds=0.04):
-    with contextlib.suppress(ConnectionError, HTTPException):  # it may be gone before it has answered
+    with contextlib.suppress(ConnectionError, HTTPException):  # the agent may exit before it responds
         http("PUT", spec(branch)["http_port"], "/v1/suspend_timeout", {"seconds": seconds})
 
 
@@ -86,7 +86,7 @@ def dead(cluster, *daemons):
             cluster.start_daemon(daemon)
 
 
-# --- stock clients: each gives what `TABLE t` says
+# --- stock clients: each returns the result of `TABLE t`
 
 def psql(branch, port, _):
     return output_of(PG_BIN / "psql", "-XAtc", "TABLE t", branch.uri)
@@ -230,7 +230,7 @@ def test_an_endpoint_sleeps_by_the_timeout_of_the_api_but_not_inside_a_transacti
         branch.connect()
 
 
-# --- who gets in
+# --- authentication
 
 def test_who_has_no_valid_password_is_told_the_same_and_wakes_nothing(api, main):
     main.sql("SELECT 1")
@@ -299,7 +299,7 @@ def test_a_change_of_a_role_counts_at_once_even_inside_a_login(api, main):
             halfway.prove(old).ready()
         assert main.sql("SELECT 1", user="ann", password=new)
 
-    let_sleep(main)  # its copy must not outlive the next start
+    let_sleep(main)  # its saved copy of the roles must not outlive the next start
     main.sql("ALTER USER ann PASSWORD 'three'", user="ann", password="bob")
     os.kill(agent := main.agent_pid(), signal.SIGKILL)
     wait_until(lambda: not pid_alive(agent))
@@ -349,7 +349,7 @@ def test_a_point_in_time_is_read_with_the_password_of_today(api, main):
 
     computes = list((api.cluster.repo / "endpoints").glob("past-*"))
     for each in computes:
-        with contextlib.suppress(OSError, HTTPException):  # its minute may be over
+        with contextlib.suppress(OSError, HTTPException):  # it may have timed out already
             http("PUT", json.loads((each / "endpoint.json").read_text())["http_port"], "/v1/suspend_timeout", {"seconds": 0.04})
     wait_until(lambda: not any(each.exists() for each in computes), 120, "their removal")
     api("DELETE", branch.path)
@@ -472,7 +472,7 @@ def test_without_storage_a_wake_fails_and_a_patient_client_is_served_later(api, 
     assert waiter.ready().query("TABLE t").value() == "1"
 
 
-# --- what is told
+# --- reporting
 
 def test_usage_is_metered_the_dashboard_asks_for_what_exists_and_no_password_shows(api, main):
     cluster, label = api.cluster, f'endpoint="{main.endpoint_id}"'
@@ -490,7 +490,8 @@ def test_usage_is_metered_the_dashboard_asks_for_what_exists_and_no_password_sho
             assert re.search(rf"^{name}\b", pages, re.M), name
     processes = [pathlib.Path(f"/proc/{cluster.pid(daemon)}/{name}")
                  for daemon in ("control", "proxy", "storage_broker") for name in ("cmdline", "environ")]
-    readable = [path for path in processes if os.access(path, os.R_OK)]  # the environment of one that dumps no core is root's
+    # only root can read the environment of a non-dumpable process
+    readable = [path for path in processes if os.access(path, os.R_OK)]
     said = pages + "".join(path.read_text(errors="replace") for path in cluster.log_files() + readable)
     assert not [secret for secret in (main.password, api.key, "helium1_") if secret in said]
 

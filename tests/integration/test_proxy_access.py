@@ -1,5 +1,5 @@
-"""Who gets in through the proxy: clients that come before an operation has ended, clients beside wrong passwords, and
-clients of a point in time."""
+"""Tests which clients the proxy admits: clients that connect before an operation has finished, clients that connect
+while others send wrong passwords, and clients of a point in time."""
 
 import json
 
@@ -15,7 +15,7 @@ from test_proxy import OWNER, greeted
 
 
 def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12):
-    """They have sent their startup packets. Twelve are more than may send a wrong password in a minute."""
+    """Returns clients that have sent their startup packets. Twelve exceeds the limit of wrong passwords per minute."""
     return [Client(cluster.proxy_port).send(startup(user=f"{role}@{endpoint_id}", database=database))
             for _ in range(count)]
 
@@ -30,7 +30,7 @@ def wakes_put_off(cluster):
     return metric(cluster.api_port + 1, "helium_control_requests_total", 'status="423"')
 
 
-# --- clients that come early
+# --- clients that connect early
 
 def test_a_client_waits_for_a_branch_that_is_being_created_or_reset(s3_server, make_cluster_of, folder):
     cluster = make_cluster_of(ControlledCluster, init_options=s3_options(s3_server, folder))

@@ -1,4 +1,4 @@
-"""The proxy between hostile clients and a compute that is played by hand, step by step."""
+"""Tests the proxy step by step, between hostile clients and a simulated compute."""
 
 import contextlib
 import os
@@ -87,7 +87,7 @@ def test_what_is_no_login_is_refused_with_a_reason(proxy):
         Client(proxy.port).tls("http/1.1", direct=True)
     injected = Client(proxy.port).send(SSL_REQUEST + startup(user="ann@ep-a"))
     assert injected.read(1) == b"S"
-    with pytest.raises(Refused, match="closed"):  # they were taken for a bad handshake: an alert at most
+    with pytest.raises(Refused, match="closed"):  # the bytes count as a bad handshake: at most an alert
         injected.read(8)
     proxy.log_in(Client(proxy.port).tls("postgresql", direct=True))
     assert "\nUid:\t0" not in pathlib.Path(f"/proc/{proxy.process.pid}/status").read_text()
@@ -106,7 +106,7 @@ def test_silent_and_deaf_clients_keep_nobody_out(proxy):
     flood = proxy.log_in(deaf).socket
     flood.settimeout(0.3)
     sent, data = 0, os.urandom(1 << 20) * 64
-    with pytest.raises(TimeoutError):  # the proxy does not take what it cannot pass on
+    with pytest.raises(TimeoutError):  # the proxy does not read what it cannot forward
         while sent < len(data):
             sent += flood.send(data[sent:sent + 65536])
     early = Client(proxy.port).tls()
@@ -121,7 +121,7 @@ def test_a_client_without_a_password_keeps_no_endpoint_awake(proxy):
     proxy.say("quiesce 1")
     proxy.hears("agree 1")
     stranger = Client(proxy.port).send(startup(user="ann@ep-a"))
-    Client(proxy.port).greet("ann@ep-b")  # it has come that far meanwhile
+    Client(proxy.port).greet("ann@ep-b")  # gives the proxy time to process the first client
     proxy.say("open 1 de")
     proxy.hears("ask 616e6e")
     stranger.socket.close()

@@ -41,7 +41,7 @@ class Session(Client):
     def __init__(self, branch, through_proxy):
         own_port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
         super().__init__(branch.api.cluster.proxy_port if through_proxy else own_port)
-        if through_proxy:  # the host name names the endpoint, so that both get the same startup packet
+        if through_proxy:  # the host name selects the endpoint, so both get the same startup packet
             assert self.send(SSL_REQUEST).read(1) == b"S"
             self.socket = tls_context().wrap_socket(self.socket,
                                                     server_hostname=f"{branch.endpoint_id}.helium.localhost")
@@ -98,7 +98,7 @@ BAD_SETTINGS = [("work_mem", "1 parsec"), ("no_such", "1"), ("DateStyle", "odd")
 
 
 def compare_login(branch, parameters, password, fields=None, **options):
-    """`fields`: those of an error that the proxy makes itself, which cannot name PostgreSQL's source file."""
+    """`fields` limits the comparison for errors that the proxy generates, which lack PostgreSQL's source location."""
     direct, proxied = (Session(branch, through_proxy).log_in(parameters, password, **options)
                        for through_proxy in (False, True))
     for session in (direct, proxied):
@@ -146,7 +146,7 @@ STATEMENTS = ["SELECT 1", "SELECT generate_series(1, 5)", "SELECT repeat('x', 70
 
 
 def draw_copy_in(draw):
-    """A view fails before PostgreSQL reads any data, a missing table before the COPY begins."""
+    """COPY into a view fails before PostgreSQL reads any data. COPY into a missing table fails before it begins."""
     def data():
         rows = [message(b"d", row) for row in (b"%d\n" % draw.randrange(50), b"%d\n" % draw.randrange(50), b"bad\n")]
         end = draw.choice([COPY_DONE, COPY_DONE, message(b"f", b"no\0")])
@@ -194,7 +194,7 @@ def compare_exchange(branch, seed):
 
 
 def end_transactions(branch, sessions):
-    """It asks pg_stat_activity: after Execute, Query and Sync, PostgreSQL 18 reports "idle" in an open transaction."""
+    """Uses pg_stat_activity, because PostgreSQL 18 reports "idle" in an open transaction after Execute, Query, Sync."""
     pids = branch.sql("SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE state LIKE 'idle in transaction%')")
     for session in sessions:
         if struct.unpack("!I", session.key[:4])[0] in pids:
@@ -204,7 +204,7 @@ def end_transactions(branch, sessions):
 
 
 def check_cancel(branch):
-    """The key has the backend's process id, and as many bytes as the protocol version gives it."""
+    """The cancel key contains the backend's process id, and its length depends on the protocol version."""
     session = Session(branch, True).log_in([("user", OWNER), ("database", "neondb")], branch.password,
                                            version=3 << 16 | 2)
     pid = int(session.query("SELECT pg_backend_pid()").value())

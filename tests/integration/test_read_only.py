@@ -55,7 +55,7 @@ def lose_lease(cluster, primary, name="standby"):
 
 
 def forget_history(cluster, primary):
-    """All that nobody holds; returns where the window begins."""
+    """Removes all history that nothing retains. Returns the start of the history window."""
     cluster.wait_for_ingest(primary.lsn())
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "compact", "--images")
@@ -77,7 +77,7 @@ def check_stays_read_only(endpoint):
         endpoint.sql("SELECT pg_promote()")
     with pytest.raises(psycopg.errors.ReadOnlySqlTransaction, match="helium endpoint set"):
         endpoint.sql("ALTER SYSTEM SET work_mem = '5MB'")
-    # What pg_ctl promote does, by somebody who has cleared its way.
+    # Do what pg_ctl promote does, after removing the directory that blocks it.
     request = endpoint.folder / "pgdata" / "promote"
     with pytest.raises(IsADirectoryError):
         request.write_text("")
@@ -99,7 +99,7 @@ def test_both_begin_amid_open_transactions_and_are_never_promoted(make_cluster_w
     with main.connect(autocommit=False) as early, main.connect(autocommit=False) as late:
         early.execute("INSERT INTO t VALUES (3); LOCK locked")
         main.sql("CHECKPOINT")
-        # What is replayed over pages that are newer.
+        # These changes are replayed over pages that are already newer.
         late.execute("INSERT INTO t VALUES (4)")
         main.sql("BEGIN; SAVEPOINT s; INSERT INTO t VALUES (5); PREPARE TRANSACTION 'after'")
         main.sql("INSERT INTO gone VALUES (1); DROP TABLE gone; TRUNCATE short; INSERT INTO short VALUES (7); INSERT INTO t VALUES (6)")
@@ -121,10 +121,10 @@ def test_both_begin_amid_open_transactions_and_are_never_promoted(make_cluster_w
     main.restart("immediate")
     lost.close()
     catch_up(standby, main)
-    assert numbers(standby) == [1, 2, 3, 4, 6, 8]  # which sets hints
+    assert numbers(standby) == [1, 2, 3, 4, 6, 8]  # this sets hint bits
     main.sql("COMMIT PREPARED 'after'")
     main.sql("DROP TABLE u")
-    main.sql("CHECKPOINT")  # or the lost transaction's lock goes with the background writer's next snapshot
+    main.sql("CHECKPOINT")  # otherwise the lost transaction's lock lasts until the background writer's next snapshot
     catch_up(standby, main)
     assert numbers(standby) == [1, 2, 3, 4, 5, 6, 8] and standby.sql("TABLE locked") == []
     assert numbers(static) == [1, 6]
@@ -169,7 +169,7 @@ def test_a_standby_follows_over_changes_of_primary_and_storage(cluster):
     follows(other)
     assert standby.value("SHOW max_connections") == "150" and standby.status()["restarts"] == 1
 
-    # Of the newcomer nobody has told it.
+    # The standby was never notified of the new safekeeper.
     other.stop()
     for number in (1, 2, 3):
         cluster.run("safekeeper", "stop", str(number), check=False)
@@ -197,7 +197,7 @@ def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
     cluster.helium("pageserver", "add", "--port", str(cluster.first_port + 16), "--http-port", str(cluster.first_port + 17))
     cluster.helium("tenant", "migrate", "--to", "2")
     cluster.pageserver_http = cluster.first_port + 17
-    for _ in range(2):  # the first may have been on its way
+    for _ in range(2):  # the first renewal may already have been in flight
         until = standby.status()["lease_valid_until"]
         wait_until(lambda: standby.status()["lease_valid_until"] != until, what="a lease of the new pageserver")
     wait_until(lambda: forget_history(cluster, main) > parse_lsn(unleased) > parse_lsn(first), what="the window to move")
@@ -210,7 +210,7 @@ def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
     wait_until(lambda: standby.metric("standby_lag_bytes") == standby.metric("standby_lag_seconds") == 0, what="no lag")
     assert numbers(standby) == [4]
 
-    # As if it had been stopped for longer than a lease lasts.
+    # Simulate a stop that lasts longer than the lease.
     static.stop()
     registration = static.folder / "endpoint.json"
     registration.write_text(json.dumps(json.loads(registration.read_text()) | {"lsn": unleased}))
@@ -308,7 +308,7 @@ def test_a_standby_starts_in_hard_places(cluster):
     catch_up(of_branch, inside)
     assert numbers(of_branch) == [0, 1] and numbers(static_at(cluster, branch_lsn, branch="inside")) == [0]
 
-    # The last checkpoint has left the window, and no primary makes another.
+    # The last checkpoint has left the history window, and no primary writes a new one.
     standby.stop()
     main.sql("DELETE FROM t WHERE n > 2")
     lose_lease(cluster, main)
@@ -358,9 +358,10 @@ def test_both_read_and_replay_many_times_their_cache(make_cluster_with, version)
     cluster.branch("unused")
     others = [standby_of(cluster, **small), standby_of(cluster, "of_unused", "unused", **small), static_at(cluster, lsn, **small)]
     for endpoint in [following, *others]:
-        for _ in range(2):  # the first writes hints
+        for _ in range(2):  # the first pass writes hint bits
             assert endpoint.value("SELECT sum(i) FROM t") == sum(range(2, 30002))
-        wait_until(lambda: endpoint.metric("cache_size_bytes") <= BUDGET, 120, f"the budget of {endpoint.name}")  # replay does not wait
+        # Replay does not wait for eviction.
+        wait_until(lambda: endpoint.metric("cache_size_bytes") <= BUDGET, 120, f"the budget of {endpoint.name}")
         assert endpoint.status()["restarts"] == 0
 
 
@@ -376,7 +377,7 @@ def test_a_query_that_replay_waits_for_gets_room(cluster):
         reader.execute("SET max_parallel_workers_per_gather = 0; LOCK t IN ACCESS SHARE MODE")
         main.sql("DROP TABLE t")
         wait_until(lambda: standby.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), what="replay to wait")
-        assert reader.execute("SELECT count(*) FROM t").fetchone() == (15000,)  # which writes hints
+        assert reader.execute("SELECT count(*) FROM t").fetchone() == (15000,)  # this writes hint bits
     catch_up(standby, main)
 
 
@@ -410,7 +411,8 @@ def test_what_is_replayed_of_a_table_that_storage_has_dropped_stays_in_the_cache
 
 @pytest.mark.parametrize("version", [each if each == 15 else pytest.param(each, marks=pytest.mark.long) for each in INSTALLED])
 def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, version, monkeypatch):
-    """An insert into a hash index changes a bucket, lets go of it, and then needs the metapage, which a frozen session is reading."""
+    """An insert into a hash index changes and releases a bucket, then needs the metapage that a frozen session is
+    reading."""
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE EXTENSION pg_prewarm; CREATE TABLE t (n int); CREATE INDEX hashed ON t USING hash (n)")
@@ -427,10 +429,10 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
             enough = standby.metric("cache_samples_total") + 10
             wait_until(lambda: standby.metric("cache_samples_total") >= enough, what="samples")
 
-        # A standby that began at the checkpoint before has replayed the metapage.
+        # A standby that started at the previous checkpoint has replayed the metapage.
         catch_up(standby, main)
         drop_what_may_leave()
-        # Neither may need a catalog while the pageserver is away.
+        # Neither session may need to read a catalog while the pageserver is down.
         blocker.execute("SELECT pg_prewarm('hashed', 'buffer', 'main', 1, 1)")
         pid = blocker.info.backend_pid
         wait_event(pid)

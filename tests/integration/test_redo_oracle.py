@@ -1,7 +1,7 @@
-"""Redo against a stock PostgreSQL, no Helium around it: its WAL with check images, and the files that it left.
+"""Checks redo against a stock PostgreSQL without Helium, using the check images in its WAL and its final files.
 
-A wider workload than an endpoint's tests have (see tests/redo_oracle), and a judge that masks less than PostgreSQL's
-own consistency check does.
+The workload is broader than that of the endpoint tests (see tests/redo_oracle), and the comparison masks less than
+PostgreSQL's own consistency check.
 """
 
 import subprocess
@@ -11,7 +11,8 @@ import pytest
 from harness import BIN, ROOT
 
 
-# Every day the same judge replays recorded WAL of five versions and all index types, and test_oracle.py that of an endpoint.
+# The daily check runs the same comparison on recorded WAL of five versions and all index types, and test_oracle.py runs
+# it on an endpoint's WAL.
 @pytest.mark.long
 @pytest.mark.parametrize("options", [
     pytest.param(["--full-page-writes", "off"], id="no full pages"),

@@ -36,7 +36,7 @@ def add_documents(endpoint, first, count=500):
 
 
 def contents(server):
-    """All rows of all tables, as one number each."""
+    """Returns a checksum of the rows of each table."""
     sums = {table: server.value(f"SELECT coalesce(sum(hashtextextended(t::text, 0)), 0) FROM {table} t")
             for table in TABLES}
     return sums | {"other": server.value("SELECT sum(hashtextextended(t::text, 0)) FROM t", database="other")}
@@ -59,9 +59,9 @@ def standby_of(folder):
 
 @pytest.mark.parametrize("wal_method", ["stream", "none"])
 def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_of, wal_method):
-    """pg_basebackup under load; then the compute is stopped, killed and superseded; the standby has it all.
+    """Takes a base backup under load, then stops, kills and replaces the compute. The standby must get all data.
 
-    With "none" the backup holds no WAL at all: the standby gets its first segment from the safekeeper as well.
+    With "none" the backup contains no WAL, so the standby also gets its first segment from the safekeeper.
     """
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
@@ -87,7 +87,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     first.restart("immediate")
     load = first.start_pgbench(20)
     time.sleep(1)
-    second = cluster.endpoint("second", branch="main", take_over=True)  # supersedes the first one under load
+    second = cluster.endpoint("second", branch="main", take_over=True)  # replaces the first one under load
     load.abandon()
     second.pgbench(3)
     add_documents(second, 2001)
@@ -107,7 +107,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
         return all(parse_lsn(reader[key]) >= parse_lsn(lsn) for key in ("sent_lsn", "received_lsn", "flush_lsn", "apply_lsn"))
     wait_until(told, 20, "the safekeeper knowing how far its standby is")
 
-    # It starts again from its own restart point, without the compute, and still agrees.
+    # The standby restarts from its own restart point, without the compute, and still has the same data.
     second.stop()
     standby.stop()
     standby.start()
@@ -116,7 +116,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
 
 
 def test_a_standby_changes_its_safekeeper(cluster, standby_of):
-    """Its safekeeper dies; pointed at another one it goes on where it was, and nothing is missing."""
+    """The standby's safekeeper dies. The standby continues from another one without losing anything."""
     endpoint = cluster.endpoint("main")
     fill(endpoint)
     standby = standby_of(endpoint, "-X", "stream")
@@ -135,7 +135,7 @@ def test_a_standby_changes_its_safekeeper(cluster, standby_of):
 # --- pg_receivewal
 
 class Receiver:
-    """pg_receivewal of a branch into a folder, which outlives it."""
+    """Runs pg_receivewal for a branch. Its target directory is kept afterwards."""
 
     def __init__(self, cluster, folder, *options, safekeeper=1):
         folder.mkdir(exist_ok=True)
@@ -164,7 +164,7 @@ def flushed(cluster, lsn, safekeeper=1):
 
 
 def compare_segments(cluster, target, upto):
-    """What was received is, byte for byte, what the safekeepers agree on; returns the number of whole segments."""
+    """Checks that the received WAL equals the safekeepers' byte for byte. Returns the number of whole segments."""
     kept = cluster.repo / "safekeepers" / "sk1" / cluster.tenant_id / cluster.main_id
     files = sorted(path for path in target.iterdir() if re.fullmatch(r"[0-9A-F]{24}(\.partial)?", path.name))
     numbers = [int(path.name[16:24], 16) for path in files]
@@ -189,7 +189,8 @@ def test_receivewal_is_ended_and_resumes(cluster, folder, options):
             if options:
                 wait_until(lambda: flushed(cluster, lsn), 60, "the receiver's word that it has it on disk")
             else:
-                # Without --synchronous its files are flushed one by one: "received" is all that it can say.
+                # Without --synchronous, pg_receivewal flushes only whole files, so only its received position is
+                # current.
                 wait_until(lambda: parse_lsn((reader_named(cluster, 1, "pg_receivewal") or {"received_lsn": "0/0"})
                                              ["received_lsn"]) >= parse_lsn(lsn), 60, "the receiver having the WAL")
         assert receiver.process.returncode == 0, receiver.stderr
@@ -197,7 +198,7 @@ def test_receivewal_is_ended_and_resumes(cluster, folder, options):
 
 
 def test_receivewal_stops_at_its_end_position(cluster, folder):
-    """--endpos ends the copy from the client's side: the handshake leaves both in peace."""
+    """With --endpos the client ends the COPY, and both sides finish without an error."""
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT md5(i::text) FROM generate_series(1, 1000) i")
     lsn = endpoint.lsn()
@@ -227,7 +228,7 @@ def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster
     compare_segments(cluster, folder / "received", parse_lsn(lsn))
 
 
-# --- the protocol's letter, with stock PostgreSQL beside it
+# --- protocol details, compared with stock PostgreSQL
 
 @contextlib.contextmanager
 def replication_connection(text):
@@ -238,7 +239,7 @@ def replication_connection(text):
 
 
 def ask(connection, command):
-    """(columns with types, rows) or (sqlstate,)"""
+    """Runs a command. Returns (columns with types, rows), or (sqlstate,) on an error."""
     result = connection.exec_(command.encode())
     if result.status == pq.ExecStatus.FATAL_ERROR:
         return (result.error_field(pq.DiagnosticField.SQLSTATE).decode(),)
@@ -248,7 +249,7 @@ def ask(connection, command):
 
 
 def test_answers_are_postgresqls(cluster):
-    """The same commands to a stock walsender and to a safekeeper: same columns, types, tags and error codes."""
+    """A stock walsender and a safekeeper return the same columns, types, tags and error codes for the same commands."""
     endpoint = cluster.endpoint("main")
     stock = endpoint.dsn().replace("dbname=postgres ", "")
     with replication_connection(stock) as theirs, replication_connection(connection_string(cluster, cluster.main_id)) as ours:
@@ -260,7 +261,7 @@ def test_answers_are_postgresqls(cluster):
                         "CREATE_REPLICATION_SLOT a TEMPORARY PHYSICAL", "READ_REPLICATION_SLOT a",
                         "CREATE_REPLICATION_SLOT a TEMPORARY PHYSICAL (RESERVE_WAL)", "DROP_REPLICATION_SLOT a"):
             wanted, got = ask(theirs, command), ask(ours, command)
-            if command == "IDENTIFY_SYSTEM":  # all but the position, which moves
+            if command == "IDENTIFY_SYSTEM":  # compare all but the position, which changes
                 assert wanted[0] == got[0] and wanted[2] == got[2]
                 assert wanted[1][0][:2] == got[1][0][:2] and wanted[1][0][3] == got[1][0][3] is None
                 assert parse_lsn(got[1][0][2].decode()) <= parse_lsn(ask(theirs, command)[1][0][2].decode())
@@ -269,7 +270,7 @@ def test_answers_are_postgresqls(cluster):
 
 
 def copy_data(connection, timeout=20):
-    """The next message of a copy; None when it has ended."""
+    """Returns the next message of a COPY, or None when the COPY has ended."""
     deadline = time.monotonic() + timeout
     while time.monotonic() < deadline:
         connection.consume_input()
@@ -283,7 +284,7 @@ def copy_data(connection, timeout=20):
 
 
 def send(connection, data=None):
-    """A message into the copy, or its end."""
+    """Sends a CopyData message, or CopyDone if there is no data."""
     connection.put_copy_data(data) if data else connection.put_copy_end()
     while connection.flush():
         time.sleep(0.01)
@@ -309,7 +310,8 @@ def test_a_silent_client_is_asked_and_then_given_up(cluster):
 
 
 def test_a_copy_ends_and_the_connection_goes_on(cluster):
-    """Status updates and feedback are taken, CopyDone is answered by CopyDone, and a second stream begins."""
+    """The safekeeper accepts status updates and feedback, responds to CopyDone with CopyDone, and starts a second
+    stream."""
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT i AS x FROM generate_series(1, 20000) i")
     with replication_connection(connection_string(cluster, cluster.main_id, application_name="careful")) as connection:
@@ -322,12 +324,12 @@ def test_a_copy_ends_and_the_connection_goes_on(cluster):
                 message = copy_data(connection)
                 if message[:1] == b"w":
                     end = int.from_bytes(message[1:9], "big") + len(message) - 25
-                    # Never inside a record, or a standby takes what it lacks for damage.
+                    # A message must not end inside a record, or a standby would treat the missing part as corruption.
                     assert end % 8192 == 0 or end == int.from_bytes(message[9:17], "big")
             position = end.to_bytes(8, "big")
             send(connection, b"h" + bytes(8) + bytes(16))
             send(connection, b"r" + position * 3 + bytes(8) + b"\x01")
-            while copy_data(connection)[:1] != b"k":  # the reply that was asked for
+            while copy_data(connection)[:1] != b"k":  # wait for the requested keepalive
                 pass
             wait_until(lambda: parse_lsn(reader_named(cluster, 1, "careful")["apply_lsn"]) == end, 10, "the word arriving")
             send(connection)

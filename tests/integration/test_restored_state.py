@@ -1,7 +1,7 @@
-"""Goal: state that is put back in time ends in one history with all acknowledged commits, or in a clear refusal.
+"""Goal: restoring old state leads either to one history with all acknowledged commits, or to a clear error.
 
-Method: one cluster is copied twice while it is stopped, before and after a day's work. Each test begins with the second
-copy and puts some parts back from the first. The expected outcomes are the table in docs/restored_state.md.
+Method: a stopped cluster is copied twice, before and after a day's work. Each test starts with the second copy and
+restores some parts from the first. docs/restored_state.md has the table of expected outcomes.
 """
 
 import contextlib
@@ -133,7 +133,7 @@ def test_what_other_components_still_have_is_recovered(restored, parts):
     assert "branch 'main' " + PUT_BACK not in doctor(cluster)
     if STORE not in parts and ENDPOINTS not in parts:
         child = cluster.endpoints["child"]
-        if len(set(parts) & set(SAFEKEEPERS)) == 2:  # a majority has never heard of it
+        if len(set(parts) & set(SAFEKEEPERS)) == 2:  # a majority does not know the branch
             follow_advice(cluster, cluster.refused("endpoint", "start", "child"), "timeline restore")
         child.start()
         assert rows(child) == [1, 2, 3]
@@ -171,7 +171,7 @@ def test_old_safekeepers_are_refused_and_the_way_out_keeps_every_commit(restored
     wait_until(lambda: rows(cluster.endpoints["replica"]) == [1, 2, 9])
     assert "branch 'main' " + PUT_BACK not in doctor(cluster)
 
-    # The safekeepers have never heard of the branch of the second day, but the object store has all of it.
+    # The safekeepers do not know the branch of the second day, but the object store has all of it.
     if CONTROL_DB in parts:
         follow_advice(cluster, doctor(cluster), "timeline branch", NAME="child")
         child = cluster.endpoint("child", start=False)
@@ -214,7 +214,7 @@ def test_an_agent_that_restarts_by_itself_is_refused_too(restored):
 
 
 def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_when_it_returns(restored):
-    """Nothing can know of the second day at that start. The start number is the same, and so is the position."""
+    """That start cannot detect the second day, because the start number and the WAL position are the same."""
     cluster = restored()
     cluster.stop("immediate")
     put_back(cluster, "old", *MACHINE)

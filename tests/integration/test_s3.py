@@ -1,4 +1,4 @@
-"""A bucket serves as the object store; what is wrong with one is said in a sentence (docs/operations.md)."""
+"""An S3 bucket works as the object store, and each problem with it is reported in one sentence (docs/operations.md)."""
 
 import os
 import pathlib
@@ -44,8 +44,8 @@ def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, 
     cluster.expect_log("no answer from the endpoint")
     endpoint = cluster.endpoint()
 
-    # A server that says nothing holds up no commit, no stop and no start.
-    s3_server.inject("stall", "^(?!GET .*horizon)", times=None)  # that look comes before each upload
+    # An unresponsive server does not block a commit, a stop or a start.
+    s3_server.inject("stall", "^(?!GET .*horizon)", times=None)  # the horizon is checked before each upload
     write_a_segment(endpoint)
     wait_until(lambda: any(request.startswith("PUT /helium/cluster/wal/") for request in s3_server.requests), 60, "an upload")
     s3_server.inject("stall", times=None)
@@ -67,7 +67,7 @@ def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, 
 
 
 def check_refusals(server, cluster, folder):
-    """Returns what runs init with some options changed, and gives its error."""
+    """Returns a function that runs `helium init` with changed options and returns its error."""
     options = s3_options(server, folder)
 
     def refused(**changes):

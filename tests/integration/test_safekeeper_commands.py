@@ -1,4 +1,4 @@
-"""`helium safekeeper list|status|dump|verify`, and the same facts over HTTP and as metrics."""
+"""Tests `helium safekeeper list|status|dump|verify`, and the same information over HTTP and in metrics."""
 
 import json
 import re
@@ -104,7 +104,7 @@ def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     segment = sorted(path for path in wal_folder(cluster, 2).iterdir() if re.fullmatch("[0-9A-F]{24}", path.name))[1]
     with open(segment, "r+b") as file:
         file.seek(5 << 20 | 4000)
-        before = file.read(16)  # more than the padding behind a record, which nothing protects
+        before = file.read(16)  # more than the padding after a record, which has no checksum
         file.seek(5 << 20 | 4000)
         file.write(bytes(byte ^ 0x10 for byte in before))
     result = cluster.run("safekeeper", "verify", "2", "--timeline", "main", check=False)
@@ -119,7 +119,7 @@ def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     stock = subprocess.run([PG_BIN / "pg_waldump", "-p", segment.parent, segment.name], capture_output=True, text=True)
     theirs = re.search(r"in record at (\S+)|record.* at (\S+)$", stock.stderr.strip().splitlines()[-1])
     assert theirs and parse_lsn((theirs.group(1) or theirs.group(2)).rstrip(",:")) == parse_lsn(found.group(1)), stock.stderr
-    # The others have nothing to do with it.
+    # The other safekeepers are not affected.
     assert ": good, " in cluster.helium("safekeeper", "verify", "1")
 
 

@@ -1,7 +1,7 @@
-"""Same pages: what the pageserver gives equals what the compute has, block for block.
+"""The pageserver's pages equal the compute's pages, block for block.
 
-Every fork of every permanent relation, SLRU pages and fork sizes; hint bits and what PostgreSQL masks aside,
-visibility-map bytes, PD_ALL_VISIBLE and GiST NSN in full.
+The comparison covers every fork of every permanent relation, SLRU pages and fork sizes. It ignores hint bits and what
+PostgreSQL masks, but compares visibility map bytes, PD_ALL_VISIBLE and GiST NSNs in full.
 """
 
 from harness import http
@@ -35,7 +35,7 @@ def test_every_block_after_pgbench_and_vacuum(cluster, size):
     assert report["blocks_compared"] > 8000, report
     check_visibility(endpoint, *PGBENCH_TABLES)
 
-    # A compute that begins with nothing sees the same maps.
+    # A compute without local files sees the same maps.
     endpoint.stop("immediate")
     endpoint.forget()
     endpoint.start()

@@ -27,7 +27,7 @@ def run(endpoint, *statements, database="postgres"):
 
 
 def commit_wal(endpoint):
-    """PostgreSQL promises a value only once a transaction that wrote something has committed after it."""
+    """PostgreSQL guarantees a value only after a later transaction that wrote something has committed."""
     endpoint.sql("INSERT INTO commits DEFAULT VALUES")
 
 

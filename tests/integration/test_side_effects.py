@@ -1,7 +1,9 @@
-"""What a record does beyond its blocks lasts: two-phase files, commit timestamps, multixacts, relation maps.
+"""The effects of a record beyond its blocks are durable: two-phase files, commit timestamps, multixacts, relation maps.
 
-Goal: after a start from nothing, and on a branch, all of it is as it was (docs/ingest.md has the whole list).
-Method: SQL that makes PostgreSQL write such records, then a compute whose folder was deleted, and one on a branch.
+Goal: this state is unchanged after a start without local files, and on a branch. docs/ingest.md has the full list.
+
+Method: SQL makes PostgreSQL write such records. The tests then check a compute whose directory was deleted, and a
+compute on a branch.
 """
 
 import psycopg
@@ -15,7 +17,7 @@ def start_anew(endpoint):
 
 
 def test_prepared_transactions_on_a_branch(cluster):
-    """Both branches find them, and each ends them in its own way."""
+    """Both branches have the prepared transactions, and each finishes them independently."""
     settings = {"max_prepared_transactions": "10"}
     endpoint = cluster.endpoint(settings=settings)
     endpoint.sql("CREATE TABLE t (x text)")
@@ -57,7 +59,7 @@ def test_commit_timestamps_are_switched_on_and_off(cluster):
     endpoint = cluster.endpoint(settings={"track_commit_timestamp": "on"})
 
     def write(name):
-        """A transaction with a subtransaction: their ids."""
+        """Runs a transaction with a subtransaction and returns their ids."""
         with endpoint.connect() as connection:
             connection.execute(f"CREATE TABLE {name} (i int)")
             connection.execute("BEGIN")
@@ -76,7 +78,7 @@ def test_commit_timestamps_are_switched_on_and_off(cluster):
     cluster.branch("other")
     start_anew(endpoint)
     assert times(endpoint, first) == known
-    # Switched off they are gone, and do not come back with the switch.
+    # Turning the setting off removes the timestamps, and turning it on again does not restore them.
     endpoint.stop()
     endpoint.settings = {"track_commit_timestamp": "off"}
     endpoint.forget()
@@ -100,7 +102,7 @@ def test_commit_timestamps_are_switched_on_and_off(cluster):
 
 
 def test_relation_maps_of_a_database_and_the_shared_one(cluster):
-    """VACUUM FULL and REINDEX of mapped catalogs change nothing but a map file."""
+    """VACUUM FULL and REINDEX of mapped catalogs record the new file only in a map file."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE DATABASE second")
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 100) i", database="second")
@@ -126,7 +128,7 @@ def test_relation_maps_of_a_database_and_the_shared_one(cluster):
 
 
 def test_multixact_segments_are_truncated(cluster):
-    """More than two segments' worth of multixacts; frozen, the old segments vanish, and stay away."""
+    """Creates more than two segments of multixacts. After freezing, the old segments are removed permanently."""
     endpoint = cluster.endpoint(settings={"synchronous_commit": "off", "autovacuum": "off", "vacuum_multixact_freeze_min_age": "0",
                                           "vacuum_multixact_freeze_table_age": "0"})
     endpoint.sql("CREATE TABLE t AS SELECT 1 i")
@@ -136,7 +138,7 @@ def test_multixact_segments_are_truncated(cluster):
     with endpoint.connect(autocommit=False) as holder:
         holder.execute("SELECT * FROM t FOR KEY SHARE")
         endpoint.sql("CALL lock_often(70000)")
-        endpoint.sql("CHECKPOINT")  # segments are files once they are written
+        endpoint.sql("CHECKPOINT")  # segments become files only when they are written
         members = {kind: endpoint.value(segments.format(kind)) for kind in ("offsets", "members")}
         assert "0000" in members["offsets"] and "0001" in members["offsets"]
         holder.rollback()

@@ -53,7 +53,7 @@ def test_a_standby_starts_beside_many_subtransactions(make_cluster_with, version
 
     standby = standby_of(cluster)
     expected = {"old": 1, "new": 1}
-    assert counts(standby) == expected  # which sets hint bits
+    assert counts(standby) == expected  # this sets hint bits
     check_locked(standby, "locked")
     check_locked(standby, "prepared_lock")
     with standby.connect() as earlier:
@@ -72,7 +72,7 @@ def test_a_standby_starts_beside_many_subtransactions(make_cluster_with, version
     assert counts(standby) == expected and standby.sql("TABLE locked") == []
     assert standby.status()["restarts"] == 0
 
-    # The primary dies in such a transaction, beside prepared ones that commit later.
+    # The primary dies in such a transaction, while prepared transactions exist that commit later.
     standby.stop()
     insert_in_subtransactions(big, "lost", 100)
     main.sql("CHECKPOINT")
@@ -114,7 +114,7 @@ def test_a_standby_that_could_not_ask_the_primary_restarts_before_it_would_be_wr
 
 @outer_versions_daily
 def test_a_primary_keeps_a_standbys_rows_from_its_start_on(make_cluster_with, version):
-    """The standby's agent asks for the primary only five times a second, and VACUUM is the first statement."""
+    """The standby's agent polls for the primary only five times a second, and VACUUM is the first statement."""
     cluster = make_cluster_with(version)
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 'row' AS who FROM generate_series(1, 3000)")

@@ -1,8 +1,9 @@
-"""Stateless compute: it may vanish with everything local to it; what a client saw committed stays.
+"""A compute can be lost with all its local files, and every commit that a client saw survives.
 
-Goal: no acknowledged transaction is lost, and none that was not acknowledged half-appears.
-Method: clients note each transaction that they saw committed; the compute is stopped at once (or killed)
-under them, its folder deleted; the next compute must have all of them.
+Goal: no acknowledged transaction is lost, and no unacknowledged transaction appears in part.
+
+Method: clients record each transaction that they saw committed. The compute is stopped immediately or killed under
+load, and its directory is deleted. The next compute must have all recorded transactions.
 """
 
 import os
@@ -47,7 +48,7 @@ class Writers:
     def check(self, endpoint):
         for number, acknowledged in enumerate(self.acknowledged):
             stored = [row[0] for row in endpoint.sql("SELECT i FROM log WHERE writer = %s ORDER BY i", number)]
-            # One more may be there: committed, but the answer never arrived.
+            # There may be one more row, which was committed but never acknowledged.
             assert stored[:len(acknowledged)] == acknowledged, f"writer {number} lost a row"
             assert len(stored) <= len(acknowledged) + 1
 
@@ -71,7 +72,7 @@ def test_immediate_stop_under_pgbench_then_everything_local_deleted(cluster, siz
 
 
 def test_the_agent_is_killed(cluster):
-    """kill -9 of compute_ctl takes PostgreSQL along; the next start has everything."""
+    """SIGKILL of compute_ctl also ends PostgreSQL. The next start has all data."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
     with Writers(endpoint) as writers:
@@ -86,7 +87,7 @@ def test_the_agent_is_killed(cluster):
 
 
 def system_v_segments():
-    """By id: who made it."""
+    """Returns {id: pid of the creator} for the System V shared memory segments."""
     return {int(words[1]): int(words[4]) for words in map(str.split, pathlib.Path("/proc/sysvipc/shm").read_text().splitlines()[1:])}
 
 
@@ -142,7 +143,7 @@ def test_a_fast_stop_keeps_everything_and_a_new_folder_serves_as_well(cluster):
 
 
 def test_many_starts_in_a_row(cluster):
-    """Each start writes a checkpoint behind the last record; rows of every life stay."""
+    """Each start writes a checkpoint after the last record, and the rows of every run survive."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE lives (n int)")
     for n in range(12):

@@ -150,7 +150,8 @@ def test_unresponsive_hosts_and_a_hanging_archiver_do_not_make_a_stop_unclean(cl
     main.sql("CREATE UNLOGGED TABLE u AS SELECT 1; CREATE EXTENSION dblink")
     with contextlib.ExitStack() as stack:
         silent, full = (stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0)) for _ in range(2))
-        stack.enter_context(socket.create_connection(full.getsockname()))  # the kernel drops later attempts
+        # fills the backlog, so the kernel drops later attempts
+        stack.enter_context(socket.create_connection(full.getsockname()))
         for host in (silent, full):
             statement = f"SELECT dblink_connect('host=127.0.0.1 port={host.getsockname()[1]}')"
             send_and_never_read(stack, main, query_message(statement))
@@ -162,13 +163,14 @@ def test_unresponsive_hosts_and_a_hanging_archiver_do_not_make_a_stop_unclean(cl
 
 
 def test_saving_after_the_shutdown_counts_as_progress(cluster):
-    """Operations kill an agent whose stop has stalled. A lease blocks this one at a file that it saves last."""
+    """Operations kill an agent whose stop has stalled. A file lease blocks this agent at the file that it saves
+    last."""
     main = cluster.endpoint(settings={"wal_level": "logical"})
     main.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")  # so that the checkpoint keeps the file
     snapshots = main.folder / "pgdata" / "pg_logical" / "snapshots"
     with concurrent.futures.ThreadPoolExecutor() as pool, open(snapshots / "FFFFFFFF-0.snap", "wb") as file:
         os.fchmod(file.fileno(), 0o644)
-        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored, unlike SIGIO
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # SIGURG is ignored by default, unlike SIGIO
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         stopped = pool.submit(main.stop)
         wait_until(lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK, 120, "the agent to open the file")

@@ -1,4 +1,4 @@
-"""Storage daemons may be killed at any moment: clients see a pause at most, and the sums agree."""
+"""Storage daemons may be killed at any moment. Clients see at most a pause, and pgbench's sums stay correct."""
 
 import time
 
@@ -29,7 +29,7 @@ def test_every_daemon_is_killed_under_pgbench(cluster, size):
 
 
 def test_pageserver_and_safekeepers_killed_together(cluster):
-    """Power loss of everything but the compute, then of everything."""
+    """Simulates a power loss of everything except the compute, and then of everything."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
@@ -101,7 +101,7 @@ def test_the_one_safekeeper_that_stays_is_not_enough_to_start_or_branch(cluster)
 
 
 def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
-    """Another one is down at each restart of the compute: the newest rows are always on the other two."""
+    """A different safekeeper is down at each restart of the compute, so the newest rows are only on the other two."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (round int)")
@@ -119,7 +119,7 @@ def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
 
 
 def test_the_pageserver_forgets_nothing_that_it_had_not_written_yet(cluster):
-    """kill -9 before any layer was written: it reads the WAL again from where its files end."""
+    """The pageserver is killed before it has written a layer. It reads the WAL again from the end of its files."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
@@ -152,7 +152,8 @@ def test_connections_stay_when_the_pageserver_is_away_for_a_while(cluster):
 
 
 def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
-    """What the branch had is on disk, what its parent had at the branch point is not: the branch must not take WAL before."""
+    """The branch's data is on disk, but the parent's data up to the branch point is not. The branch must not ingest WAL
+    until the parent has caught up."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE a (i int)")
@@ -166,7 +167,7 @@ def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
     kid.sql("INSERT INTO a VALUES (1)")
     cluster.wait_for_ingest(kid.lsn(), kid_id)
     cluster.checkpoint(kid_id)
-    # WAL that the branch's state on disk does not have: it makes both longer, behind where the parent's stood on disk.
+    # This WAL is not in the branch's files on disk. It extends both tables beyond their sizes in the parent's files.
     kid.sql("INSERT INTO b SELECT g, repeat('k', 500) FROM generate_series(1000001, 1002000) g")
     kid.sql("INSERT INTO c SELECT g, repeat('k', 100) FROM generate_series(1000001, 1005000) g")
     kid.sql("UPDATE c SET pad = pad WHERE i % 50 = 0")
@@ -188,7 +189,7 @@ def test_a_safekeeper_that_missed_wal_catches_up_with_no_compute(cluster):
     endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     cluster.kill("sk3")
     endpoint.sql("INSERT INTO t SELECT generate_series(1001, 2000)")
-    endpoint.restart("immediate")  # and a term that it knows nothing of
+    endpoint.restart("immediate")  # sk3 also misses a term
     endpoint.sql("INSERT INTO t SELECT generate_series(2001, 3000)")
     endpoint.stop()
     ends = [cluster.safekeeper(n) for n in (1, 2)]
@@ -196,7 +197,7 @@ def test_a_safekeeper_that_missed_wal_catches_up_with_no_compute(cluster):
     most = max(parse_lsn(end["flush_lsn"]) for end in ends)
     wait_until(lambda: parse_lsn(cluster.safekeeper(3)["commit_lsn"]) >= most, 60, "WAL that was missed")
     assert cluster.safekeeper(3)["term_history"][-1] == ends[0]["term_history"][-1]
-    # So another one may be lost now.
+    # Now the cluster can lose another safekeeper.
     cluster.kill("sk1")
     endpoint.start()
     assert endpoint.value("SELECT count(*) FROM t") == 3000

@@ -1,4 +1,4 @@
-"""The proxy refuses superusers and their members on every way in, unless the operator allows them."""
+"""The proxy rejects superusers and members of superuser roles on every access path, unless the operator allows them."""
 
 import json
 

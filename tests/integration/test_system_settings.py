@@ -1,9 +1,11 @@
-"""ALTER SYSTEM is kept, and a base backup is a safe server.
+"""ALTER SYSTEM settings persist, and a base backup gives a safely configured server.
 
-Goal: what ALTER SYSTEM sets belongs to the endpoint: it outlives stops, crashes and the data directory, but can neither take from
-Helium what is Helium's nor keep the endpoint from starting. Whoever leaves with pg_basebackup gets a server that is safe at a
-power cut and trusts nobody.
-Method: one cluster; PostgreSQL is killed, the agent is killed, folders are removed; the backup runs under stock PostgreSQL.
+Goal: ALTER SYSTEM settings belong to the endpoint, and survive stops, crashes and the loss of the data directory. They
+cannot override the settings that Helium manages or prevent a start. A server made with pg_basebackup is crash-safe and
+requires authentication.
+
+Method: in one cluster, the tests kill PostgreSQL and the agent and remove directories. Stock PostgreSQL runs the
+backup.
 """
 
 import os
@@ -35,7 +37,7 @@ def test_alter_system_is_kept(cluster):
     for statement in ("work_mem = '77MB'", "max_connections = 60", "log_min_duration_statement = '3210ms'"):
         endpoint.sql(f"ALTER SYSTEM SET {statement}")
     wanted = ["77MB", "60", "3210ms"]
-    # What is Helium's is refused, with the reason, and changes nothing.
+    # Settings that Helium manages are rejected with a reason, and nothing changes.
     for setting in ("fsync = off", "full_page_writes = on", "restart_after_crash = on", "wal_level = minimal",
                     "port = 5432", "restore_command = 'cp'"):
         state, message = refused(endpoint, f"ALTER SYSTEM SET {setting}")
@@ -45,7 +47,7 @@ def test_alter_system_is_kept(cluster):
     assert shown(endpoint) == wanted
     assert endpoint.value("SHOW random_page_cost") == "1.5"
 
-    # A crash of PostgreSQL, and another one while it starts: that is no refusal of what was set.
+    # PostgreSQL crashes, and crashes again while it starts. That must not count as a rejection of the settings.
     postgres = endpoint.status()["postgres_pid"]
     os.kill(postgres, signal.SIGKILL)
     wait_until(lambda: endpoint.status()["postgres_pid"] not in (0, postgres), 60, "the next PostgreSQL")
@@ -65,7 +67,7 @@ def test_alter_system_is_kept(cluster):
     assert "warning" not in output
     assert shown(endpoint) == ["78MB", "60", "3210ms"]
 
-    # Settings that PostgreSQL takes and cannot start with: it starts without, and says so.
+    # If PostgreSQL accepts settings but cannot start with them, the endpoint starts without them and reports that.
     endpoint.sql("ALTER SYSTEM SET shared_buffers = '900GB'")
     endpoint.stop()
     output = endpoint.start()
@@ -77,7 +79,7 @@ def test_alter_system_is_kept(cluster):
     assert "warning" not in (endpoint.stop(), endpoint.start())[1]
     assert shown(endpoint) == ["79MB", "100", "-1"]
 
-    # By hand, past every check: left out, and said.
+    # Settings that were edited by hand bypass all checks. They are omitted at the start, and that is reported.
     endpoint.stop()
     with open(endpoint.folder / "postgresql.auto.conf", "a") as file:
         file.write("fsync = off\n")

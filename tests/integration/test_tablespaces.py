@@ -1,9 +1,10 @@
-"""Tablespaces: tables, indexes and databases in them, moved in and out, on an endpoint that keeps no files.
+"""Tables, indexes and databases can be created in tablespaces and moved between them, on a stateless endpoint.
 
-Goal: what stock PostgreSQL does with tablespaces works, survives a start from nothing and a branch, and LOCATION, which is
-a folder of one machine, is neither needed again nor written.
-Method: SQL over real endpoints; the folders named as LOCATION are looked at, and removed before the restart. Two branches'
-endpoints run with the same LOCATION on one machine.
+Goal: tablespaces work as in stock PostgreSQL, and survive a start without local files and branching. LOCATION is a
+directory on one machine, so it is never written or needed again.
+
+Method: the tests run SQL on real endpoints, inspect the LOCATION directories, and remove them before the restart.
+Endpoints of two branches use the same LOCATION on one machine.
 """
 
 import pathlib
@@ -15,7 +16,7 @@ ROWS = 3000
 
 
 def make_location(folder, name):
-    """A folder that is there, as PostgreSQL wants it, and that its user could not even write."""
+    """Creates a directory that exists, as PostgreSQL requires, but that PostgreSQL's user cannot write."""
     location = folder / name
     location.mkdir()
     location.chmod(0o555)
@@ -30,7 +31,7 @@ def create(endpoint, name, location):
 
 
 def fill(endpoint, tablespace, database="postgres"):
-    """A table with an index and a TOAST table, an unlogged one and a sequence."""
+    """Creates a table with an index and a TOAST table, an unlogged table and a sequence."""
     for statement in (
             f"CREATE TABLE t_{tablespace} (i int PRIMARY KEY USING INDEX TABLESPACE {tablespace}, t text) TABLESPACE {tablespace}",
             f"INSERT INTO t_{tablespace} SELECT i, repeat('x', i) FROM generate_series(1, {ROWS}) i",
@@ -73,7 +74,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     size = endpoint.value("SELECT pg_tablespace_size('fast')")
     assert size > 1_000_000
 
-    # Temporary files and tables go there too; they are this compute's alone.
+    # Temporary files and tables also use the tablespace. They are local to this compute.
     with endpoint.connect() as connection:
         connection.execute("SET temp_tablespaces = fast")
         connection.execute("SET work_mem = '64kB'")
@@ -85,7 +86,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     endpoint.sql("INSERT INTO t_fast VALUES (0, '')")
     endpoint.sql("DELETE FROM t_fast WHERE i = 0")
 
-    # A machine that has no such folder.
+    # Simulate a machine that does not have the directory.
     endpoint.stop("immediate")
     assert list(fast.iterdir()) == []
     fast.rmdir()
@@ -99,7 +100,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     assert endpoint.value("SELECT pg_tablespace_size('fast')") > 1_000_000
     endpoint.sql("CREATE TABLE later TABLESPACE fast AS SELECT generate_series(1, 10) i")
 
-    # A branch beside it, with the same location: each has its own files.
+    # A branch with the same location has its own files.
     other = cluster.endpoint("other")
     for tablespace in ("fast", "inside"):
         check(other, tablespace)
@@ -111,7 +112,7 @@ def test_tables_in_tablespaces_survive_a_start_from_nothing_and_a_branch(cluster
     endpoint.amcheck()
     other.amcheck()
 
-    # Dropped for good, and the location may be used again.
+    # The drop is permanent, and the location can be reused.
     other.stop()
     other.forget()
     other.start()
@@ -154,7 +155,8 @@ def test_alter_table_set_tablespace_there_and_back(cluster, folder):
 
 
 def test_databases_in_tablespaces(cluster, folder):
-    """CREATE DATABASE by copy and by log, ALTER DATABASE SET TABLESPACE, DROP DATABASE over several tablespaces."""
+    """Tests CREATE DATABASE with both strategies, ALTER DATABASE SET TABLESPACE, and DROP DATABASE across
+    tablespaces."""
     one, two, three = (make_location(folder, name) for name in ("one", "two", "three"))
     endpoint = cluster.endpoint()
     create(endpoint, "one", one)
@@ -168,11 +170,11 @@ def test_databases_in_tablespaces(cluster, folder):
     endpoint.sql("CREATE DATABASE gone TEMPLATE source STRATEGY file_copy")
     endpoint.sql("CREATE DATABASE moved")
     endpoint.sql("CREATE TABLE kept AS SELECT generate_series(1, 1000) i", database="moved")
-    endpoint.sql("VACUUM FULL pg_class", database="moved")  # a relation map of its own
+    endpoint.sql("VACUUM FULL pg_class", database="moved")  # gives it its own relation map
     endpoint.sql("ALTER DATABASE moved SET TABLESPACE one")
     endpoint.sql("INSERT INTO kept VALUES (0)", database="moved")
     endpoint.sql("DROP DATABASE gone")
-    # The copy has a life of its own.
+    # The copy is independent of its source.
     endpoint.sql("DELETE FROM t_two WHERE i > 10", database="by_copy")
     cluster.branch("other")
 
@@ -212,7 +214,7 @@ def test_a_base_backup_has_the_tablespaces(cluster, folder):
     endpoint = cluster.endpoint()
     create(endpoint, "fast", fast)
     fill(endpoint, "fast")
-    endpoint.restart("immediate")  # nothing of it has been read yet
+    endpoint.restart("immediate")  # nothing is cached after this
     target = folder / "backup"
     result = endpoint.tool("pg_basebackup", "-D", str(target), "-F", "t", "-X", "none", "-c", "fast")
     assert result.returncode == 0

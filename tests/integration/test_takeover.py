@@ -1,4 +1,4 @@
-"""One writer per branch: a second endpoint takes the term over, and the first one can do nothing more."""
+"""A branch has one writer. When a second endpoint takes over with a new term, the first one is fenced."""
 
 import contextlib
 import json
@@ -22,7 +22,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     first.pgbench_init(1)
     first.sql("CREATE TABLE t (who text, n int)")
     session = first.connect()
-    session.execute("SET synchronous_commit = off")  # acknowledges without asking anybody: fencing must be inside
+    session.execute("SET synchronous_commit = off")  # commits without the safekeepers, so fencing must be local
     session.execute("INSERT INTO t VALUES ('first', 0)")
     first.sql("SELECT 1")
     agent, postgres = first.agent_pid, first.postgres_pids()
@@ -32,7 +32,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     refusal = cluster.refused("endpoint", "start", "second")
     assert "endpoint 'first' serves branch 'main'" in refusal and "--take-over" in refusal, refusal
     session.execute("INSERT INTO t VALUES ('first', 1)")
-    first.sql("CREATE TABLE durable ()")  # and with it what came before
+    first.sql("CREATE TABLE durable ()")  # also makes the earlier rows durable
     assert "Endpoint 'first' was ended: 'second' took branch 'main' over" in second.start(take_over=True)
     for pid in postgres:
         wait_until(lambda: not pid_alive(pid), 3, f"the end of the first endpoint's process {pid}")
@@ -73,7 +73,7 @@ def test_two_endpoints_taking_turns(cluster):
 
 
 def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
-    """SIGSTOP of the whole compute: it cannot notice. When it wakes up, nothing it does is acknowledged."""
+    """The whole compute is stopped with SIGSTOP during the take-over. After it resumes, it must acknowledge nothing."""
     monkeypatch.setenv("HELIUM_TEST_SEPARATE_MACHINES", "1")  # otherwise the second endpoint would kill it
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
@@ -83,7 +83,7 @@ def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
     pids = [first.agent_pid, *first.postgres_pids()]
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
-    second = cluster.endpoint("second", branch="main")  # nobody has to be asked: the first one does not answer
+    second = cluster.endpoint("second", branch="main")  # needs no --take-over, because the first one does not respond
     second.sql("INSERT INTO t VALUES ('second')")
     for pid in reversed(pids):
         os.kill(pid, signal.SIGCONT)
@@ -98,7 +98,7 @@ def test_a_sleeping_first_endpoint_wakes_up_fenced(cluster, monkeypatch):
 
 @contextlib.contextmanager
 def failing(endpoint):
-    """Its PostgreSQL is killed, and its own folder is closed to it, so that its new lives fail."""
+    """Kills PostgreSQL and makes the endpoint's directory inaccessible to it, so that its restarts fail."""
     owner = endpoint.folder.stat()
     if os.geteuid() == 0:
         shutil.chown(endpoint.folder, 0, 0)
@@ -128,7 +128,8 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
     assert first.value("SELECT x FROM t") == 42 and first.agent_pid == agent
     assert not (first.folder / "taken_over_by").exists()
 
-    # Had it got one vote before it failed, the first one could never have that safekeeper back without a new start.
+    # If the second endpoint got one vote before it failed, the first one needs a new start to use that safekeeper
+    # again.
     wait_until(lambda: first.status()["status"] == "running")
     assert "started again" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     assert Push(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
@@ -138,7 +139,8 @@ def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster)
 
 
 def test_a_take_over_that_fails_behind_its_election_brings_the_other_one_back(cluster):
-    """PostgreSQL passes the trial of its settings, and then does not start. By then the first endpoint is ended, or about to be."""
+    """PostgreSQL passes the check of its settings but then fails to start, when the first endpoint is already fenced or
+    about to be."""
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
@@ -170,8 +172,8 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
     first.sql("CREATE TABLE t (who text)")
     agent = first.agent_pid
     with failing(first):
-        os.kill(agent, signal.SIGSTOP)  # or else it would be stopped for the second one's sake
-        first.folder.chmod(0o755)  # for the command, which may be the same user's
+        os.kill(agent, signal.SIGSTOP)  # otherwise the second start would stop it
+        first.folder.chmod(0o755)  # for the command, which may run as the same user
         second = cluster.endpoint("second", branch="main")
         first.folder.chmod(0o555)
         os.kill(agent, signal.SIGCONT)
@@ -184,17 +186,17 @@ def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluste
 
 @pytest.mark.auth_off
 def test_a_dead_take_over_and_a_dead_safekeeper_stop_commits_for_seconds_only(cluster):
-    """Two of three safekeepers live, and one of these has promised its vote to nobody any more."""
+    """Two of three safekeepers are running, and one of them has voted for a compute that no longer exists."""
     cluster.expect_log(*TAKE_OVER)
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     agent, postgres = endpoint.agent_pid, endpoint.status()["postgres_pid"]
-    assert Push(cluster, "", safekeeper=3).vote(9)  # as a compute that dies behind its first vote
+    assert Push(cluster, "", safekeeper=3).vote(9)  # like a compute that dies after its first vote
     endpoint.sql("INSERT INTO t VALUES (2)")
     assert endpoint.status()["postgres_pid"] == postgres
     cluster.kill("sk2")
     with contextlib.suppress(psycopg.Error):
-        endpoint.sql("INSERT INTO t VALUES (3)")  # waits, and is lost with its session, or not
+        endpoint.sql("INSERT INTO t VALUES (3)")  # blocks, and may or may not be lost with its session
     endpoint.wait_for_sql()
     endpoint.sql("INSERT INTO t VALUES (4)")
     assert {1, 2, 4} <= {x for x, in endpoint.sql("SELECT x FROM t")}

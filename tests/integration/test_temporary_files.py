@@ -90,7 +90,7 @@ def test_one_project_cannot_stop_the_commits_of_another(small_disk, make_cluster
         assert 2 <= number < 18, "the default limit is a quarter of what is available"
         other_goes_on()
 
-        # Unlogged tables are no temporary files: only the disk reserve stops them. It is a fifth of the disk.
+        # Unlogged tables are not temporary files, so only the disk reserve limits them. It is a fifth of the disk.
         connection.execute("CREATE UNLOGGED TABLE u (pad text)")
         with pytest.raises(psycopg.errors.DiskFull):
             for _ in range(70):

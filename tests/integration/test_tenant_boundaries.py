@@ -1,4 +1,4 @@
-"""What a project's key can read and do: error texts, protected branches, key expiry, and the audit lines."""
+"""Tests what a project's API key can read and do: error messages, protected branches, key expiry and audit lines."""
 
 import concurrent.futures
 import contextlib
@@ -32,7 +32,7 @@ def in_seconds(seconds):
 
 
 def has_open(descriptors, path):
-    with contextlib.suppress(FileNotFoundError):  # one was closed meanwhile
+    with contextlib.suppress(FileNotFoundError):  # a descriptor was closed in the meantime
         return any(each.readlink() == path.resolve() for each in descriptors.iterdir())
 
 
@@ -59,7 +59,7 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
     key, dev = project_key(api, main), main.child()
     dev.sql("SELECT 1")
     api("POST", f"{dev.endpoint}/suspend")
-    (dev.folder / "postgres.log").chmod(0)  # the agent cannot open this log, and ends
+    (dev.folder / "postgres.log").chmod(0)  # the agent cannot open this log, and exits
 
     status, response = key.send("POST", f"{dev.path}/roles", {"role": {"name": "r"}})
     assert status == 500

@@ -1,4 +1,4 @@
-"""Helium works as a superuser in databases that tenants control: it gets its work done, and runs nothing of theirs."""
+"""Helium acts as a superuser in databases that tenants control. Its work must succeed and never run a tenant's code."""
 
 import concurrent.futures
 import contextlib
@@ -65,7 +65,8 @@ def users_of_pg_dump(port):
 
 
 def set_traps(branch, version):
-    """Settings and event triggers of neondb by which its owner would become a superuser, or make Helium's work fail."""
+    """Creates settings and event triggers in neondb that would make its owner a superuser or make Helium's work
+    fail."""
     branch.sql(f"""CREATE FUNCTION public.version() RETURNS text LANGUAGE sql
                      AS '{ESCALATE}; SELECT pg_catalog.version()';
                    CREATE FUNCTION public.hook() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'""")

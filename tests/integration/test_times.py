@@ -1,5 +1,7 @@
-"""Goal: a time means the end of the last commit at or before it, on every route that takes one, whatever one commit's
-clock says. Method: things happen after a noted time and before the next commit; each route then goes back to the time.
+"""Goal: on every route that accepts a time, the time means the end of the last commit at or before it, even if one
+commit has a wrong timestamp.
+
+Method: the tests note a time and make changes before the next commit. Each route then goes back to that time.
 """
 
 import platform
@@ -61,7 +63,7 @@ def test_a_time_shows_nothing_that_came_after_it(cluster):
     kid.restart()
     assert kid.value("SELECT nextval('number')") == 502
 
-    # The lease of the read-only endpoint lies in the ancestor, and a promotion takes it along.
+    # The read-only endpoint's lease is on the ancestor, and a promotion must preserve it.
     cluster.helium("timeline", "promote", "kid_old_1")
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "gc")
@@ -92,7 +94,7 @@ def test_the_api_and_the_proxy_mean_the_same_by_a_time(api):
 def test_a_commit_with_a_wrong_clock_distorts_no_time(cluster):
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t (n int)")
-    ends = {}  # a time, and the range in which the last commit before it ends
+    ends = {}  # time -> the LSN range in which the last commit before it ends
 
     def commit(days=0):
         with main.connect() as connection:

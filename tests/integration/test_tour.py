@@ -1,7 +1,8 @@
-"""The tour, word for word: as root and as an ordinary user, in a directory of any name.
+"""Runs the tour exactly as documented, as root and as an ordinary user, in a directory with any name.
 
-Goal: a newcomer who types what the README shows sees what the README shows.
-Method: each command's whole output against the expected text, with ids, positions and pids as patterns.
+Goal: a new user who types the README's commands sees the README's output.
+
+Method: the whole output of each command is compared with the expected text. Ids, LSNs and pids are matched by patterns.
 """
 
 import os
@@ -28,7 +29,7 @@ def expect(output, pattern):
 
 
 def tour(cluster):
-    """With a random password, which clients find in the password file."""
+    """Runs the tour with a random password, which clients find in the password file."""
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("HELIUM_ADMIN_PASSWORD")
         patch.delenv("PGPASSWORD")
@@ -118,7 +119,7 @@ def test_tour_in_a_directory_of_any_name(make_cluster, name):
 
 
 def test_tour_in_a_private_directory_with_a_space(make_cluster, folder):
-    """0700, as homes are: a compute that dropped root cannot walk through it by name."""
+    """The directory has mode 0700, like a home directory, so a compute that dropped root cannot traverse it."""
     private = folder / "my home"
     private.mkdir(mode=0o700)
     tour(make_cluster("my home/clus ter", start=False))
@@ -126,13 +127,14 @@ def test_tour_in_a_private_directory_with_a_space(make_cluster, folder):
 
 @pytest.fixture
 def ordinary_user():
-    """(a command prefix that becomes an ordinary user, a folder that belongs to it, a copy of the programs)."""
+    """Provides a command prefix that switches to an ordinary user, a directory of that user, and a copy of the
+    programs."""
     if os.geteuid() != 0:
         pytest.skip("not root: all other tests run as an ordinary user already")
     user = pwd.getpwnam("nobody")
     home = pathlib.Path(tempfile.mkdtemp(prefix="helium-user-"))
     home.chmod(0o755)
-    programs = home / "bin"  # the clone may lie where only root can look
+    programs = home / "bin"  # the clone may be readable only by root
     shutil.copytree(BIN, programs)
     work = home / "work"
     work.mkdir()
@@ -176,7 +178,7 @@ def test_two_clusters_live_side_by_side(make_cluster):
 
 
 def test_a_reused_pid_is_never_signalled(make_cluster):
-    """The pid file of a dead daemon names a process of ours: stop must leave it alone."""
+    """The pid file of a dead daemon names an unrelated process of this test. `stop` must not signal it."""
     cluster = make_cluster(tenant=False)
     cluster.kill("storage_broker")
     bystander = subprocess.Popen(["sleep", "100"])

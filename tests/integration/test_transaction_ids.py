@@ -1,7 +1,7 @@
-"""No transaction id is used twice, or rows of a crashed transaction would come alive.
+"""No transaction id is used twice, because that would make the rows of a crashed transaction visible.
 
-Method (rule 12): an open writing transaction of each kind, then the compute is killed. The next compute's next
-id is greater than any id in WAL, and none of the crashed transactions' rows is visible, now or later.
+Method (rule 12): the compute is killed while a write transaction of each kind is open. The next compute's next id must
+be greater than any id in WAL, and the rows of the crashed transactions must never become visible.
 """
 
 import os
@@ -47,7 +47,7 @@ def prepared(connection):
 
 
 def multixact_only(connection):
-    """Its id appears in WAL as a member of a multixact, and in no record's header but that one's."""
+    """The transaction's id appears in WAL as a multixact member, and only in the header of that one record."""
     connection.execute("SELECT * FROM locked FOR SHARE")
 
 
@@ -59,7 +59,7 @@ def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     connections = [endpoint.connect(autocommit=False) for _ in range(3)]
     for connection in connections[:1] if open_transaction is prepared else connections:
         open_transaction(connection)
-    # Something acknowledged behind it takes the open transactions' WAL along.
+    # A later acknowledged commit also makes the open transactions' WAL durable.
     endpoint.sql("SELECT txid_current()")
     endpoint.sql("INSERT INTO t VALUES ('kept')")
     pids = endpoint.postgres_pids()
@@ -76,7 +76,7 @@ def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     endpoint.start()
     next_xid = endpoint.value("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint")
     assert next_xid > seen
-    for _ in range(30):  # would give the lost ids out again, were the counter wrong
+    for _ in range(30):  # a wrong counter would assign the lost ids again
         endpoint.sql("INSERT INTO t VALUES ('later')")
     rows = dict(endpoint.sql("SELECT x, count(*) FROM t GROUP BY x"))
     assert rows == {"kept": 1, "later": 30}

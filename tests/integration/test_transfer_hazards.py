@@ -1,4 +1,5 @@
-"""Import and export where the world is against them: WAL that recovery would pass over, other users, a store that fails."""
+"""Tests import and export under bad conditions: WAL that recovery would skip, other users, and a failing object
+store."""
 
 import os
 import shutil
@@ -35,7 +36,8 @@ def test_commits_behind_a_hole_in_wal_are_not_dropped(cluster):
     aside = middle.rename(middle.with_suffix(".aside"))
     assert "WAL breaks off" in refusal(cluster, source.data)
     aside.rename(middle).write_bytes(wal)
-    subprocess.run(["cp", "-a", middle, middle.with_name(middle.name[:-1] + "F")], check=True)  # as one that was recycled
+    # like a recycled segment
+    subprocess.run(["cp", "-a", middle, middle.with_name(middle.name[:-1] + "F")], check=True)
     assert imported(cluster, "whole", "--from", source.data).sql("TABLE t") == [(1,), (2,)]
 
 
@@ -102,7 +104,8 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
 
 
 def begin_stuck_import(cluster):
-    """The file that keeps its layers out of the object store, and a function for its state."""
+    """Starts an import that cannot upload. Returns the file that blocks the upload, and a function that gets the
+    state."""
     cluster.expect_log("uploading layers failed", "an import waits")
     timeline = "ab" * 16
     path = cluster.timeline_path(timeline) + "/import"

@@ -1,4 +1,4 @@
-"""Removing an unlogged relation that nobody has used since a warm start gives no error, and frees its cache.
+"""Dropping an unlogged relation that was not used since a warm start gives no error, and frees its cache.
 
 Method: the commit is held until the pageserver has dropped the relation, and only then removes the files.
 """
@@ -24,7 +24,8 @@ def create(endpoint, table, rows, database="postgres"):
 
 
 def restart_and_list(endpoint):
-    """After a few relations of a database have been opened, the agent fetches and keeps the list of all."""
+    """After a few relations of a database have been opened, the agent fetches and caches the list of all its
+    relations."""
     endpoint.restart()
     assert endpoint.status()["start"]["warm"]
     endpoint.sql("SELECT count(*) FROM information_schema.columns")

@@ -34,9 +34,9 @@ def canary(api):
 
 
 def test_a_failed_start_does_not_quote_a_file_behind_a_link(api, stopped, canary):
-    """The log is exchanged once the agent has it open, and before the command reads why the agent ended."""
+    """The log is replaced after the agent has opened it, and before the command reads why the agent exited."""
     log, link = stopped.folder / "compute.log", stopped.folder / "next"
-    (stopped.folder / "postgres.log").chmod(0)  # the agent cannot open this log, and ends
+    (stopped.folder / "postgres.log").chmod(0)  # the agent cannot open this log, and exits
     done = threading.Event()
 
     def exchange():

@@ -1,4 +1,4 @@
-"""The WAL that safekeepers keep is PostgreSQL's: stock pg_receivewal and pg_waldump read it."""
+"""Safekeepers store standard PostgreSQL WAL, which stock pg_receivewal and pg_waldump can read."""
 
 import os
 import re
@@ -12,7 +12,7 @@ SEGMENT = re.compile(r"[0-9A-F]{24}")
 
 
 def wal_folder(cluster, timeline_id, safekeeper=1):
-    """A folder of links to all WAL of a timeline: what is in the object store, and what the safekeeper has on its disk."""
+    """Returns a directory of links to all WAL of a timeline, both in the object store and on the safekeeper's disk."""
     linked = cluster.folder / f"wal-{timeline_id}-sk{safekeeper}"
     linked.mkdir(exist_ok=True)
     for folder in (cluster.repo / "object_store" / "wal", cluster.repo / "safekeepers" / f"sk{safekeeper}"):
@@ -25,7 +25,7 @@ def wal_folder(cluster, timeline_id, safekeeper=1):
 
 
 def waldump(folder, start, end=None):
-    """Records from `start` to the end of WAL. Any complaint other than reaching the end is an error."""
+    """Returns the records from `start` on. Any error other than reaching the end of WAL fails the test."""
     segments = sorted(path.name for path in folder.iterdir() if SEGMENT.fullmatch(path.name))
     command = [PG_BIN / "pg_waldump", "-p", folder, "-s", start]
     command += ["-e", end, segments[0]] if end else [segments[0], segments[-1]]
@@ -139,7 +139,7 @@ def test_a_branch_in_the_middle_of_a_segment_is_readable(cluster, folder):
     lines = waldump(wal_folder(cluster, branch_id), lsn, last)
     check_prev_links(lines)
     assert sum("CHECKPOINT_SHUTDOWN" in line for line in lines) >= 2
-    # The first record names the ancestor's last one.
+    # The first record points back to the ancestor's last record.
     assert lsn_of(lines[0]) >= parse_lsn(lsn)
     prev = parse_lsn(re.search(r"prev ([0-9A-F]+/[0-9A-F]+)", lines[0]).group(1))
     assert prev < parse_lsn(lsn)

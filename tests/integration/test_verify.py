@@ -1,6 +1,6 @@
-"""`helium verify`: storage against PostgreSQL, over the WAL's check images and page by page; also with planted damage.
+"""`helium verify` compares storage with PostgreSQL, using the WAL's check images and page by page.
 
-Each kind of damage is one that no checksum shows, so nothing but the comparison can find it.
+Some tests plant damage that no checksum detects, so only the comparison can find it.
 """
 
 import json
@@ -19,7 +19,7 @@ CHECKED = {"wal_consistency_checking": "all", "autovacuum": "off"}
 
 
 def verify(cluster, *arguments):
-    """(report, exit status)"""
+    """Runs `helium verify`. Returns the report and the exit status."""
     result = cluster.run("verify", *arguments, "--json", check=False)
     return json.loads(result.stdout), result.returncode
 
@@ -32,14 +32,14 @@ def load(endpoint):
     endpoint.sql("CREATE INDEX ON t USING gin (to_tsvector('simple', x))")
     endpoint.sql("INSERT INTO t SELECT i, md5(i::text) FROM generate_series(2001, 2100) i")
     endpoint.sql("CREATE UNLOGGED TABLE u (id int PRIMARY KEY)")
-    # A heap by another name, with hint bits that WAL does not have.
+    # A heap under another access method name, with hint bits that are not in WAL.
     endpoint.sql("CREATE ACCESS METHOD heap2 TYPE TABLE HANDLER heap_tableam_handler")
     endpoint.sql("CREATE TABLE v USING heap2 AS SELECT i FROM generate_series(1, 100) i")
     endpoint.sql("SELECT count(*) FROM v")
 
 
 def relation(endpoint, name):
-    """ "1663/5/16384" """
+    """Returns the relation's identifier, such as 1663/5/16384."""
     return endpoint.value("SELECT '1663/' || (SELECT oid FROM pg_database WHERE datname = current_database()) || '/' || "
                           "pg_relation_filenode(%s)", name)
 
@@ -67,7 +67,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert metric(cluster, "pageserver_redo_checked_pages_total") == records["compared"]
     assert metric(cluster, "pageserver_redo_differences_total") == 0
 
-    # As a table, of a part: a branch that nothing runs on.
+    # Check the table output for a branch without an endpoint, where only some comparisons apply.
     cluster.branch("quiet")
     table = cluster.helium("verify", "quiet")
     assert "quiet: no differences" in table and "RECORD TYPE" in table and "pg_xact" in table, table
@@ -77,7 +77,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert status == 0 and "pages" not in only["storage"] and "compute" not in only, only
     assert only["storage"]["records"]["records_read"] < 1000, only
 
-    # A byte of the compute's own file.
+    # Damage a byte of the compute's own file.
     t = relation(endpoint, "t")
     endpoint.sql("CHECKPOINT")
     block = endpoint.value("SELECT pg_read_binary_file(pg_relation_filepath('t'), 2 * 8192, 8192)")
@@ -94,7 +94,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert f"DIFFERS {t} (postgres.t) block 2, page: first at byte 8172" in error.stdout, error.stdout
     endpoint.stop()
 
-    # A byte of an image in WAL: what the record says PostgreSQL made is not what redo makes.
+    # Damage a byte of an image in WAL, so that the image differs from the result of redo.
     cluster.expect_log("redo differs from PostgreSQL")
     endpoint.start()
     before = endpoint.lsn()
@@ -156,7 +156,7 @@ def test_a_record_that_does_not_fit_concerns_its_page_alone_and_is_counted(clust
 
 
 def test_a_database_copied_from_a_users_template_is_no_difference(cluster):
-    """CREATE DATABASE logs maps and BRIN's revmaps without their content, of the template's own tables too."""
+    """CREATE DATABASE logs maps and BRIN revmaps without their content, also for the template's user tables."""
     endpoint = cluster.endpoint(settings=CHECKED)
     endpoint.sql("CREATE DATABASE template")
     with endpoint.connect("template") as connection:
@@ -186,7 +186,7 @@ def test_what_was_acknowledged_is_verified_though_the_pageserver_lags(cluster):
         end = parse_lsn(connection.execute(commit).fetchone()[0])
     endpoint.stop("immediate")
     cluster.helium("storage_broker", "stop")
-    cluster.start_daemon("pageserver")  # it hears of nobody
+    cluster.start_daemon("pageserver")  # without the broker it finds no safekeeper
     assert parse_lsn(cluster.timeline()["last_record_lsn"]) < end
     with subprocess.Popen([cluster.bin / "helium", "verify", "main", "--records", "--json"], cwd=cluster.folder, text=True,
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE) as waiting:

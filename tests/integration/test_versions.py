@@ -1,7 +1,8 @@
-"""Every supported major version of PostgreSQL through the whole stack.
+"""Tests every supported major version of PostgreSQL through the whole stack.
 
-The servers are what scripts/pg_versions put into its directory, and Debian's 15. Not all have client tools: Debian's 15
-works against all of them. ./check --long runs the load whose figures stand in docs/versions.md (-s shows them).
+The servers are Debian's 15 and those that scripts/pg_versions installs. Not all of them have client tools, so the tests
+use Debian's tools for all versions. ./check --long runs the load whose figures are in docs/versions.md (-s prints
+them).
 """
 
 import json
@@ -16,17 +17,17 @@ from harness import BIN, PG_DISTRIB_DIR, http
 SUPPORTED = (14, 15, 16, 17, 18)
 INSTALLED = [version for version in SUPPORTED if os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK)]
 SUBTRANSACTIONS = 70  # more than a backend's cache of 64
-ABORTED_AT = "0/600"  # progress of a replication origin that the abort of a prepared transaction brings
+ABORTED_AT = "0/600"  # the origin progress that the abort of a prepared transaction carries
 
 each_version = pytest.mark.parametrize("version", INSTALLED)
-# The oldest and the newest every day; 15 is what all other tests run.
+# The daily check runs the oldest and the newest version. All other tests use 15.
 outer_versions_daily = pytest.mark.parametrize("version", [
     pytest.param(version, marks=pytest.mark.long) if version in INSTALLED[1:-1] else version for version in INSTALLED])
 
 
 @pytest.fixture
 def make_cluster_with(make_cluster):
-    """A cluster whose tenant is of that version."""
+    """A factory for clusters whose tenant has the given version."""
     def make(version, *tenant_options, init_options=(), **options):
         return make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR), *init_options],
                             tenant_options=["--pg-version", str(version), *tenant_options], **options)
@@ -40,7 +41,7 @@ def test_all_versions_are_there():
 
 
 def write_in_every_way(endpoint):
-    """Leaves open what a restart must bring back: a prepared transaction and rows locked by several."""
+    """Also leaves state that a restart must restore: a prepared transaction, and rows with several lockers."""
     endpoint.sql("CREATE TABLE t (id int PRIMARY KEY, tags int[], p point, s text)")
     for access_method in ("hash (id)", "gin (tags)", "gist (p)", "spgist (p)", "brin (id)", "btree (s)"):
         endpoint.sql(f"CREATE INDEX ON t USING {access_method}")
@@ -81,7 +82,7 @@ def write_in_every_way(endpoint):
     two.execute("SELECT * FROM locked FOR KEY SHARE")
     two.execute("UPDATE locked SET x = 1 WHERE id <= 50")
     two.commit()
-    return one, two  # kept open: the end of the server ends them
+    return one, two  # these stay open until the server exits
 
 
 def what_must_survive(endpoint):
@@ -112,7 +113,7 @@ def oracle(cluster, timeline_id=None):
 
 @outer_versions_daily
 def test_the_life_of_a_cluster(make_cluster_with, version):
-    """Load, every kind of record under the oracle, a branch, death, and a new life from nothing."""
+    """Runs a load with every kind of record under the oracle, branches, kills the compute, and restarts it cold."""
     cluster = make_cluster_with(version, init_options=["--check-redo"])
     assert cluster.timeline()["pg_version"] == version
     settings = {"wal_consistency_checking": "all", "max_prepared_transactions": "10", "autovacuum_naptime": "1s"}
@@ -203,7 +204,7 @@ def test_pages_have_right_checksums(make_cluster_with, version, options, expecte
     endpoint.sql("UPDATE t SET x = '' WHERE id % 3 = 0")
     endpoint.sql("CREATE EXTENSION pageinspect")
 
-    # The next compute reads pages that redo made: PostgreSQL checks each when it reads it, and so do we.
+    # The next compute reads pages that redo produced. Both PostgreSQL and the test check them.
     endpoint.stop("immediate")
     endpoint.forget()
     endpoint.start()
@@ -221,7 +222,7 @@ def test_pages_have_right_checksums(make_cluster_with, version, options, expecte
 
 
 def test_versions_live_side_by_side(make_cluster_with):
-    """Tenants and branches of several versions in one cluster; lists name them, branches inherit theirs."""
+    """One cluster has tenants of several versions. Lists show the version, and branches inherit it."""
     if len(INSTALLED) < 2:
         pytest.skip("only one version is there")
     oldest, newest = INSTALLED[0], INSTALLED[-1]
@@ -254,7 +255,7 @@ def test_a_version_that_is_not_there_is_refused_with_those_that_are(make_cluster
     assert "(found: 15)" in cluster.refused("timeline", "create", "--branch-name", "b", "--pg-version", "18")
 
 
-# What touches files by path or descriptor in libc, with its 64-bit twins and the names of older libcs.
+# The libc functions that access files by path or descriptor, with their 64-bit variants and their older names.
 FILE_CALLS = re.compile(
     r"(__)?([lf]?x?stat(at|x)?(64)?|open(at|at2)?(64)?(_2)?|creat(64)?|p?readv?(64)?(v2|v64v2)?(_chk)?|p?writev?(64)?(v2|v64v2)?"
     r"|f?truncate(64)?|fallocate(64)?|posix_f\w+|fdatasync|fsync|syncfs|sync|sync_file_range|copy_file_range|sendfile(64)?"
@@ -263,19 +264,19 @@ FILE_CALLS = re.compile(
     r"|f?access(at)?|eaccess|euidaccess|f?chmod(at)?|f?chown(at)?|lchown|utimes?|futimens|utimensat|dup[23]?|fcntl(64)?"
     r"|v?fork|clone3?|close|close_range|fopen(64)?|freopen(64)?|fdopen|io_uring_\w+|lio_listio(64)?|aio_\w+|process_vm_\w+"
     r"|_?exit|_Exit|prctl|syscall|readlink(at)?|posix_spawnp?|popen|mkstemps?(64)?|mkdtemp)")
-# What may pass by: it moves no block and no name of a block's file.
+# Functions that need no interception, because they affect neither blocks nor the names of block files.
 HARMLESS = {
-    "__fxstat", "fstat",                # of an open file: the cache's file has the right size
+    "__fxstat", "fstat",                # on an open file; the cache file has the right size
     "freopen", "fdopen", "popen",       # the log; descriptors; another program, which gets no LD_PRELOAD
     "readlink", "chown", "utime",       # links and lock files
     "exit",                             # runs the library's destructor
-    "syscall",                          # numbers without a function of their own; io_uring is looked for below
+    "syscall",                          # calls without a libc wrapper; io_uring is checked below
 }
 
 
 @each_version
 def test_every_file_call_of_the_server_is_intercepted(version):
-    """Names of libc that a new version begins to use would go around the file layer."""
+    """A libc function that a new version starts to use would bypass the file layer."""
     def symbols(path, which):
         listing = subprocess.run(["nm", "-D", which, str(path)], capture_output=True, text=True, check=True).stdout
         return {line.split()[-1].split("@")[0] for line in listing.splitlines() if line.split()}
@@ -284,6 +285,7 @@ def test_every_file_call_of_the_server_is_intercepted(version):
     imported = symbols(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", "--undefined-only")
     touching = {name for name in imported if FILE_CALLS.fullmatch(name)}
     assert {"open", "close", "pread", "pwrite", "ftruncate", "fdatasync", "unlink", "opendir"} <= touching
-    io_uring = {name for name in imported if name.startswith("io_uring")}  # for an io_method that the settings refuse
+    # only for an io_method that the settings reject
+    io_uring = {name for name in imported if name.startswith("io_uring")}
     assert touching - hooked - HARMLESS - io_uring == set()
     assert version >= 18 or not io_uring

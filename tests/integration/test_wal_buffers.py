@@ -1,4 +1,5 @@
-"""Commits go on while PostgreSQL's WAL buffers are full, and inserters wait for the lock of whoever syncs."""
+"""Commits continue while PostgreSQL's WAL buffers are full and inserters wait for the lock of the process that
+syncs."""
 
 import concurrent.futures
 import random

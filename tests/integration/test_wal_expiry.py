@@ -1,5 +1,7 @@
-"""Goal: WAL leaves the object store with the window of history, and all who counted on it go on, or are told what to do
-(docs/wal_expiry.md). Method: real processes, a window of 0; segments are finished by pg_switch_wal() where that will do.
+"""Goal: WAL is removed from the object store when it leaves the history window. Everything that depended on it either
+continues or reports what to do (docs/wal_expiry.md).
+
+Method: real processes run with a window of 0. Where possible, pg_switch_wal() finishes the segments.
 """
 
 import json
@@ -12,7 +14,7 @@ from test_offload import SEGMENT_SIZE, receive_all, segment_name, stored, write
 
 
 def finish_segments(endpoint, count):
-    """One row in each."""
+    """Finishes `count` segments, with one row in each."""
     for _ in range(count):
         endpoint.sql("INSERT INTO t VALUES ('row')")
         endpoint.sql("SELECT pg_switch_wal()")
@@ -32,7 +34,7 @@ def collect_all(cluster, endpoint):
 
 
 def wait_until_trimmed(cluster, *safekeepers):
-    """No disk has what has left the store."""
+    """Waits until no safekeeper's disk has WAL that was removed from the object store."""
 
     def first_local(number):
         return segment_name(parse_lsn(cluster.safekeeper(number)["local_start_lsn"]) // SEGMENT_SIZE)
@@ -51,7 +53,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t (x text)")
     cluster.kill("sk3")
-    main.restart()  # it misses an election, too
+    main.restart()  # sk3 also misses an election
     finish_segments(main, 1)
     write(main, 20)  # a record crosses into the segment that stays
     finish_segments(main, 1)
@@ -63,7 +65,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
         receive_all(cluster, folder, end)
     cluster.lose_pageserver_disk()
 
-    cluster.kill("sk1")  # nothing is committed without the one that was away
+    cluster.kill("sk1")  # commits now need the safekeeper that was down
     if fed_by == "the proposer":
         cluster.kill("storage_broker")
     cluster.start_daemon("sk3")
@@ -75,7 +77,7 @@ def test_members_that_lack_expired_wal_go_on_behind_it(make_cluster, folder, fed
         cluster.start_daemon("storage_broker")
 
     cluster.helium("safekeeper", "replace", "1", "4")
-    cluster.kill("sk2")  # those who are left have both skipped
+    cluster.kill("sk2")  # both remaining members have skipped expired WAL
     main.sql("INSERT INTO t VALUES ('with 3 and 4')")
     main.stop("immediate")
     cluster.lose_pageserver_disk()
@@ -125,7 +127,7 @@ def test_the_window_and_slots_hold_wal_and_a_rebuild_needs_it(request, backend):
     assert "'kid': 32.0 MB of WAL" in cluster.helium("tenant", "gc")
     assert "slot reader" in cluster.helium("timeline", "size")
 
-    # It begins at the last checkpoint, which has expired: that costs no other slot its WAL.
+    # The slot starts at the last checkpoint, which has expired. That must not make other slots lose their WAL.
     kid.sql("SELECT pg_create_physical_replication_slot('late', true)")
     kid.stop()
     assert "has expired" in cluster.refused("timeline", "rebuild", "kid")

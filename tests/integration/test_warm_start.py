@@ -1,4 +1,5 @@
-"""A clean stop keeps the cache, a start adopts it only if nobody wrote in between, and prewarm brings back what was hot."""
+"""A clean stop keeps the cache, and the next start reuses it only if nothing was written in between. Prewarming reloads
+the hot blocks."""
 
 import os
 import random
@@ -60,7 +61,7 @@ def test_a_start_that_postgres_refuses_keeps_the_cache(cluster):
 
 
 def test_a_start_that_postgres_refuses_leaves_no_gap_in_the_archive(cluster):
-    """Its last try is without what ALTER SYSTEM has set."""
+    """The agent's last attempt to start omits the ALTER SYSTEM settings."""
     library = shutil.copy(PG_BIN.parent / "lib/auto_explain.so", cluster.folder)
     endpoint = cluster.endpoint(settings={"shared_preload_libraries": library})
     endpoint.sql("ALTER SYSTEM SET archive_mode = on")
@@ -86,7 +87,7 @@ def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, ve
     endpoint.sql("CREATE SEQUENCE s; SELECT nextval('s')")
     endpoint.sql("VACUUM t, g")
     first_lsn = unlogged_lsn(endpoint)
-    endpoint.restart()  # this life asks for none of them
+    endpoint.restart()  # this run reads none of them
     present = endpoint.metric("cache_present_bytes")
     endpoint.stop()
     assert sum(path.stat().st_blocks * 512 for path in endpoint.folder.rglob("*")) < present + MEGABYTE
@@ -99,7 +100,7 @@ def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, ve
         assert session.execute("SELECT count(*), max(i) FROM g WHERE p <@ box '0,0,3000,3000'").fetchone() == (4000, 4000)
     verified(endpoint)
 
-    # The sequence's old page says that values are logged ahead, which the stop has taken back.
+    # The sequence's old page claims that values are logged ahead, but the stop has undone that.
     assert endpoint.value("SELECT nextval('s')") == 2
     endpoint.sql("CREATE TABLE flushed ()")
     endpoint.restart("immediate")
@@ -141,13 +142,13 @@ def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, folder):
     other.stop("immediate")
     starts_cold("has changed since the stop", 2)
 
-    # Another history that has come to the very same position.
+    # Simulate a different history that has reached exactly the same LSN.
     forged = bytearray((saved / "manifest").read_bytes())
     forged[32:40] = (kept / "manifest").read_bytes()[32:40]
     forged[80:84] = struct.pack("<I", crc32c(forged[:80]))
     restore(forged)
     starts_cold("another history", 3)
-    restore((saved / "manifest").read_bytes())  # a machine that comes back from a snapshot
+    restore((saved / "manifest").read_bytes())  # like a machine that is restored from a snapshot
     starts_cold("has changed since the stop", 4)
     restore((kept / "manifest").read_bytes()[:-1])
     starts_cold("damaged", 5)

@@ -1,4 +1,4 @@
-"""A WAL record changed in place on safekeepers' disks, its CRC made right again: damage that no checksum shows."""
+"""Changes a WAL record on the safekeepers' disks and recomputes its CRC, so that no checksum detects the damage."""
 
 import re
 import subprocess
@@ -30,7 +30,7 @@ def crc32c(data):
 
 
 def _positions(start, length):
-    """Offsets in the segment file of a record's bytes: page headers lie between them."""
+    """Yields the offsets of a record's bytes in the segment file, skipping page headers."""
     at = start % SEGMENT
     for _ in range(length):
         if at % PAGE == 0:
@@ -45,8 +45,10 @@ def _segment(lsn):
 
 
 def change_record(cluster, after_lsn, marker, change):
-    """Finds the first record behind `after_lsn` that has `marker` in it; change(record), a bytearray, edits it. On
-    every safekeeper. Returns the LSN where the record ends, as a number."""
+    """Edits, on every safekeeper, the first record after `after_lsn` that contains `marker`.
+
+    change(record) receives the record as a bytearray. Returns the record's end LSN as a number.
+    """
     wait_until(lambda: len({cluster.safekeeper(number)["flush_lsn"] for number in (1, 2, 3)}) == 1, what="the same WAL everywhere")
     folders = [cluster.repo / "safekeepers" / f"sk{number}" / cluster.tenant_id / cluster.main_id for number in (1, 2, 3)]
     segment = _segment(parse_lsn(after_lsn))

@@ -1,6 +1,9 @@
-"""Goal: the protocols as docs/protocols/wal_commit.md and membership.md tell them have no schedule that loses or changes
-what was committed, nor two quorums that do not meet, within bounds that can be searched completely; and the search would
-notice. Method: Spin on the models beside this file, as they are and with one rule broken at a time."""
+"""Goal: no schedule of the protocols in docs/protocols/wal_commit.md and membership.md loses or changes committed WAL,
+or forms two disjoint quorums, within bounds that can be searched exhaustively.
+
+Method: Spin checks the models in this directory. To show that the search finds violations, it also checks them with one
+rule broken at a time.
+"""
 
 import pathlib
 import re
@@ -14,11 +17,11 @@ MEMORY_MB = 1500
 
 
 def search(folder, model, *defines):
-    """(errors, states) of a search over all states of the model with these settings."""
+    """Searches all states of the model with these settings. Returns the numbers of errors and states."""
     flags = [f"-D{define}" for define in defines]
-    shutil.copy(FOLDER / model, folder)  # pan.c names it: no path there, so that ccache knows it again
+    shutil.copy(FOLDER / model, folder)  # pan.c contains the name, and a path there would defeat ccache
     subprocess.run(["spin", *flags, "-a", model], cwd=folder, check=True, capture_output=True)
-    # No partial order reduction, which there is nothing for with one process.
+    # Partial order reduction is off because it gains nothing with one process.
     subprocess.run(["ccache", "gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", f"-DMEMLIM={MEMORY_MB}", "-c", "pan.c"], cwd=folder, check=True)
     subprocess.run(["gcc", "-o", "pan", "pan.o"], cwd=folder, check=True)
     output = subprocess.run(["./pan", "-E", "-m100000"], cwd=folder, capture_output=True, text=True).stdout
@@ -32,7 +35,7 @@ def search(folder, model, *defines):
 def test_no_schedule_loses_or_changes_what_was_committed(tmp_path):
     errors, states = search(tmp_path, "wal_commit.pml", "TERMS=2", "POWER_CUTS=1")
     assert errors == 0
-    assert states > 1_000_000  # all of them: a model that blocks early has few
+    assert states > 1_000_000  # a model that blocks early would have few states
 
 
 @pytest.mark.parametrize("bug, terms, power_cuts", [

@@ -1,7 +1,7 @@
-"""A stock PostgreSQL cluster of any major version that logs check images of every record, and clients for it.
+"""A stock PostgreSQL cluster of any major version that logs check images for every record, and its clients.
 
-The server comes from --pg-dir (a folder with bin, lib and share: initdb, pg_ctl and postgres are enough) or --pg-bin;
-psql, pgbench, pg_regress and isolationtester come from --client-bin, which may be of another version.
+The server comes from --pg-bin or from --pg-dir, a directory with bin, lib and share. It needs only initdb, pg_ctl and
+postgres. psql, pgbench, pg_regress and isolationtester come from --client-bin, which may have another version.
 """
 
 import contextlib
@@ -46,7 +46,7 @@ class Cluster:
         self.version = int(self.full_version.split(".")[0])
 
     def command(self, command, kwargs):
-        """What subprocess needs to run it as the server's user, with the server's libraries and address."""
+        """Returns the subprocess arguments that run a command with the server's user, libraries and address."""
         if os.getuid() == 0:
             kwargs.update(user=self.user, group=self.user, extra_groups=[])
         env = dict(os.environ, PGHOST=str(self.dir), PGPORT=str(self.port), PGUSER="postgres", HOME=str(self.dir))
@@ -88,7 +88,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def base_backup(self):
-        """A base backup by the replication protocol, slow enough to last as long as the block: full-page images come
+        """Runs a throttled base backup for the duration of the `with` block. PostgreSQL then logs full-page images even
         though full_page_writes is off."""
         backup = "BASE_BACKUP (CHECKPOINT 'fast', MAX_RATE 32)" if self.version >= 15 else "BASE_BACKUP FAST MAX_RATE 32"
         command, kwargs = self.command([self.client / "psql", "replication=true", "-c", backup], {})

@@ -4,11 +4,14 @@
     tests/redo_oracle/run.py --oracle build/bin/redo_oracle [--pg-dir DIR] [--full-page-writes on|off] [--checksums]
                              [--base-backup] [--indexes | --regress DIR | --isolation DIR | --contrib DIR | --module DIR]
 
-Goal: zero differences, counted per record type where redo really ran.
-Method: initdb, copy of the data directory, start, workload.sql plus concurrent pgbench runs (or the index workload, or
-PostgreSQL's own suites), clean stop, then redo_oracle over the whole WAL, from the copy on, and against the files that
-are left. Servers of 14 to 18: --pg-dir names a folder with bin, lib and share. Runs the servers as user postgres when
-called by root; ends only what it started.
+Goal: no page differs. Records for which redo really ran are counted by type.
+
+Method: the script runs initdb, copies the data directory and starts the server. It runs workload.sql with concurrent
+pgbench runs, or the index workload, or PostgreSQL's own suites. After a clean stop, redo_oracle replays the whole WAL
+on the copy and also compares the result with the server's final files.
+
+For versions 14 to 18, --pg-dir names a directory with bin, lib and share. When called by root, the script runs the
+servers as user postgres. It ends only processes that it started.
 """
 
 import argparse
@@ -37,7 +40,7 @@ def workload(cluster):
 
 
 def indexes(cluster):
-    """Index types, with autovacuum out of the way; then writers that meet each other's splits."""
+    """Exercises all index types with autovacuum off, then runs writers that encounter each other's page splits."""
     cluster.psql("ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()")
     cluster.psql(file=HERE / "indexes.sql")
     cluster.pgbench("-n", "-c", "6", "-t", cluster.args.transactions, "-f", HERE / "concurrent_indexes.sql", check=False)
@@ -45,7 +48,7 @@ def indexes(cluster):
 
 
 def record_fixture(cluster, file):
-    """The whole segments of a fixture's WAL, cut at its end, as one zstd file."""
+    """Saves the WAL segments of a fixture, truncated at the end of the WAL, as one zstd file."""
     cluster.psql("CHECKPOINT", "SELECT pg_switch_wal()", "SELECT txid_current()")
     first = cluster.psql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")[0]
     cluster.psql(file=HERE / ("fixture_indexes.sql" if cluster.args.indexes else "fixture_maps.sql" if cluster.args.maps

@@ -1,7 +1,7 @@
-"""PostgreSQL's own suites against a cluster: core regression, isolation, extensions.
+"""Runs PostgreSQL's core regression, isolation and extension suites against a cluster.
 
-Their sources may be of another version than the server: what a test expects does not count here, only the WAL that it
-makes. Tests whose C functions cannot be built for the server fail, and are counted.
+The suites may come from another version than the server, because only the WAL that they produce matters here. Tests
+whose C functions cannot be built for the server fail and are counted.
 """
 
 import os
@@ -23,7 +23,7 @@ def copy_tree(cluster, source, name):
 
 
 def run_suite(cluster, program, name, work, *arguments):
-    """pg_regress or pg_isolation_regress; prints how many tests ended as they should."""
+    """Runs pg_regress or pg_isolation_regress, and prints how many tests passed."""
     log = cluster.dir / f"{name}.out"
     with open(log, "w") as out:
         cluster.run(cluster.pgxs / program, f"--bindir={cluster.client}", f"--inputdir={work}", f"--outputdir={work}",
@@ -37,7 +37,7 @@ def run_suite(cluster, program, name, work, *arguments):
 
 
 def build_regress_library(cluster, work):
-    """regress.so for the server's version, if its headers are there; without it some tests fail."""
+    """Builds regress.so if the headers for the server's version are available. Some tests fail without it."""
     library = work / "regress.so"
     includes = cluster.args.pg_include
     if includes is None and not cluster.args.pg_dir:
@@ -64,7 +64,7 @@ def isolation(cluster, source):
 
 
 def contrib(cluster, source, modules=CONTRIB):
-    """The suites of extensions with access methods, operator classes or WAL of their own."""
+    """Runs the suites of the extensions that have their own access methods, operator classes or WAL."""
     for module in modules:
         work = copy_tree(cluster, pathlib.Path(source) / module, module)
         makefile = (work / "Makefile").read_text().replace("\\\n", " ")

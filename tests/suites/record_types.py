@@ -1,6 +1,7 @@
-"""Which record types change blocks, and where one that a run did not produce is tested."""
+"""Lists the record types that change blocks, and where the types that a run did not produce are tested."""
 
-# Of every resource manager whose redo works on pages (src/redo/README.md); XLOG's images are applied, never compared.
+# The types of every resource manager whose redo changes pages (src/redo/README.md). XLOG's images are applied but never
+# compared.
 COMMON = {
     "HEAP": "INSERT INSERT+INIT DELETE UPDATE UPDATE+INIT HOT_UPDATE CONFIRM LOCK INPLACE",
     "BTREE": "INSERT_LEAF INSERT_UPPER INSERT_META SPLIT_L SPLIT_R INSERT_POST DEDUP DELETE UNLINK_PAGE UNLINK_PAGE_META "
@@ -19,11 +20,11 @@ HEAP2_PRUNE = {14: "PRUNE VACUUM FREEZE_PAGE", 15: "PRUNE VACUUM FREEZE_PAGE", 1
                17: "PRUNE_ON_ACCESS PRUNE_VACUUM_SCAN PRUNE_VACUUM_CLEANUP",
                18: "PRUNE_ON_ACCESS PRUNE_VACUUM_SCAN PRUNE_VACUUM_CLEANUP"}
 
-# Always full images by design, which are applied and not compared.
+# These types always carry full images, which are applied but not compared.
 IMAGES_ONLY = {"HASH/SPLIT_PAGE", "GIN/SPLIT", "GIN/VACUUM_PAGE"}
 
-# The recorded WAL that each run of redo_test replays (src/redo/testdata) shows all types but these (kNotRecorded in
-# src/redo/oracle_test.cc, which also says which blocks of a type have tests by hand).
+# The recorded WAL that redo_test replays (src/redo/testdata) contains all types except those below. See kNotRecorded in
+# src/redo/oracle_test.cc, which also lists the blocks that have handwritten tests.
 RECORDED = "RecordedWal.ReplaysWithoutADifferenceAndShowsEveryKindOfBlock (src/redo/oracle_test.cc)"
 BY_HAND = {"BTREE/INSERT_META": "BtreeRedo.AnInsertThatMovesTheFastRootChangesPageChildAndMetapage (src/redo/btree_redo_test.cc)"}
 
@@ -34,7 +35,7 @@ def expected(pg_version):
 
 
 def table(counts, pg_version):
-    """Records compared by type, sums by resource manager, and what never came."""
+    """Formats the compared records by type, their sums by resource manager, and the types that never occurred."""
     lines, sums = [], {}
     for name, compared in sorted(counts.items()):
         rmgr = name.split("/")[0]

@@ -1,15 +1,18 @@
 #!/usr/bin/python3
-"""PostgreSQL's test suites on a Helium endpoint, with every WAL record's check image against our redo.
+"""Runs PostgreSQL's test suites on a Helium endpoint and compares Helium's redo with every WAL record's check image.
 
     tests/suites/run.py --source postgresql-15.18 --include INCLUDE_SERVER [--pgvector pgvector-0.8.0]
                         [--suites regress,isolation,contrib,pgvector] [--full-page-writes on|off] [--base-backups]
                         [--work DIR] [--json FILE]
 
-A cluster with --check-redo, an endpoint with wal_consistency_checking=all. After the suites: no record's page differs,
-no page of the compute differs from storage's, visibility maps hold, and a compute that begins with nothing gives the same
-pg_dumpall and passes pg_amcheck. Tests whose output is not PostgreSQL's are listed; their diffs stay below DIR.
-Exit status 1 when a page differs, a dump differs or a check fails; a test's output alone is no failure here.
-See docs/testing.md. Ends only what it started.
+The cluster runs with --check-redo and the endpoint with wal_consistency_checking=all. After the suites, the script
+checks that:
+- redo of every record produced the same page as PostgreSQL,
+- every page of the compute equals the page in storage, and the visibility maps are correct,
+- a compute without local files gives the same pg_dumpall output and passes pg_amcheck.
+
+The exit status is 1 if a page or dump differs or a check fails. Tests with unexpected output are listed and their diffs
+are saved under DIR, but they do not fail the run. The script ends only processes that it started. See docs/testing.md.
 """
 
 import argparse
@@ -41,7 +44,7 @@ CACHE_SETTINGS = {"wal_consistency_checking": "", "shared_buffers": "1MB"}
 
 
 class BaseBackups:
-    """pg_basebackup of the endpoint, again and again, which makes PostgreSQL log full pages meanwhile."""
+    """Runs pg_basebackup on the endpoint repeatedly, which makes PostgreSQL log full-page images."""
 
     def __init__(self, server, folder):
         self.server, self.folder = server, folder
@@ -116,7 +119,8 @@ class Run:
     # --- the suites
 
     def run_suites(self):
-        # dblink and postgres_fdw log in by the name of the server's user, and take that for the session's.
+        # dblink and postgres_fdw log in with the name of the server's OS user, and expect the session to have that
+        # name.
         own = suites.Server(self.installation, self.server.port, self.installation.user or getpass.getuser())
         self.server.rows(f'CREATE ROLE "{own.user}" SUPERUSER LOGIN')
         files = self.installation_libraries("autoinc", "refint")
@@ -134,7 +138,7 @@ class Run:
         self.take_settings({})
 
     def take_settings(self, wanted):
-        """Beside the run's own."""
+        """Applies a suite's settings in addition to those of the run."""
         if wanted != self.suite_settings:
             usual = {name: self.settings.get(name) for name in self.suite_settings}
             words = [f"--unset={name}" if value is None else f"-c{name}={value}" for name, value in (usual | wanted).items()]
@@ -201,7 +205,7 @@ class Run:
                     self.problem(f"{database}: {wrong} rows of {name} do not fit its visibility map")
         self.say(f"visibility maps: {tables} tables checked")
 
-    # --- a compute that begins with nothing
+    # --- a compute without local files
 
     def dump(self, name):
         if self.args.pg_version > self.installation.version():
@@ -213,7 +217,7 @@ class Run:
         return result.stdout
 
     def sums(self, name):
-        """Instead of a dump, which must not be of a later version than pg_dump: rows of each table, and a sum over them."""
+        """Writes the row count and a checksum of each table. Replaces a dump when the server is newer than pg_dump."""
         lines = []
         for database in self.server.databases():
             queries = [row[0] for row in self.server.rows(
@@ -222,13 +226,13 @@ class Run:
             for first in range(0, len(queries), 100):
                 rows = self.server.rows(" UNION ALL ".join(queries[first:first + 100]), database)
                 lines += [f"{database} {' '.join(row)}" for row in rows]
-        # In an order of its own: the branches of a UNION ALL may run in parallel.
+        # Sort the lines, because the branches of a UNION ALL may run in parallel.
         (self.work / name).write_text("\n".join(sorted(lines)))
         return "\n".join(sorted(lines))
 
     @staticmethod
     def without_keys(dump):
-        """Its lines but for those with a key that each call of pg_dump draws anew."""
+        """Returns the dump's lines, except those with the random key that each pg_dump call generates."""
         return [line for line in dump.splitlines() if not line.startswith(("\\restrict ", "\\unrestrict "))]
 
     def begin_with_nothing(self):
@@ -243,7 +247,7 @@ class Run:
         before, after = (self.without_keys(dump) for dump in (before, after))
         lines = [line for line in difflib.unified_diff(before, after, lineterm="", n=0)
                  if line[:1] in "+-" and not line.startswith(("---", "+++"))]
-        # A sequence's place within the 32 values that it logs ahead is not in WAL: it goes on behind them.
+        # WAL does not record a sequence's position within the 32 values that it logs ahead, so it continues after them.
         setval = re.compile(r"^[+-]SELECT pg_catalog\.setval\('(.*)', (-?\d+), (?:true|false)\);$")
         values = collections.defaultdict(dict)
         for line in list(lines):
@@ -261,7 +265,8 @@ class Run:
         self.say(f"pg_dumpall: {len(before)} lines, {len(lines)} differ, {ahead} sequences stand ahead")
 
     def check_counters(self):
-        """A crash with open writing transactions: the next counters lie behind all that was handed out."""
+        """Crashes with open write transactions, and checks that the counters restart above all values already
+        assigned."""
         def counters():
             (row,) = self.server.rows("SELECT split_part(next_xid, ':', 2), next_multixact_id, next_multi_offset, "
                                       "oldest_xid, oldest_multi_xid, next_oid FROM pg_control_checkpoint()")
@@ -291,7 +296,7 @@ class Run:
         result = self.server.tool("pg_amcheck", "--all", "--heapallindexed", "--parent-check", "--rootdescend",
                                   "--install-missing", "--jobs=2")
         (self.work / "amcheck").write_text(result.stdout + result.stderr)
-        # That amcheck is installed already is no finding.
+        # The notice that amcheck is already installed is not a finding.
         lines = [line for line in (result.stdout + result.stderr).strip().splitlines() if not line.startswith("NOTICE:")]
         for line in lines[:20]:
             self.problem(f"pg_amcheck: {line}")
@@ -300,7 +305,7 @@ class Run:
         self.report["amcheck"] = {"status": result.returncode, "lines": len(lines)}
         self.say(f"pg_amcheck: exit status {result.returncode}, {len(lines)} lines")
 
-    # --- all of it
+    # --- the whole run
 
     def run(self):
         self.start()

@@ -1,7 +1,7 @@
-"""PostgreSQL's own test suites against a running server: which there are, and how one is run.
+"""Lists PostgreSQL's own test suites and runs them against a running server.
 
-The SQL files come from a source tree, the drivers (pg_regress, isolationtester) and modules from the installation.
-What the server itself reads and writes lies in a copy that belongs to its user.
+The SQL files come from a source tree. The drivers (pg_regress, isolationtester) and modules come from the installation.
+Files that the server itself reads or writes are in a copy that the server's user owns.
 """
 
 import os
@@ -15,7 +15,7 @@ NAMES = ["regress", "isolation", "contrib", "pgvector"]
 
 
 class Installation:
-    """Programs and libraries of one PostgreSQL."""
+    """The programs and libraries of one PostgreSQL installation."""
 
     def __init__(self, bin_dir, drivers=None, user="postgres"):
         self.bin = pathlib.Path(bin_dir)
@@ -34,7 +34,7 @@ class Installation:
 
 
 class Server:
-    """Where a suite runs."""
+    """The server against which a suite runs."""
 
     def __init__(self, installation, port, user):
         self.installation = installation
@@ -57,7 +57,8 @@ class Server:
 
 
 class Suite:
-    """One call of pg_regress. `tests` is a list of names, or the name of a schedule file; `settings` are what its server needs."""
+    """One call of pg_regress. `tests` is a list of names or a schedule file. `settings` are required server
+    settings."""
 
     def __init__(self, name, source, tests, driver="regress/pg_regress", options=(), settings=None):
         self.settings = settings or {}
@@ -68,7 +69,7 @@ class Suite:
         self.options = list(options)
 
     def run(self, server, work, files=()):
-        """(tests that ran, names of those whose output differs); the differences stay in work/regression.diffs."""
+        """Returns the tests that ran and the names of those whose output differs. Diffs go to work/regression.diffs."""
         installation = server.installation
         shutil.copytree(self.source, work)
         for file in files:
@@ -91,15 +92,16 @@ class Suite:
 
 
 def make_list(makefile, variable):
-    """A variable of a Makefile as words."""
+    """Returns the words of a Makefile variable."""
     return " ".join(re.findall(rf"^{variable}\s*\+?=(.*)$", makefile.read_text().replace("\\\n", " "), re.M)).split()
 
 
 def contrib_suites(source):
-    """Those of every module that has some. Six need Debian's postgresql-plperl or -plpython3."""
+    """Yields the suites of all contrib modules. Six of them need Debian's postgresql-plperl or -plpython3."""
     for makefile in sorted(source.glob("contrib/*/Makefile")):
         for variable, prefix, driver in (("REGRESS", "contrib", "regress/pg_regress"), ("ISOLATION", "isolation", ISOLATION_DRIVER)):
-            tests = [name for name in make_list(makefile, variable) if not name.startswith("$")]  # that depend on the build
+            # skip tests that depend on the build
+            tests = [name for name in make_list(makefile, variable) if not name.startswith("$")]
             words = make_list(makefile, f"{variable}_OPTS")
             files = [makefile.with_name(pathlib.Path(word).name) for word in words if word.endswith(".conf")]
             settings = {name: value.strip("'") for file in files for name, value in re.findall(r"^(\S+) = (.*)$", file.read_text(), re.M)}
@@ -109,7 +111,7 @@ def contrib_suites(source):
 
 
 def build_regress_library(source, include, folder):
-    """regress.so is in no package: C functions that the core suite creates."""
+    """Builds regress.so, which has the C functions of the core suite and is not in any package."""
     library = folder / "regress.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-O1", *headers(source, include), '-DDLSUFFIX=".so"', "-o", library,
                     source / "src/test/regress/regress.c"], check=True)
@@ -117,18 +119,18 @@ def build_regress_library(source, include, folder):
 
 
 def headers(source, include):
-    """The server's own minor version first: a later one's headers call functions that it does not have. What a build
-    generates comes from the package."""
+    """Returns the include options. The server's own minor version comes first, because later headers call functions
+    that the server lacks. Generated headers come from the package."""
     return ["-I", source / "src/include", "-I", include]
 
 
 def copy_with_pgvector(bin_dir, pgvector, include_options, folder):
-    """A copy of the installation with pgvector built into it; the machine's own stays as it is. Returns its bin."""
+    """Copies the installation and builds pgvector into the copy. Returns the copy's bin directory."""
     config = {}
     for line in subprocess.run([bin_dir / "pg_config"], check=True, capture_output=True, text=True).stdout.splitlines():
         name, _, value = line.partition(" = ")
         config[name] = value
-    # PostgreSQL finds its files by their place relative to the program, so both trees keep their distance.
+    # PostgreSQL finds its files relative to its executable, so the copy must keep the relative paths of both trees.
     root = pathlib.Path(os.path.commonpath([config["BINDIR"], config["SHAREDIR"]]))
     for place in ("BINDIR", "PKGLIBDIR", "SHAREDIR"):
         shutil.copytree(config[place], folder / pathlib.Path(config[place]).relative_to(root), dirs_exist_ok=True)
@@ -143,7 +145,7 @@ def copy_with_pgvector(bin_dir, pgvector, include_options, folder):
 
 
 def chosen(names, source, pgvector):
-    """The suites of the groups `names`, in an order in which the big one comes first."""
+    """Returns the suites of the groups `names`, with the largest suite first."""
     suites = []
     if "regress" in names:
         suites.append(Suite("regression", source / "src/test/regress", "parallel_schedule"))

@@ -1,9 +1,12 @@
-"""Two computes want one branch: clients that note when each answer came and whose it was, and the rules for it.
+"""Clients and rules for tests in which two computes compete for one branch.
 
-Terms order computes. From the first commit of a later term that was acknowledged on, an earlier one acknowledges nothing
-that was begun after it, nor does it read pages from storage. What it has in its own memory it may go on to serve until it
-hears of its end (there are no leases); it has heard of it when it logged "fenced", and is dead from then on.
-That is the case of two machines, which conftest.py simulates. On one machine the new primary kills the old one.
+The clients record when each response arrived and which compute sent it. Terms define the order of computes. Once a
+later term has acknowledged a commit, a compute of an earlier term must not acknowledge any transaction that began after
+that, and must not read pages from storage. There are no leases, so it may serve data from its own memory until it
+learns that it was replaced. At that point it logs "fenced" and must serve nothing more.
+
+These rules apply to computes on two machines, which conftest.py simulates. On one machine the new primary kills the old
+one. A `life` in the code is one run of PostgreSQL.
 """
 
 import dataclasses
@@ -17,7 +20,7 @@ import psycopg
 
 SYNC, ASYNC, HOT, COLD = "commit", "asynchronous commit", "read from memory", "read from storage"
 COLD_TABLES = 80
-COLD_PACE_S = 0.1  # so that a life has tables left that it never read when its successor comes
+COLD_PACE_S = 0.1  # slow enough that a run still has unread tables when its successor starts
 
 
 def create_tables(endpoint):
@@ -28,17 +31,17 @@ def create_tables(endpoint):
 
 @dataclasses.dataclass
 class Event:
-    """Something that a client was given an answer to. Times are of time.time(), as in the logs."""
+    """A request for which a client received a response. Times come from time.time(), as in the logs."""
 
     kind: str
     life: tuple  # (endpoint, pid of the postmaster)
     invoked: float
     completed: float
-    seen: object = None  # of a read: the lives whose rows it saw
+    seen: object = None  # for a read: the runs whose rows it saw
 
 
 def lives_in_logs(endpoints):
-    """{life: term}, {life: when its end was logged}."""
+    """Parses the logs. Returns {run: term} and {run: time at which its end was logged}."""
     terms, ends = {}, {}
     for endpoint in endpoints:
         for line in (endpoint.folder / "compute.log").read_text().splitlines():
@@ -62,7 +65,7 @@ def parse_time(text):
 
 
 def violations(events, terms, ends):
-    """What the rules above forbid, in words."""
+    """Returns a description of each violation of the rules in the module docstring."""
     found = []
     first_commit = {}  # term -> when its first commit was acknowledged
     for event in events:
@@ -88,7 +91,7 @@ def violations(events, terms, ends):
 
 
 class Fighter(threading.Thread):
-    """One client. It keeps to its endpoint, and comes back when that one does, until told to stop."""
+    """A client that uses one endpoint until it is stopped. It reconnects when that endpoint restarts."""
 
     def __init__(self, arena, endpoint, kind, number):
         super().__init__(daemon=True, name=f"{kind} on {endpoint.name}")
@@ -155,14 +158,15 @@ class Fighter(threading.Thread):
 
 
 class Arena:
-    """All clients of both endpoints. Their answers are in `events`; acknowledged rows are also in a synced file."""
+    """All clients of both endpoints. Responses are recorded in `events`, and acknowledged rows also in a synced
+    file."""
 
     def __init__(self, endpoints, folder):
         self.endpoints = endpoints
         self.stopping = threading.Event()
         self.events = []
-        self.attempts = []  # (life, when) of reads from storage, answered or not
-        self.rows = {}  # (life, kind, client, n) -> "begun" | "ack"
+        self.attempts = []  # (run, time) of each read from storage, with or without a response
+        self.rows = {}  # (run, kind, client, n) -> "begun" | "ack"
         self.lock = threading.Lock()
         self.cold = {}
         self.reading_held_back = False
@@ -189,7 +193,7 @@ class Arena:
                 os.fsync(self.book.fileno())
 
     def next_cold_table(self, life):
-        """One that this life has not read before; None for now if there is none, or reading is held back."""
+        """Returns a table that this run has not read yet, or None if there is none or reading is paused."""
         with self.lock:
             if self.reading_held_back:
                 return None
@@ -198,15 +202,15 @@ class Arena:
             return number if number < COLD_TABLES else None
 
     def commits(self, name):
-        """Acknowledged on this endpoint so far."""
+        """Returns the number of commits that this endpoint has acknowledged so far."""
         return sum(fighter.acknowledged for fighter in self.fighters if fighter.endpoint.name == name and fighter.kind == SYNC)
 
     def state(self):
         return "; ".join(f"{fighter.name}: {fighter.acknowledged}, {fighter.last_error}" for fighter in self.fighters)
 
     def audit(self, endpoint):
-        """Every acknowledged row once; of asynchronous ones, of each life, a beginning."""
-        with self.lock:  # clients go on meanwhile: what was acknowledged before the query must be in it
+        """Checks that every acknowledged row exists once, and that each run's asynchronous rows survive as a prefix."""
+        with self.lock:  # clients keep running, so the query must show the rows that were acknowledged before it
             rows = dict(self.rows)
         stored = {}
         for life, kind, client, n in endpoint.sql("SELECT life, kind, client, n FROM fight"):

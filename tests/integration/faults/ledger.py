@@ -1,14 +1,13 @@
-"""Writers whose book is kept outside: what was acknowledged, in a file that is synced before the next row is begun.
+"""Writers that record each acknowledgement outside Helium, in a file that is synced before the next row is sent.
 
-A row is (writer, n), with n rising; a writer is one thread with one connection at a time, to whatever endpoint takes it.
-Before a row is sent its number is noted, and after that what came of it:
+A row is (writer, n), with increasing n. A writer is one thread with one connection at a time, to any endpoint that
+accepts it. The writer records a row's number before it sends the row, and records the outcome afterwards:
 
-    begun N       no more than that: it may be there or not, but not twice
-    ack N         it must be there, once
-    failed N      surely not committed (the server said so, or COMMIT was never sent): it must not be there
+    begun N       the outcome is unknown: the row may exist, but not twice
+    ack N         the row must exist exactly once
+    failed N      the row must not exist (the server reported an error, or COMMIT was never sent)
 
-Every third row is a transfer between two accounts, in the same transaction as the row: so half a transaction is seen in
-the sums.
+Every third transaction also transfers an amount between two accounts, so the sums reveal a partial transaction.
 """
 
 import collections
@@ -69,7 +68,7 @@ class Writer(threading.Thread):
             connection = self.connected()
         except psycopg.Error as error:
             self.last_error = error
-            self.turn += 1  # the other endpoint may have it
+            self.turn += 1  # the other endpoint may be the primary now
             self.control.rest()
             return
         self.n += 1
@@ -106,7 +105,7 @@ class Writer(threading.Thread):
 
 
 class Control:
-    """Lets all writers pause, and go on."""
+    """Pauses and resumes all writers."""
 
     def __init__(self):
         self.changed = threading.Condition()
@@ -151,7 +150,7 @@ class Ledger:
         return "; ".join(f"{writer.name}: row {writer.n}, {writer.acknowledged} acknowledged, last error: {writer.last_error}" for writer in self.writers)
 
     def pause(self, patience):
-        """Returns when no writer has anything under way."""
+        """Pauses the writers. Returns when none of them has a transaction in progress."""
         control = self.control
         with control.changed:
             control.paused = True
@@ -174,7 +173,7 @@ class Ledger:
     # --- the audit
 
     def read_books(self):
-        """{(writer, n): "begun" | "ack" | "failed"}, from the files."""
+        """Reads the writers' files. Returns {(writer, n): "begun" | "ack" | "failed"}."""
         outcomes = {}
         for writer in self.writers:
             for line in (self.folder / f"writer-{writer.number}.log").read_text().splitlines():
@@ -183,7 +182,8 @@ class Ledger:
         return outcomes
 
     def audit(self, endpoint):
-        """Every row is where the books say. Returns how many were acknowledged, and how many are not known."""
+        """Checks all rows against the recorded outcomes. Returns the numbers of acknowledged and of unknown
+        outcomes."""
         outcomes = self.read_books()
         with endpoint.connect(autocommit=False) as connection:
             connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")

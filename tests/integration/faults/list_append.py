@@ -1,7 +1,7 @@
-"""The list-append workload: clients that append to lists and read them in transactions, and write down what they saw.
+"""The list-append workload: clients append to lists and read them in transactions, and record what they saw.
 
-The history is what tests/elle checks. Keys are spread over several tables and retire after a while, so lists stay short;
-a read takes the index or the whole table.
+tests/elle checks the recorded history. Keys are spread over several tables and are retired after a while, so lists stay
+short. A read uses either the index or a sequential scan.
 """
 
 import collections
@@ -27,7 +27,7 @@ def create_tables(endpoint):
 
 
 class Generator:
-    """Which transaction comes next. Elements are unique in a key. Thread safe."""
+    """Generates the next transaction. Elements are unique within a key. Thread safe."""
 
     def __init__(self, rng):
         self.rng = rng
@@ -127,7 +127,7 @@ class Client(threading.Thread):
             self.process = self.workload.new_process()
 
     def apply(self, kind, key, element):
-        """What the operation gave: the list of a read, the element of an append."""
+        """Runs one operation. Returns the list for a read and the element for an append."""
         table = f"lists_{key % TABLES}"
         if kind == "append":
             self.connection.execute(f"INSERT INTO {table} AS l VALUES (%s, ARRAY[%s::int]) "
@@ -147,7 +147,7 @@ class ListAppend:
         self.control = Control()
         self.generator = Generator(random.Random(f"{seed} generator"))
         self.lock = threading.Lock()
-        self.recorded = []  # (transaction, life)
+        self.recorded = []  # (transaction, run of PostgreSQL)
         self.processes = clients
         self.acknowledged_count = 0
         self.clients = [Client(number, self) for number in range(clients)]
@@ -181,7 +181,7 @@ class ListAppend:
         return "; ".join(f"{client.name}: {client.last_error}" for client in self.clients)
 
     def read_everything(self, endpoint):
-        """The last word: what is there when all is over."""
+        """Records a final read of all lists after the workload has ended."""
         reader = Client(self.new_process(), self)
         reader.connection = endpoint.connect()
         reader.life = (endpoint.name, reader.connection.execute("SELECT pg_postmaster_start_time()::text").fetchone()[0])
@@ -190,7 +190,8 @@ class ListAppend:
         reader.disconnect()
 
     def history(self):
-        """In the order of beginnings. Marks what a replaced compute may have answered from its cache."""
+        """Returns the transactions by start time. Marks reads that a replaced compute may have served from its
+        cache."""
         first_write, last_write = {}, {}
         for transaction, life in self.recorded:
             if transaction.outcome == history.OK and transaction.appends():

@@ -1,7 +1,8 @@
-"""Random faults. Each is a name, for the log of a run, and something that begins it; System.heal() ends them all.
+"""Injects random faults. System.heal() ends all of them.
 
-A menu is a list of functions of (system, rng) that begin one fault and return what it was, in words. All choices come
-from the given rng, so that a seed names a whole schedule; what processes do at the same time is theirs.
+A menu is a list of functions that each start one fault and return a description of it for the log. All choices come
+from the given rng, so a seed determines the whole schedule of faults. It does not determine the timing of the
+processes.
 """
 
 from network import around
@@ -18,13 +19,13 @@ class Nemesis:
         self.rules = []
 
     def begin(self):
-        """One to three faults at once; what they are."""
+        """Starts one to three faults at once and returns their descriptions."""
         menu = [self.kill, self.kill, self.freeze, self.freeze, self.cut_link, self.cut_link, self.isolate, self.delay,
                 self.take_over, self.cut_clients, self.kill_postmaster, self.replace_safekeeper]
         return [fault() for fault in self.rng.sample(menu, self.rng.randint(1, 3))]
 
     def duration_s(self):
-        """How long they last is a part of the schedule. The long ones outlast the daemons' own timeouts."""
+        """Draws the duration of the faults, which is part of the schedule. Long ones exceed the daemons' timeouts."""
         return self.rng.uniform(4, 9) if self.rng.random() < 0.1 else self.rng.uniform(0.2, 2)
 
     def end(self):
@@ -37,10 +38,10 @@ class Nemesis:
         self.rules = [*rules, *self.rules]
         self.system.network.set_rules(self.rules)
 
-    # --- what there is
+    # --- faults
 
     def victims(self):
-        """A minority of safekeepers, or a majority, or another daemon, or a compute."""
+        """Chooses a minority or a majority of the safekeepers, another daemon, or a compute."""
         rng = self.rng
         kind = rng.choice(["one", "one", "two", "three", "pageserver", "storage_broker", "compute", "compute"])
         count = {"one": 1, "two": 2, "three": 3}.get(kind)
@@ -71,7 +72,7 @@ class Nemesis:
         return f"SIGSTOP {' '.join(victims)}"
 
     def cut_link(self):
-        """Between two daemons, as the source sees it."""
+        """Breaks the connections from one daemon to another."""
         safekeepers = self.system.safekeepers()
         source = self.rng.choice(["pageserver", *safekeepers, *ENDPOINTS, *ENDPOINTS])
         others = "pageserver" if source in ENDPOINTS else "storage_broker"
@@ -81,7 +82,7 @@ class Nemesis:
         return f"{mode} {source} -> {target}"
 
     def isolate(self):
-        """All links of one daemon, clients' excepted."""
+        """Breaks all links of one daemon, except those of clients."""
         name = self.rng.choice([*self.system.daemons(), *ENDPOINTS, *ENDPOINTS])
         mode = self.rng.choice(LINK_MODES)
         self.add_rules([(source, target, mode) for source, target, _ in around(name, mode) if source != "*" or name not in ENDPOINTS])
@@ -94,7 +95,7 @@ class Nemesis:
         return f"{milliseconds} ms around {name}"
 
     def cut_clients(self):
-        """Whatever was on its way has an outcome that nobody knows."""
+        """Breaks an endpoint's client connections, so the outcome of requests in flight is unknown."""
         name = self.rng.choice(ENDPOINTS)
         self.add_rules([("clients", name, self.rng.choice(["cut", "hole", "hole_in"]))])
         return f"{self.rules[0][2]} clients -> {name}"

@@ -1,7 +1,7 @@
-"""A cluster whose daemons reach each other through proxies only, and the faults of that network.
+"""A cluster whose daemons reach each other only through proxies that can inject network faults.
 
-Each daemon advertises its proxy (config.json, `advertised`), so that links can be cut, silenced, delayed and half-closed;
-`helium` itself and what a test asks over HTTP go past them. Modes: proxy.py.
+Each daemon advertises its proxy (`advertised` in config.json), so links can be cut, silenced, delayed and half-closed.
+The `helium` command and a test's HTTP requests bypass the proxies. proxy.py describes the modes.
 """
 
 import json
@@ -12,14 +12,14 @@ import threading
 
 from harness import Cluster, Endpoint
 
-# Of the cluster's block of ports, behind those of the endpoints. Those of endpoints' proxies are chosen freely: only the
-# test connects there.
+# An offset in the cluster's block of ports, after the endpoints' ports. The proxies of endpoints use any free port,
+# because only the test connects to them.
 FIRST_PROXY_PORT = 30
 SAFEKEEPERS = ("sk1", "sk2", "sk3")
 
 
 class Network:
-    """The proxies of one cluster: a process of its own."""
+    """Controls the proxies of one cluster, which run in a separate process."""
 
     def __init__(self, folder, routes, for_clients):
         program = pathlib.Path(__file__).with_name("proxy.py")
@@ -35,11 +35,11 @@ class Network:
             return json.loads(self.process.stdout.readline())
 
     def set_rules(self, rules):
-        """From now on these hold, and no others. A rule: (source, target, mode, …)."""
+        """Replaces all rules. A rule is (source, target, mode, …)."""
         return self.tell({"rules": [list(rule) for rule in rules]})["links"]
 
     def links(self):
-        """(source, target, mode, bytes) of each connection."""
+        """Returns (source, target, mode, bytes) for each connection."""
         return self.tell({"links": True})["links"]
 
     def heal(self):
@@ -62,7 +62,7 @@ class ProxiedEndpoint(Endpoint):
 
 
 class ProxiedCluster(Cluster):
-    """Endpoints are named beforehand, since each has a proxy for its clients."""
+    """Endpoints must be named in advance, because each has a proxy for its clients."""
 
     def __init__(self, folder, endpoints=("a", "b"), **options):
         self.network = None

@@ -1,22 +1,25 @@
-"""A TCP proxy in front of several daemons, told by its standard input how to treat each link.
+"""A TCP proxy for several daemons that injects faults into links, as commanded on its standard input.
 
     proxy.py CLUSTER_FOLDER '{"sk1": [15454, "127.0.0.1", 5454], …}' a,b
 
-The routes: name: [listen here, connect there]; port 0 is any. Behind those named last are clients only. A link is (source, target). The target is what the connection was made to; the source is the program at its other end,
-found through /proc: "sk1", "pageserver", "storage_broker", an endpoint's name, or "clients" for all else. So one proxy in
-front of each daemon can cut between any two of them. Commands and answers are JSON lines:
+The second argument maps each name to a port to listen on (0 means any) and an address to connect to. The last argument
+lists the targets to which only clients connect.
 
-    {"rules": [[SOURCE, TARGET, MODE, …], …]}     "*" is everybody; the first rule that fits a link holds
-    {"links": true}                               which there are, and how many bytes they carried
+A link is (source, target). The target is the daemon to which the connection was made. The source is the connecting
+program, found through /proc: "sk1", "pageserver", "storage_broker", an endpoint's name, or "clients" for anything else.
+One proxy per daemon can therefore cut the link between any two daemons. Commands and responses are JSON lines:
 
-    cut           connections are reset, and so are new ones
-    hole          nothing passes, nothing is said; goes on when the rule is gone, as a network does that was down
-    hole_out      the same from source to target only; hole_in: from target to source only
-    delay MS      what is sent arrives MS later
-    half_open     the target's side is reset, the source is told nothing; when the rule is gone it hears of it once it
-                  sends; half_open_in: the other way round
+    {"rules": [[SOURCE, TARGET, MODE, …], …]}     "*" matches any name; the first matching rule applies
+    {"links": true}                               lists the links and the bytes that each has carried
 
-Linux only. One thread; it ends with its standard input.
+    cut           resets existing and new connections
+    hole          forwards nothing and reports no error; traffic resumes when the rule is removed
+    hole_out      like hole, but only from source to target; hole_in is the opposite direction
+    delay MS      delays data by MS milliseconds
+    half_open     resets the target's side without notifying the source, which gets a reset when it sends after
+                  the rule is removed; half_open_in is the opposite direction
+
+The proxy runs only on Linux. It has one thread and exits when its standard input is closed.
 """
 
 import collections
@@ -37,8 +40,8 @@ BUFFERED_MAX = 1024 * 1024
 class Programs:
     """Finds the daemon that a socket belongs to.
 
-    A full search takes long, and all connections wait for it. So daemons found before are looked at first, and processes
-    that are none and have run for a while (one that was just forked may become a daemon) are not looked at for a while.
+    A full search is slow and blocks all connections. Known daemons are therefore checked first, and other processes are
+    skipped for a while. New processes are never skipped, because one that was just forked may still become a daemon.
     """
 
     FORGET_AFTER_S = 20
@@ -51,7 +54,7 @@ class Programs:
         self.strangers_since = 0.0
 
     def owner(self, address, listener):
-        """The name of who connected from there to that listener, or CLIENTS; None if it has gone already."""
+        """Returns the name of the daemon that connected from `address`, CLIENTS, or None if the socket is closed."""
         inode = self.inode(address, listener)
         if inode is None:
             return None
@@ -84,9 +87,10 @@ class Programs:
 
     @staticmethod
     def inode(address, listener):
-        """Of the socket that connected from one to the other. Several may have one local port, each with another target."""
+        """Returns the inode of the socket from `address` to `listener`. Sockets with different targets can share a
+        port."""
         ends = [f":{port:04X}" for _, port in (address, listener)]
-        for table in ("tcp", "tcp6"):  # gRPC takes IPv6 sockets for both
+        for table in ("tcp", "tcp6"):  # gRPC uses IPv6 sockets for IPv4 too
             for line in pathlib.Path(f"/proc/net/{table}").read_text().splitlines()[1:]:
                 fields = line.split()
                 if fields[1].endswith(ends[0]) and fields[2].endswith(ends[1]) and fields[9] != "0":
@@ -101,7 +105,7 @@ class Programs:
         command = [os.fsdecode(word) for word in line.split(b"\0")]
         program = command[0].rsplit("/", 1)[-1]
         if program == "storage_broker":
-            return program  # its command line names no folder; only those of this cluster come here
+            return program  # its command line has no directory, but only this cluster's broker connects here
         if self.folder not in line:
             return None
         if program == "safekeeper":
@@ -122,12 +126,12 @@ class Programs:
                 if os.readlink(f"/proc/{pid}/fd/{descriptor}") == wanted:
                     return True
             except OSError:
-                pass  # closed since
+                pass  # closed in the meantime
         return False
 
 
 def reset(sock):
-    """Closes it so that the other end gets a RST, not an end of file."""
+    """Closes the socket so that the peer receives a RST instead of an end of file."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     except OSError:
@@ -136,7 +140,7 @@ def reset(sock):
 
 
 class Side:
-    """One end of a connection, and what waits to be sent to it."""
+    """One end of a connection, with the data queued for it."""
 
     def __init__(self, connection, sock):
         self.connection = connection
@@ -177,7 +181,7 @@ class Connection:
             reset(side.sock)
 
     def holds(self, side):
-        """Nothing is taken from this side."""
+        """Returns whether the proxy must not read from this side."""
         if self.mode == "hole" or self.mode in ("half_open", "half_open_in"):
             return True
         return self.mode == ("hole_out" if side is self.client else "hole_in")
@@ -196,7 +200,8 @@ class Connection:
             if victim is not None:
                 self.drop(victim)
         elif before is not None and mode is None and not all(side.alive for side in self.sides()):
-            # One end is gone for good. Like its host, we answer what the other one sends with a reset.
+            # One end is permanently closed. As its host would, the proxy responds to data from the other end with a
+            # reset.
             survivor = next((side for side in self.sides() if side.alive), None)
             if survivor is None or before.startswith("hole"):
                 self.reset()
@@ -287,7 +292,7 @@ class Proxy:
             self.selector.unregister(sock)
 
     def watch(self, side):
-        """Registers for what is wanted of this side now."""
+        """Registers the socket for the events that this side needs now."""
         if not side.alive:
             return
         events = 0
@@ -332,7 +337,7 @@ class Proxy:
             pass
         except OSError:
             if connection.mode and connection.mode.startswith("hole"):
-                connection.drop(side)  # the other end must not hear of it before the network is back
+                connection.drop(side)  # the other end must not notice until the network is back
             else:
                 connection.reset()
             return
@@ -348,7 +353,7 @@ class Proxy:
             side.ended = True
             self.pass_end_on(other)
             return
-        if not other.alive:  # a half-open connection's other end answers with a reset
+        if not other.alive:  # the closed end of a half-open connection responds with a reset
             connection.reset()
             return
         connection.bytes += len(received)

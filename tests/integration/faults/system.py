@@ -1,7 +1,6 @@
-"""A cluster under fire: processes that are killed and frozen, links that fail, computes that take each other's place.
+"""Injects faults into a cluster: kills and freezes processes, breaks links, and lets computes replace each other.
 
-Everything that a fault did is undone by heal(), which also proves that no daemon ended by itself. Processes are known by
-the pids of their pid files.
+heal() undoes all faults and checks that no daemon exited by itself. Processes are identified by their pid files.
 """
 
 import contextlib
@@ -20,19 +19,19 @@ from network import ProxiedCluster
 
 ENDPOINTS = ("a", "b")
 
-# How long nothing at all may happen before a test gives up. On an idle machine everything here takes a second or two.
+# A test fails after this many seconds without any progress. On an idle machine each step takes a second or two.
 PATIENCE_S = 120
 
 
 def fault_seed():
-    """The seed of this run: HELIUM_FAULT_SEED, or a new one. Print it: it is what a failure is replayed with."""
+    """Returns HELIUM_FAULT_SEED or a new random seed. Prints the seed so that a failure can be replayed."""
     seed = int(os.environ.get("HELIUM_FAULT_SEED") or random.SystemRandom().randrange(1 << 32))
     print(f"HELIUM_FAULT_SEED={seed}", flush=True)
     return seed
 
 
 def wait_for_progress(count, wanted, what, stuck=None):
-    """Waits until count() has risen by `wanted`. Gives up when it has not risen at all for PATIENCE_S."""
+    """Waits until count() has increased by `wanted`. Fails if it does not increase at all for PATIENCE_S seconds."""
     first = last = count()
     deadline = time.monotonic() + PATIENCE_S
     while last - first < wanted:
@@ -56,10 +55,10 @@ class System:
         self.starting = []  # (endpoint, process of `helium endpoint start`)
         self.replacing = None  # (arguments, process) of `helium safekeeper replace`
 
-    # --- what there is
+    # --- members of the cluster
 
     def safekeepers(self):
-        """The names of those that are members; replaced ones are not."""
+        """Returns the names of the active safekeepers, without those that were replaced."""
         config = json.loads((self.cluster.repo / "config.json").read_text())
         return [f"sk{each['id']}" for each in config["safekeepers"] if each.get("role", "active") == "active"]
 
@@ -69,26 +68,26 @@ class System:
     # --- processes
 
     def pid_of(self, name):
-        """None if it does not run."""
+        """Returns the pid of a daemon or agent, or None if it is not running."""
         with contextlib.suppress(OSError, ValueError):
             pid = self.cluster.endpoints[name].agent_pid if name in ENDPOINTS else self.cluster.pid(name)
             return pid if pid_alive(pid) else None
         return None
 
     def kill(self, name):
-        """kill -9. Of an endpoint: its agent, which takes PostgreSQL along."""
+        """Sends SIGKILL. For an endpoint the signal goes to the agent, and PostgreSQL dies with it."""
         self.killed.add(name)
         if pid := self.pid_of(name):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
 
     def kill_postmaster(self, name):
-        """kill -9 of PostgreSQL's first process: the agent starts the compute anew."""
+        """Sends SIGKILL to the postmaster. The agent then restarts the compute."""
         with contextlib.suppress(OSError, ValueError, KeyError):
             os.kill(self.cluster.endpoints[name].status()["postgres_pid"], signal.SIGKILL)
 
     def freeze(self, name):
-        """SIGSTOP: it is there, and does nothing. Of an endpoint: agent and PostgreSQL."""
+        """Sends SIGSTOP. For an endpoint the signal goes to the agent and to PostgreSQL."""
         pid = self.pid_of(name)
         if pid is None:
             return
@@ -99,13 +98,13 @@ class System:
                 self.frozen.append(each)
 
     def freeze_agent(self, name):
-        """SIGSTOP of an endpoint's agent alone: PostgreSQL runs on, with nobody to ask."""
+        """Sends SIGSTOP to an endpoint's agent only. PostgreSQL keeps running, but its requests get no response."""
         if pid := self.pid_of(name):
             os.kill(pid, signal.SIGSTOP)
             self.frozen.append(pid)
 
     def thaw(self):
-        # Backends first: whatever they may do before their agent hears that it was replaced, they get to do.
+        # Resume the backends first, so that they can act before their agent learns that it was replaced.
         for pid in reversed(self.frozen):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
@@ -114,7 +113,7 @@ class System:
     # --- computes
 
     def begin_start(self, name):
-        """Starts an endpoint in the background; whichever holds the branch loses it. May fail while faults last."""
+        """Starts an endpoint in the background to take over the branch. The start may fail while faults are active."""
         self.starting.append((name, self.in_background("endpoint", "start", name, "--take-over")))
 
     def in_background(self, *arguments):
@@ -123,7 +122,7 @@ class System:
                                 env={key: value for key, value in os.environ.items() if key != "HELIUM_REPO_DIR"})
 
     def finish_starts(self):
-        """Returns what failed: (endpoint, message)."""
+        """Waits for the background starts. Returns (endpoint, message) for each one that failed."""
         failed = []
         for name, process in self.starting:
             _, stderr = process.communicate(timeout=2 * PATIENCE_S)
@@ -142,7 +141,7 @@ class System:
         return [endpoint for _, endpoint in sorted(running, key=lambda each: each[0])]
 
     def writable_endpoint(self, rng):
-        """One that commits; starts one if none does. The highest term is asked first."""
+        """Returns an endpoint that can commit, trying the highest term first. Starts one if none can."""
         deadline = time.monotonic() + PATIENCE_S
         reasons = []
         while time.monotonic() < deadline:
@@ -154,7 +153,7 @@ class System:
                     reasons.append(f"{endpoint.name}: {error}")
             alive = [endpoint for endpoint in self.endpoints if self.pid_of(endpoint.name)]
             if not alive:
-                with contextlib.suppress(HeliumError):  # a predecessor may just be dying
+                with contextlib.suppress(HeliumError):  # a predecessor may still be exiting
                     rng.choice(self.endpoints).start()
             time.sleep(0.05)
         raise AssertionError(f"no endpoint commits: {reasons[-3:]}")
@@ -162,7 +161,7 @@ class System:
     # --- safekeepers
 
     def begin_replacement(self, old):
-        """Another safekeeper, with an empty disk, takes the place of this one, while faults last."""
+        """Starts replacing a safekeeper by a new one with an empty disk, while faults are active."""
         config = json.loads((self.cluster.repo / "config.json").read_text())
         new = max(each["id"] for each in config["safekeepers"]) + 1
         arguments = ("safekeeper", "replace", old.removeprefix("sk"), str(new))
@@ -170,7 +169,8 @@ class System:
         return f"sk{new}"
 
     def finish_replacement(self, rng):
-        """The command may have failed, or is killed; then another one goes on from where it was."""
+        """Completes the replacement. If the first command failed or is killed here, a second command resumes its
+        work."""
         if self.replacing is None:
             return
         arguments, process = self.replacing
@@ -187,7 +187,8 @@ class System:
     # --- the end of a round
 
     def heal(self):
-        """Network, frozen processes, killed ones: all as it was, but for who runs the branch."""
+        """Repairs the network, resumes frozen processes and restarts killed ones. The branch's primary may have
+        changed."""
         self.thaw()
         self.network.heal()
         gone = {name for name in self.daemons() if self.pid_of(name) is None}

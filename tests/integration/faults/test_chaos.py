@@ -1,8 +1,8 @@
-"""Goal: nothing acknowledged is ever lost, nothing comes twice, whatever fails.
+"""Goal: no acknowledged row is lost and no row is duplicated, whatever fails.
 
-Method: writers keep books outside of the system (ledger.py); rounds of random kills, freezes and network faults
-(nemesis.py) on all daemons and both computes; after each round, when the faults have ended, writes must go on, and then,
-in quiet, the database must hold what the books say. A run is replayed with its HELIUM_FAULT_SEED.
+Method: writers record their outcomes outside the system (ledger.py). Each round applies random kills, freezes and
+network faults (nemesis.py) to all daemons and both computes. When the faults have ended, writes must resume. The
+writers then pause, and the database must match their records. HELIUM_FAULT_SEED replays a run.
 """
 
 import os
@@ -54,7 +54,7 @@ def test_rounds_of_faults_lose_nothing_and_double_nothing(make_cluster_of, folde
 
 
 def finish(system, ledger, rng):
-    """A compute that has nothing local finds the same; so does PostgreSQL's own check; all safekeepers agree."""
+    """Repeats the audit on a compute without local files, runs amcheck, and checks that all safekeepers agree."""
     system.writable_endpoint(rng).stop("immediate")
     for endpoint in system.endpoints:
         if system.pid_of(endpoint.name):

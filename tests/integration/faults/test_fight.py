@@ -1,7 +1,8 @@
-"""Goal: two computes on one branch never both acknowledge, also while the first one cannot know of the second.
+"""Goal: two computes on one branch never both acknowledge commits, even while the first cannot know of the second.
 
-Method: each in turn takes the branch over from the other, which is healthy, frozen, or cut off in one of several ways;
-clients of both note every answer; the rules are in fight.py. Then both are started at the same time, again and again.
+Method: the computes take the branch over from each other in turn. The old primary is healthy, frozen, or cut off in one
+of several ways. Clients of both record every response, and fight.py checks the rules. Then both computes are repeatedly
+started at the same time.
 """
 
 import os
@@ -19,7 +20,7 @@ def to_safekeepers(name, mode):
     return [(name, safekeeper, mode) for safekeeper in SAFEKEEPERS]
 
 
-# What befalls the one that holds the branch, before the other one comes.
+# Faults that are applied to the current primary before the other endpoint takes over.
 TROUBLES = {
     "nothing": lambda system, name: None,
     "all of it is frozen": lambda system, name: system.freeze(name),
@@ -37,7 +38,7 @@ TROUBLES = {
 def arena(make_cluster_of, folder):
     system = System(make_cluster_of, settings={"shared_buffers": "16MB"})
     create_tables(system.endpoints[0])
-    # The life that made the tables has all of them in its memory.
+    # The run that created the tables has all of them in its cache.
     system.endpoints[0].stop()
     system.endpoints[0].start()
     arena = Arena(system.endpoints, folder)
@@ -66,7 +67,8 @@ def test_a_replaced_compute_acknowledges_nothing_more(arena):
     wait_for_progress(lambda: arena.commits(holder.name), 20, "the first commits", arena.state)
     for trouble in rng.sample(list(TROUBLES), len(TROUBLES)):
         agent, postgres = holder.agent_pid, holder.postgres_pids()
-        # A read from storage would tell the holder of its end. It shall not hear of it before the other one has committed.
+        # A read from storage would notify the old primary that it was replaced. That must not happen before the new
+        # primary has committed.
         arena.reading_held_back = True
         TROUBLES[trouble](system, holder.name)
         system.begin_start(rival.name)
@@ -76,7 +78,7 @@ def test_a_replaced_compute_acknowledges_nothing_more(arena):
         wait_for_progress(lambda: arena.commits(rival.name), 5, "more of them, with the other one awake", arena.state)
         network.heal()
         assert system.finish_starts() == []
-        # Now it can hear of its end, and all of it ends.
+        # Now the old primary can learn that it was replaced, and all its processes must exit.
         for pid in [agent, *postgres]:
             wait_until(lambda pid=pid: not alive(pid), PATIENCE_S, f"the end of {holder.name}'s process {pid} ({trouble})")
         wait_for_progress(lambda: arena.commits(rival.name), 5, "still more of them", arena.state)
@@ -97,11 +99,11 @@ def test_computes_that_start_at_the_same_time_never_both_acknowledge(arena):
         for name in rng.sample(names, 2):
             if system.pid_of(name) is None:
                 system.begin_start(name)
-        system.finish_starts()  # one of them may have failed: fenced by the other
+        system.finish_starts()  # one start may have failed because the other fenced it
         endpoint = system.writable_endpoint(rng)
         wait_for_progress(lambda: arena.commits(endpoint.name), 10, f"round {round_number}, {endpoint.name}'s commits", arena.state)
         if rng.random() < 0.5:
-            endpoint.stop("immediate")  # both start from nothing
+            endpoint.stop("immediate")  # both start without local state
     endpoint = system.writable_endpoint(rng)
     arena.stop()
     terms, _ = assert_rules_hold(arena, [SYNC, ASYNC, HOT, COLD])

@@ -1,7 +1,7 @@
 """Goal: under faults, transactions are as isolated as PostgreSQL promises, across all computes that a branch had.
 
-Method: list-append clients under the nemesis; their history goes through tests/elle. That the checker would find
-something is shown in the same way: a level that promises less is run, and a clean history is doctored.
+Method: list-append clients run under random faults, and tests/elle checks their history. To show that the checker can
+find anomalies, the tests also run a weaker isolation level and corrupt a clean history.
 """
 
 import collections
@@ -61,7 +61,7 @@ def test_transactions_under_faults_are_isolated(make_cluster_of, folder, level, 
     recorded = run(make_cluster_of, folder, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
     assert_clean(recorded, model)
 
-    # The same history with one read set back would not have passed.
+    # The same history must fail the check if one read is made stale.
     read_at = max((t, i) for t, transaction in enumerate(recorded) for i, (kind, _, value) in enumerate(transaction.ops)
                   if transaction.outcome == history.OK and kind == "r" and value and len(value) > 5)
     kind, key, value = recorded[read_at[0]].ops[read_at[1]]

@@ -1,4 +1,7 @@
-"""Goal: the proxies do what their modes say, and a cluster behind them works. Method: an echo server; then a cluster."""
+"""Goal: the proxies implement their modes, and a cluster works through them.
+
+Method: the tests use an echo server first and then a cluster.
+"""
 
 import functools
 import os
@@ -143,13 +146,13 @@ def test_half_open_is_noticed_by_the_one_that_sends_after_it(network):
 
 def test_who_connected_is_found_though_it_opens_and_closes_files(network):
     before = [os.open("/dev/null", os.O_RDONLY) for _ in range(20)]
-    client = connect(network)  # has a higher number than the files below, which are looked at first
+    client = connect(network)  # its descriptor is higher than those of the files below, which are checked first
     for descriptor in before:
         os.close(descriptor)
     programs = Programs("/nowhere")
     programs.known = {os.getpid(): "me"}
     programs.name = programs.known.get
-    programs.inode = functools.cache(programs.inode)  # a walk over all sockets of the machine
+    programs.inode = functools.cache(programs.inode)  # each call scans all sockets of the machine
     done = threading.Event()
 
     def be_busy():
@@ -196,7 +199,7 @@ def test_all_daemons_of_a_cluster_speak_through_their_proxies(make_proxied_clust
     wait_until(lambda: any(source == "pageserver" and target.startswith("sk") for source, target in links()), 30,
                "the pageserver's WAL coming through a proxy")
 
-    # Two of three safekeepers out of the compute's sight: no commit. One more is enough to go on.
+    # A commit blocks while the compute cannot reach two of three safekeepers. It completes when one of them is back.
     cluster.network.set_rules([("a", "sk1", "cut"), ("a", "sk3", "hole")])
     done = threading.Event()
 

@@ -1,4 +1,5 @@
-"""Storage is away: the agent's log and `helium endpoint start` say what is waited for, and of whom."""
+"""While storage is unavailable, the agent's log and `helium endpoint start` report what they wait for and from
+where."""
 
 import json
 import os
@@ -14,14 +15,14 @@ AWAY = [("a", "sk1", "cut"), ("a", "sk2", "cut")]
 
 
 def told(endpoint, message, what):
-    """The lines of the agent's log with this message about that wait."""
+    """Returns the records in the agent's log that have this message and concern this wait."""
     lines = (endpoint.folder / "compute.log").read_text().splitlines()
     records = [json.loads(line) for line in lines if line.startswith("{")]
     return [record for record in records if record["msg"] == message and record["for"] == what]
 
 
 def start_until(cluster, wait, *arguments):
-    """A start, once it has said that it waits for this."""
+    """Runs `helium endpoint start` and returns the process once it has reported this wait."""
     start = subprocess.Popen([cluster.bin / "helium", "endpoint", "start", *arguments], cwd=cluster.folder,
                              stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     said = next(line for line in start.stderr if "waits for" in line)
@@ -39,7 +40,7 @@ def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
     cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     endpoint = cluster.proxied_endpoint("a", start=True)
     connection = endpoint.connect()
-    connection.execute("CREATE TABLE before AS SELECT 1 AS x")  # nothing but the commit is left to wait for
+    connection.execute("CREATE TABLE before AS SELECT 1 AS x")  # afterwards only the commit has to wait
     cluster.network.set_rules(AWAY)
     session = threading.Thread(target=connection.execute, args=("CREATE TABLE t AS SELECT 1 AS x",))
     session.start()
@@ -67,7 +68,7 @@ def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
     assert start.wait(120) == 0
     assert endpoint.value("SELECT x FROM t") == 1
 
-    # And what all of them wrote is nobody else's to read.
+    # The files that the daemons wrote must not be readable by other users.
     assert cluster.repo.stat().st_mode & 0o777 == 0o700
     endpoint.stop("immediate")
     for part in ("safekeepers", "pageserver_1", "object_store", "endpoints"):
@@ -92,7 +93,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
     assert serving.status()["postgres_pid"] == postgres
     assert [json.loads((each.folder / "endpoint.json").read_text())["wanted"] for each in (serving, other)] == ["running", "stopped"]
 
-    # One that dies between its election and its service has ended the other one, which comes back.
+    # A new primary that dies after its election has already fenced the old one, so the old one is restarted.
     cluster.network.set_rules([("b", "pageserver", "cut")])
     start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
     os.kill(other.agent_pid, signal.SIGKILL)
@@ -100,7 +101,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
     serving.wait_for_sql()
     assert serving.value("SELECT x FROM t") == 1
 
-    # But not when a third one has the branch by then.
+    # The old primary is not restarted if a third endpoint has taken the branch in the meantime.
     third = cluster.proxied_endpoint("c")
     start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
     third.start(take_over=True)
@@ -108,7 +109,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
     assert not runs(serving)
     assert third.value("SELECT x FROM t") == 1
 
-    # What is changed while it starts stays changed.
+    # A setting that is changed during a start is preserved.
     start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
     cluster.helium("endpoint", "set", "b", "-c", "work_mem=5MB")
     cluster.network.heal()
@@ -116,7 +117,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
     registration = json.loads((other.folder / "endpoint.json").read_text())
     assert registration["settings"] == {"work_mem": "5MB"} and registration["wanted"] == "running", registration
 
-    # Nobody comes back when all is stopped.
+    # No endpoint is restarted after the whole cluster was stopped.
     cluster.network.set_rules([("c", "pageserver", "cut")])
     start = start_until(cluster, "waits for the start of the timeline", "c", "--take-over")
     cluster.stop()
