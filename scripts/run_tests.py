@@ -1,7 +1,7 @@
-"""Builds and runs all tests of the project, counts each case, prints one line per step.
+"""Builds and runs all tests of the project, counts the test cases, and prints one line per step.
 
-The steps: unit tests in three builds (release, asan, tsan), every fuzzer for a bounded time, and the
-integration tests (pytest) on the release build. Called by ./check, which installs what is missing.
+The steps are the unit tests in three builds (release, asan, tsan), every fuzzer for a limited time, and the integration
+tests (pytest) on the release build. ./check installs missing packages and then calls this script.
 """
 
 import argparse
@@ -25,12 +25,13 @@ PYTEST_FOLDERS = [str(ROOT / "tests" / name) for name in ("integration", "elle",
 UNIT_TIMEOUT_S = 600
 FUZZ_SECONDS = 4
 OUTPUT_LINES = 60
-SHARDS = 2  # parts of a unit test program that may run beside each other
+SHARDS = 2  # a unit test program is split into this many parts, which can run in parallel
 LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test"}
-SLOWEST = 5  # so many of a step's tests are named with their seconds: where the time of a check goes
+SLOWEST = 5  # each step prints the durations of this many of its slowest tests
 SECONDS_FILE = ROOT / "build" / "test_seconds.txt"  # all tests of the last run, the slowest first
 
-# ./check --long: what takes too long for every day. Unit test cases named Long..., pytest's mark "long", more of what is random.
+# ./check --long runs what is too slow for the daily check: unit test cases named Long..., tests with the pytest mark
+# "long", and more iterations of the random tests.
 LONG_CASES = "*.Long*"
 LONG_TIMEOUT_S = 4 * 3600
 LONG_FUZZ_SECONDS = 60
@@ -44,22 +45,25 @@ SANITIZER_ENV = {
     "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
 }
 
-# Searches and bulk work in one thread, many times slower under a sanitizer: every day in the release build, under ASan in --long.
+# Single-threaded searches and bulk work that are many times slower under a sanitizer. They run daily in the release
+# build, and under ASan only with --long.
 LONG_UNDER_ASAN = {
     "layer_test": ["StoreCrash.APowerCut*"],
-    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",  # without them, as computes run, it stays
+    # the variant without them, as computes run, stays daily
+    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",
                         "PageService.ATwoPhaseFileLarger*"],
-    "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of 15; those of 18 stay
+    "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of version 15; those of 18 stay daily
     "safekeeper_test": ["MembershipChange.CompetingChangers*"],
     "vfs_test": ["ArenaModel.WhoeverComesLate*", "BlockState.EveryInterleaving*"],
     "wire_test": ["PageService.AReplyPastTheFrameLimit*"],
 }
 
-# Components without a thread, in code or tests: ThreadSanitizer has nothing to find there, and they are not built for it.
+# These components use no threads in their code or tests, so they are not built for ThreadSanitizer.
 ONE_THREAD = {"pg", "redo", "sim", "wire"}
 
-# Nor are these worth its time: tests in gRPC's threads, which it cannot see into (see tsan.supp); exhaustive searches in
-# one thread, which would run for many minutes; whole stock clusters, which are other programs.
+# These tests are also skipped under ThreadSanitizer: tests in gRPC's threads, which it cannot analyze (see tsan.supp),
+# single-threaded exhaustive searches, which would take many minutes, and tests of stock clusters, which are other
+# programs.
 NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
     "compute_test": "RecordEnd.*",
@@ -71,7 +75,7 @@ NOT_UNDER_TSAN = {
 
 
 class Tally:
-    """What passed and failed so far; failures are printed when they happen."""
+    """Counts passed and failed tests, and prints each failure when it happens."""
 
     def __init__(self):
         self.passed = 0
@@ -91,7 +95,7 @@ class Tally:
 
 
 def step(title):
-    """A context that prints what a step came to and how long it took."""
+    """Returns a context manager that prints a step's result and duration."""
 
     class Step:
         def __init__(self):
@@ -133,14 +137,14 @@ def build_dir(preset):
 
 
 def fuzzers():
-    """Their targets, as add_component() names them."""
+    """Returns the build targets of the fuzzers, as add_component() names them."""
     sources = sorted((ROOT / "src").glob("*/*_fuzz.cc"))
     stems = [source.stem for source in sources]
     return [source.stem if stems.count(source.stem) == 1 else f"{source.parent.name}_{source.stem}" for source in sources]
 
 
 def targets(preset):
-    """What a check needs of a preset; nothing: all of it."""
+    """Returns the targets of a preset that a check needs. An empty list means all targets."""
     if preset == "release":
         return []
     components = {source.parent.name for source in (ROOT / "src").glob("*/*_test.cc")}
@@ -150,9 +154,9 @@ def targets(preset):
 
 
 class BuildsAhead:
-    """Builds presets in turn while something else runs that mostly waits; nice, so that it costs that little.
+    """Builds presets one after another at low priority, while a step that mostly waits is running.
 
-    Failures are told by the step that needs the build and asks for it again.
+    A failure is reported later, by the step that needs the build and runs it again.
     """
 
     def __init__(self, *presets):
@@ -169,7 +173,7 @@ class BuildsAhead:
 
 
 def test_programs(preset):
-    """Test programs that belong to a folder that still exists (an old build may hold more)."""
+    """Returns the test programs whose source directory still exists. An old build may contain others."""
     programs = sorted((build_dir(preset) / "tests").glob("*_test"))
     components = {program: program.name.removesuffix("_test") for program in programs}
     return [program for program, component in components.items()
@@ -189,7 +193,7 @@ def cases_in(program):
 
 
 def command_of(preset, program):
-    # ThreadSanitizer's memory layout and a kernel with many bits of address randomization do not agree.
+    # ThreadSanitizer's memory layout is incompatible with kernels that use many bits of address randomization.
     return ["setarch", "-R", str(program)] if preset == "tsan" else [str(program)]
 
 
@@ -198,7 +202,7 @@ def matches(case, patterns):
 
 
 def gtest_filter(preset, program, names, long):
-    """Which cases of a test program run: those that are asked for, without what is for --long, or only that."""
+    """Returns the gtest filter for the requested cases: only the long ones if `long` is set, otherwise the others."""
     wanted = ["*"]
     if names and not any(name in program.name for name in names):
         wanted = [f"*{name}*" for name in names]
@@ -246,9 +250,9 @@ def run_unit_tests(preset, names, long=False):
     with step(f"unit tests, {preset}") as tally:
         if not build(preset, tally, *targets(preset)):
             return
-        # In shards, and the longest first, so that no core ends with one program while the others have nothing to do.
+        # Run in shards and start the longest programs first, so that no core is still busy long after the others.
         programs = sorted(test_programs(preset), key=lambda program: (program.name not in LONGEST_PROGRAMS, program.name))
-        with concurrent.futures.ThreadPoolExecutor(CORES + 1) as pool:  # one more, for those that wait
+        with concurrent.futures.ThreadPoolExecutor(CORES + 1) as pool:  # one extra, because some tests mostly wait
             runs = {pool.submit(run_unit_program, preset, program, shard, names, long): program
                     for program in programs for shard in range(SHARDS)}
             for run in concurrent.futures.as_completed(runs):
@@ -286,7 +290,7 @@ def run_integration_tests(names, quick=False, long=False):
         if not build("release", tally):
             return
         report = pathlib.Path(folder) / "report.xml"
-        # Tests mostly wait: for disks, for time to pass.
+        # These tests mostly wait for disks and timers.
         command = ["/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={report}",
                    "-n", str(2 * CORES), *PYTEST_FOLDERS]
         if names:
@@ -304,15 +308,15 @@ def run_integration_tests(names, quick=False, long=False):
             problems = [*case.findall("failure"), *case.findall("error")]
             output = "\n".join(f"{problem.get('message', '')}\n{problem.text or ''}" for problem in problems)
             printed = case.findtext("system-out") or ""
-            # The cluster is gone by now: what its logs complained of is all that tells why a server went away.
+            # The cluster is already deleted, so the errors from its logs are the only evidence of why a server exited.
             output += "".join([f"\n{line}" for line in printed.splitlines() if line.startswith("complaint: ")][:OUTPUT_LINES // 3])
-            # What a test printed as HELIUM_NAME=value is what it is replayed with.
+            # Tests print HELIUM_NAME=value lines with the settings that replay them.
             output += "".join(f"\n{line}" for line in printed.splitlines() if line.startswith("HELIUM_"))
             tally.add(f"{case.get('classname')}::{case.get('name')}", not problems, output, float(case.get("time") or 0))
 
 
 def run_simulation(hours):
-    """New schedules of the WAL service's simulation, on all cores; failing seeds go to a file."""
+    """Simulates the WAL service with new schedules on all cores. Writes failing seeds to a file."""
     with step(f"simulation, {hours:g} hours") as tally:
         if not build("release", tally, "wal_sim"):
             return
@@ -359,9 +363,9 @@ def run_some_tests(names, quick):
 
 
 def run_long_tests(names):
-    """What takes too long for every day: everything of it, or what has a name in its own."""
+    """Runs the tests that are too slow for the daily check: all of them, or those that match one of `names`."""
     run_unit_tests("release", names, long=True)
-    # Asked of the release build, which is there: a name that means none of these costs no build.
+    # List the cases with the existing release build, so that no ASan build is made if no name matches.
     if any(gtest_filter("asan", program, names, long=True) != "-*" for program in test_programs("release")):
         run_unit_tests("asan", names, long=True)
     run_integration_tests(names, long=True)
