@@ -35,10 +35,10 @@ find_package(GTest REQUIRED)
 find_package(nlohmann_json REQUIRED)
 find_package(PkgConfig REQUIRED)
 
-# What users run, without the tests.
+# Builds the programs that users run, without the tests.
 add_custom_target(programs)
 
-# Where tests find files of the source tree and of the build (src/base/source_dir.h).
+# Lets tests find files in the source tree and the build directory (src/base/source_dir.h).
 add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
 target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HELIUM_BUILD_DIR="${PROJECT_BINARY_DIR}")
@@ -46,7 +46,7 @@ target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURC
 enable_testing()
 include(cmake/component.cmake)
 
-# In the order of their dependencies: a component may use only those above it.
+# Components are listed in dependency order. A component may use only those listed before it.
 set(HELIUM_COMPONENTS base io auth pg store wire http net layer redo vfs broker walclient safekeeper sim pageserver compute proxy transfer
                       cluster storage_client control control_api cli)
 foreach(component ${HELIUM_COMPONENTS})

@@ -1,20 +1,21 @@
-# What keeps builds short (docs/hacking.md). Nothing that a compiler reads here names the folder of the clone, so that what
-# ccache has compiled in one clone serves all others.
+# Settings that keep builds short (docs/hacking.md). No compiler input contains the path of the clone, so all clones
+# share ccache's results.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 
-# Compilers are faster with their memory in huge pages, and g++ when it seldom collects garbage.
+# Compilers are faster when their memory is in huge pages, and g++ is faster when it rarely collects garbage.
 add_compile_options($<$<CXX_COMPILER_ID:GNU>:--param=ggc-min-heapsize=786432>)
 set(CMAKE_CXX_COMPILER_LAUNCHER env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 find_program(HELIUM_CCACHE ccache)
-if(HELIUM_CCACHE)  # DEPEND: no run of the preprocessor for ccache's sake. SLOPPINESS: what it asks for precompiled headers.
+if(HELIUM_CCACHE)  # DEPEND avoids an extra preprocessor run. ccache requires SLOPPINESS for precompiled headers.
   list(APPEND CMAKE_CXX_COMPILER_LAUNCHER CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
        CCACHE_SLOPPINESS=pch_defines,time_macros ${HELIUM_CCACHE})
 endif()
 
-# add_sources(layer a.cc b.cc [APART b.cc]): with HELIUM_UNITY they are compiled as few units of equally many, all but those
-# APART. CMake's own UNITY_BUILD includes sources by absolute paths, so its units differ from clone to clone.
+# add_sources(layer a.cc b.cc [APART b.cc]) adds sources to a target. With HELIUM_UNITY, all sources except those after
+# APART are combined into a few units of equal size. CMake's own UNITY_BUILD is not used because it includes sources by
+# absolute path, so its units differ between clones.
 set(HELIUM_SOURCES_PER_UNIT 24)
-if(HELIUM_UNITY)  # g++ takes included sources for headers, where a type may not be a file's own
+if(HELIUM_UNITY)  # g++ treats included sources as headers, and warns of file-local types in them
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 endif()
 function(add_sources target)
@@ -45,8 +46,8 @@ function(add_sources target)
   endforeach()
 endfunction()
 
-# One precompiled header for a whole sanitizer build (clang). It holds the system's headers alone, and is made in "/" from no
-# file of ours: the same bytes in every clone. The release build has none, and so shows an #include that is missing.
+# A sanitizer build (clang) uses one precompiled header. It contains only system headers and is compiled in "/" without
+# any project file, so it is identical in every clone. The release build has none, so it detects a missing #include.
 if(HELIUM_PRECOMPILE)
   set(HELIUM_PCH ${CMAKE_BINARY_DIR}/system.pch)
   set(headers algorithm array atomic charconv chrono condition_variable deque expected filesystem fstream functional map memory
@@ -61,7 +62,7 @@ if(HELIUM_PRECOMPILE)
   add_custom_target(precompiled_header DEPENDS ${HELIUM_PCH})
 endif()
 function(use_precompiled_header target)
-  if(HELIUM_PRECOMPILE)  # Not validated: units differ from it in -O, -fPIE, -pthread and coverage, which change no type.
+  if(HELIUM_PRECOMPILE)  # Not validated: units differ only in -O, -fPIE, -pthread and coverage, which change no type.
     target_compile_options(${target} PRIVATE "SHELL:-Xclang -include-pch -Xclang system.pch" "SHELL:-Xclang -fno-validate-pch")
     add_dependencies(${target} precompiled_header)
     get_target_property(sources ${target} SOURCES)
@@ -69,6 +70,6 @@ function(use_precompiled_header target)
   endif()
 endfunction()
 
-# For code whose speed nobody waits for. Not -O0 beside optimized code of a daemon: of a template that several units
-# instantiate the linker keeps any one copy, for all of them.
+# Options for code whose speed does not matter. -O0 must not be mixed with a daemon's optimized code, because the linker
+# keeps an arbitrary copy of a template that several units instantiate.
 set(HELIUM_BARELY_OPTIMIZED $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,$<$<NOT:$<CONFIG:Debug>>:-O1>>)

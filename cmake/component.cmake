@@ -1,14 +1,18 @@
-# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS] [HOT]): one folder under src/ is one library.
+# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS] [HOT])
 #
-# DEPS names the only components it may use, LIBS its system libraries. NAME_link links the whole
-# archive against DEPS alone, so that a dependency nobody declared fails the build.
-# Sources are globbed: X.cc belongs to the library, X_test.cc to NAME_test, X_fuzz.cc becomes a
-# fuzzer of its own (HELIUM_FUZZ), *main.cc belongs to no library: add_daemon() takes it.
-# With HELIUM_UNITY several sources are compiled as one, so names in anonymous namespaces are distinct within a
-# component; NO_UNITY names the sources whose vocabulary is their own.
-# A component with a fuzzer reports its coverage to libFuzzer, which slows its tests under ASan: FUZZED limits that to the
-# sources that fuzzers reach. WAITS: its tests wait rather than compute, so sanitizer builds do not optimize it.
-# HOT: each WAL record and page goes through it. Under -fPIC g++ inlines no function that has a public name, unless it is told to.
+# Builds one directory under src/ as one library. Sources are globbed: X.cc belongs to the library, X_test.cc belongs to
+# NAME_test, and X_fuzz.cc becomes a separate fuzzer (HELIUM_FUZZ). *main.cc is left for add_daemon().
+#
+# - DEPS lists the only components that the library may use. NAME_link links the whole archive against DEPS alone, so an
+#   undeclared dependency fails the build.
+# - LIBS lists system libraries.
+# - NO_UNITY lists sources to compile separately. HELIUM_UNITY combines the others, so their names in anonymous
+#   namespaces must be distinct within a component.
+# - FUZZED limits coverage instrumentation to the sources that fuzzers reach. Otherwise a component with a fuzzer is
+#   instrumented as a whole, which slows its tests under ASan.
+# - WAITS marks a component whose tests mostly wait, so sanitizer builds do not optimize it.
+# - HOT marks a component that handles every WAL record or page. It lets g++ inline functions with public names, which
+#   g++ does not do by default under -fPIC.
 function(add_component name)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS;HOT" "" "DEPS;LIBS;NO_UNITY;FUZZED")
   file(GLOB headers CONFIGURE_DEPENDS *.h)
@@ -33,7 +37,7 @@ function(add_component name)
     target_compile_options(${name} PRIVATE -O0)
   endif()
   if(HELIUM_FUZZ AND ARG_FUZZED)
-    set_property(SOURCE ${ARG_FUZZED} APPEND PROPERTY COMPILE_OPTIONS  # other targets may have these sources too
+    set_property(SOURCE ${ARG_FUZZED} APPEND PROPERTY COMPILE_OPTIONS  # other targets may also use these sources
                  "$<$<STREQUAL:$<TARGET_PROPERTY:NAME>,${name}>:-O1;-fsanitize=fuzzer-no-link>")
   elseif(HELIUM_FUZZ AND fuzzers)
     target_compile_options(${name} PRIVATE -fsanitize=fuzzer-no-link)
@@ -51,7 +55,7 @@ function(add_component name)
     target_link_libraries(${name}_test PRIVATE ${name} source_dir GTest::gtest GTest::gmock GTest::gtest_main)
     set_target_properties(${name}_test PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
     use_precompiled_header(${name}_test)
-    # The compiler needs half the time for them. What they test is optimized.
+    # Low optimization halves the compile time of tests. The code under test stays optimized.
     target_compile_options(${name}_test PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-Og>)
     add_test(NAME ${name}_test COMMAND ${name}_test)
   endif()
@@ -60,7 +64,7 @@ function(add_component name)
     foreach(fuzzer ${fuzzers})
       get_filename_component(target ${fuzzer} NAME_WE)
       file(GLOB namesakes ${PROJECT_SOURCE_DIR}/src/*/${target}.cc)
-      if(NOT namesakes STREQUAL fuzzer)  # two components fuzz a file of the same name
+      if(NOT namesakes STREQUAL fuzzer)  # two components have a fuzzer with the same file name
         set(target ${name}_${target})
       endif()
       add_executable(${target} ${fuzzer})
@@ -73,7 +77,7 @@ function(add_component name)
   endif()
 endfunction()
 
-# add_daemon(safekeeper main.cc DEPS safekeeper http): a program in build/bin.
+# add_daemon(safekeeper main.cc DEPS safekeeper http) builds a program in build/bin.
 function(add_daemon program source)
   cmake_parse_arguments(PARSE_ARGV 2 ARG "" "" "DEPS;LIBS")
   if(HELIUM_UNIT_ONLY OR NOT EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${source})
