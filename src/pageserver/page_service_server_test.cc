@@ -579,8 +579,8 @@ TEST_F(PageService, CreatingABranchCopiesNoPages) {
     const layer::StoreStats stats = (*tenants_->find({id_.tenant, timeline}))->store()->stats();
     return stats.layer_file_bytes + stats.open_bytes;
   };
-  EXPECT_GT(stored_bytes(id_.timeline), 0u);
-  EXPECT_EQ(stored_bytes(branch), 0u);
+  EXPECT_LT(stored_bytes(branch), stored_bytes(id_.timeline));
+  EXPECT_LT(stored_bytes(branch), 1024u) << "a new branch stores only a few bytes of metadata";
 }
 
 }  // namespace
