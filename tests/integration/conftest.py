@@ -9,6 +9,7 @@ import tempfile
 import pytest
 
 from control_plane import ControlledCluster
+from expected_logs import STORAGE_UNAVAILABLE
 from harness import PG_DISTRIB_DIR, Cluster
 from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
@@ -77,6 +78,8 @@ def api():
         cluster = ControlledCluster.__new__(ControlledCluster)
         try:
             cluster.__init__(path)
+            # Tests stop storage daemons, and an operation of an earlier test in the file may still be running then.
+            cluster.expect_log(*STORAGE_UNAVAILABLE)
             yield cluster.api
             cluster.check_logs()
         finally:

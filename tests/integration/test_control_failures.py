@@ -12,7 +12,6 @@ import psycopg
 import pytest
 
 from control_plane import Branch, ControlledCluster
-from expected_logs import STORAGE_UNAVAILABLE
 from harness import pid_alive, wait_until
 
 WHEN = pytest.mark.parametrize("when", ["before", "after"])
@@ -20,7 +19,7 @@ WHEN = pytest.mark.parametrize("when", ["before", "after"])
 
 @pytest.fixture(scope="module", autouse=True)
 def allow_logs_of_killed_daemons(api):
-    api.cluster.expect_log(*STORAGE_UNAVAILABLE, "cannot recover a timeline now")
+    api.cluster.expect_log("cannot recover a timeline now")
 
 
 @pytest.fixture
