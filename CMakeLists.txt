@@ -38,7 +38,7 @@ find_package(PkgConfig REQUIRED)
 # Builds the programs that users run, without the tests.
 add_custom_target(programs)
 
-# Lets tests find files in the source tree and the build directory (src/base/source_dir.h).
+# Lets tests find files in the source tree and the build directory (src/common/base/testing/source_dir.h).
 add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
 target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HELIUM_BUILD_DIR="${PROJECT_BINARY_DIR}")
@@ -47,19 +47,18 @@ enable_testing()
 include(cmake/component.cmake)
 
 # Components are listed in dependency order. A component may use only those listed before it.
-set(HELIUM_COMPONENTS base io auth pg store wire http net layer redo vfs broker walclient safekeeper sim pageserver compute proxy transfer
-                      cluster storage_client control control_api cli)
-foreach(component ${HELIUM_COMPONENTS})
-  if(EXISTS ${CMAKE_SOURCE_DIR}/src/${component}/CMakeLists.txt)
-    add_subdirectory(src/${component})
-  endif()
+foreach(component
+    common/base common/io common/auth common/pg common/wire common/http common/process common/object_store common/redo
+    common/walclient common/broker_client
+    broker
+    safekeeper safekeeper/sim
+    pageserver/layer pageserver
+    compute/vfs compute/agent compute/transfer
+    proxy
+    control/state control/node control/clients control/core control/api
+    cli)
+  add_subdirectory(src/${component})
 endforeach()
-if(TARGET helium_vfs)
-  add_dependencies(programs helium_vfs)
-endif()
-if(EXISTS ${CMAKE_SOURCE_DIR}/tools/CMakeLists.txt)
-  add_subdirectory(tools)
-endif()
-if(EXISTS ${CMAKE_SOURCE_DIR}/bench/CMakeLists.txt)
-  add_subdirectory(bench)
-endif()
+add_dependencies(programs helium_vfs)
+add_subdirectory(tools)
+add_subdirectory(bench)

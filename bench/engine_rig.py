@@ -14,7 +14,7 @@ import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "integration"))
-from harness import Cluster, format_lsn, parse_lsn, wait_until  # noqa: E402
+from harness.cluster import Cluster, format_lsn, parse_lsn, wait_until  # noqa: E402
 
 SEGMENT = 16 << 20
 

@@ -2,8 +2,8 @@
 //
 // Usage: pageserver_bench [ingest] [reads] [depth] [neighbours]
 
-#include "base/log.h"
-#include "layer/background.h"
+#include "common/base/log.h"
+#include "pageserver/layer/compaction/background.h"
 #include "pageserver_rig.h"
 
 namespace helium::pageserver {

@@ -7,12 +7,12 @@
 
 #include <random>
 
-#include "io/disk.h"
-#include "layer/block_cache.h"
-#include "layer/version_cache.h"
-#include "pageserver/page_service_server.h"
-#include "pageserver/test_timeline.h"
-#include "pg/wal_build.h"
+#include "common/io/disk.h"
+#include "pageserver/layer/files/block_cache.h"
+#include "pageserver/layer/files/version_cache.h"
+#include "pageserver/server/page_service_server.h"
+#include "pageserver/testing/test_timeline.h"
+#include "common/pg/wal/wal_build.h"
 
 namespace helium::pageserver {
 

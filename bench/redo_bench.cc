@@ -2,7 +2,7 @@
 // image and 128 heap inserts.
 //
 // Goal: measure the cost of redo itself, including decoding, which the pageserver pays when it rebuilds a page.
-// Method: each record from src/redo/testdata is replayed many times on a copy of its old page. The result is the
+// Method: each record from tests/data/redo is replayed many times on a copy of its old page. The result is the
 // minimum CPU time of this thread over several rounds, so other load on the machine has little effect.
 
 #include <ctime>
@@ -12,12 +12,12 @@
 
 #include <fmt/format.h>
 
-#include "base/check.h"
-#include "pg/page.h"
-#include "pg/wal_segment.h"
-#include "pg/wal_stream.h"
-#include "redo/oracle.h"
-#include "redo/recorded_wal.h"
+#include "common/base/check.h"
+#include "common/pg/page/page.h"
+#include "common/pg/wal/wal_segment.h"
+#include "common/pg/wal/wal_stream.h"
+#include "common/redo/oracle/oracle.h"
+#include "common/redo/testing/recorded_wal.h"
 
 namespace helium::redo {
 namespace {

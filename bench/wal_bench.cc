@@ -15,8 +15,8 @@
 #include <fstream>
 #include <map>
 
-#include "base/log.h"
-#include "io/durable_file.h"
+#include "common/base/log.h"
+#include "common/io/durable_file.h"
 #include "safekeeper/test_support.h"
 
 namespace helium::safekeeper {

@@ -26,16 +26,16 @@
 
 #include <fmt/format.h>
 
-#include "base/check.h"
-#include "io/durable_file.h"
-#include "pg/constants.h"
-#include "pg/control_file.h"
-#include "pg/page.h"
-#include "pg/wal_stream.h"
-#include "redo/oracle.h"
-#include "redo/redo.h"
-#include "redo/side_effects.h"
-#include "redo/xact_record.h"
+#include "common/base/check.h"
+#include "common/io/durable_file.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/control_file.h"
+#include "common/pg/page/page.h"
+#include "common/pg/wal/wal_stream.h"
+#include "common/redo/oracle/oracle.h"
+#include "common/redo/redo.h"
+#include "common/redo/side_effects.h"
+#include "common/redo/xact_record.h"
 
 namespace helium::redo {
 namespace {

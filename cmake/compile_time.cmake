@@ -1,4 +1,4 @@
-# Settings that keep builds short (docs/hacking.md). No compiler input contains the path of the clone, so all clones
+# Settings that keep builds short (docs/internals/hacking.md). No compiler input contains the path of the clone, so all clones
 # share ccache's results.
 add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
 
@@ -22,8 +22,8 @@ function(add_sources target)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "" "" "APART")
   set(lines)
   foreach(source ${ARG_UNPARSED_ARGUMENTS})
-    get_filename_component(file ${source} NAME)
-    if(HELIUM_UNITY AND NOT file IN_LIST ARG_APART)
+    if(HELIUM_UNITY AND NOT source IN_LIST ARG_APART)
+      get_filename_component(source ${source} ABSOLUTE)
       file(RELATIVE_PATH path ${PROJECT_SOURCE_DIR}/src ${source})
       list(APPEND lines "#include \"${path}\"\n")
     else()
@@ -39,8 +39,8 @@ function(add_sources target)
   foreach(first RANGE 0 ${last} ${size})
     list(SUBLIST lines ${first} ${size} part)
     string(CONCAT text ${part})
-    string(REGEX MATCH "([^/]+)\\.cc" _ "${text}")
-    set(unit ${CMAKE_CURRENT_BINARY_DIR}/from_${CMAKE_MATCH_1}.cc)
+    string(REGEX MATCH "([^/]+)/([^/]+)\\.cc" _ "${text}")
+    set(unit ${CMAKE_CURRENT_BINARY_DIR}/from_${CMAKE_MATCH_1}_${CMAKE_MATCH_2}.cc)
     file(CONFIGURE OUTPUT ${unit} CONTENT "${text}")
     target_sources(${target} PRIVATE ${unit})
   endforeach()

@@ -1,11 +1,13 @@
-# add_component(layer DEPS base io [LIBS PkgA::a] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS] [HOT])
+# add_component(layer DEPS base io [LIBS PkgA::a] [EXCLUDE sub] [NO_UNITY b.cc] [FUZZED c.cc] [WAITS] [HOT])
 #
-# Builds one directory under src/ as one library. Sources are globbed: X.cc belongs to the library, X_test.cc belongs to
-# NAME_test, and X_fuzz.cc becomes a separate fuzzer (HELIUM_FUZZ). *main.cc is left for add_daemon().
+# Builds one directory under src/, with its subdirectories, as one library. Sources are globbed: X.cc belongs to the
+# library, X_test.cc belongs to NAME_test, and X_fuzz.cc becomes the fuzzer NAME_X_fuzz (HELIUM_FUZZ). *main.cc is left
+# for add_daemon(). A subdirectory that has its own CMakeLists.txt is a separate library.
 #
 # - DEPS lists the only components that the library may use. NAME_link links the whole archive against DEPS alone, so an
 #   undeclared dependency fails the build.
 # - LIBS lists system libraries.
+# - EXCLUDE lists subdirectories whose sources, except for tests, belong to another target.
 # - NO_UNITY lists sources to compile separately. HELIUM_UNITY combines the others, so their names in anonymous
 #   namespaces must be distinct within a component.
 # - FUZZED limits coverage instrumentation to the sources that fuzzers reach. Otherwise a component with a fuzzer is
@@ -14,12 +16,19 @@
 # - HOT marks a component that handles every WAL record or page. It lets g++ inline functions with public names, which
 #   g++ does not do by default under -fPIC.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS;HOT" "" "DEPS;LIBS;NO_UNITY;FUZZED")
-  file(GLOB headers CONFIGURE_DEPENDS *.h)
-  file(GLOB sources CONFIGURE_DEPENDS *.cc)
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS;HOT" "" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED")
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
+  file(GLOB nested RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */CMakeLists.txt)
+  foreach(file ${nested})
+    get_filename_component(dir ${file} DIRECTORY)
+    list(FILTER sources EXCLUDE REGEX "^${dir}/")
+  endforeach()
   set(tests ${sources})
   set(fuzzers ${sources})
   list(FILTER sources EXCLUDE REGEX "(_test|_fuzz|_bench|main)\\.cc$")
+  foreach(dir ${ARG_EXCLUDE})
+    list(FILTER sources EXCLUDE REGEX "^${dir}/")
+  endforeach()
   list(FILTER tests INCLUDE REGEX "_test\\.cc$")
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
 
@@ -63,10 +72,7 @@ function(add_component name)
   if(HELIUM_FUZZ)
     foreach(fuzzer ${fuzzers})
       get_filename_component(target ${fuzzer} NAME_WE)
-      file(GLOB namesakes ${PROJECT_SOURCE_DIR}/src/*/${target}.cc)
-      if(NOT namesakes STREQUAL fuzzer)  # two components have a fuzzer with the same file name
-        set(target ${name}_${target})
-      endif()
+      set(target ${name}_${target})
       add_executable(${target} ${fuzzer})
       target_link_libraries(${target} PRIVATE ${name} source_dir)
       use_precompiled_header(${target})

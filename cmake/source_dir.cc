@@ -1,4 +1,4 @@
-#include "base/source_dir.h"
+#include "common/base/testing/source_dir.h"
 
 namespace helium {
 

@@ -66,7 +66,7 @@ ONE_THREAD = {"pg", "redo", "sim", "wire"}
 # programs.
 NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
-    "compute_test": "RecordEnd.*",
+    "agent_test": "RecordEnd.*",
     "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*",
     "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*:ForkSizes.*:PageService.ATwoPhaseFileLarger*",
     "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",
@@ -136,18 +136,25 @@ def build_dir(preset):
     return ROOT / ("build" if preset == "release" else f"build-{preset}")
 
 
+def component_of(source):
+    """Returns the name of the library that a source file belongs to."""
+    return next(parent.name for parent in source.parents if (parent / "CMakeLists.txt").exists())
+
+
+def tested_components():
+    return {component_of(source) for source in (ROOT / "src").rglob("*_test.cc")}
+
+
 def fuzzers():
     """Returns the build targets of the fuzzers, as add_component() names them."""
-    sources = sorted((ROOT / "src").glob("*/*_fuzz.cc"))
-    stems = [source.stem for source in sources]
-    return [source.stem if stems.count(source.stem) == 1 else f"{source.parent.name}_{source.stem}" for source in sources]
+    return [f"{component_of(source)}_{source.stem}" for source in sorted((ROOT / "src").rglob("*_fuzz.cc"))]
 
 
 def targets(preset):
     """Returns the targets of a preset that a check needs. An empty list means all targets."""
     if preset == "release":
         return []
-    components = {source.parent.name for source in (ROOT / "src").glob("*/*_test.cc")}
+    components = tested_components()
     if preset == "tsan":
         components -= ONE_THREAD
     return [f"{component}_test" for component in sorted(components)] + (fuzzers() if preset == "asan" else [])
@@ -175,9 +182,8 @@ class BuildsAhead:
 def test_programs(preset):
     """Returns the test programs whose source directory still exists. An old build may contain others."""
     programs = sorted((build_dir(preset) / "tests").glob("*_test"))
-    components = {program: program.name.removesuffix("_test") for program in programs}
-    return [program for program, component in components.items()
-            if (ROOT / "src" / component).is_dir() and not (preset == "tsan" and component in ONE_THREAD)]
+    components = tested_components() - (ONE_THREAD if preset == "tsan" else set())
+    return [program for program in programs if program.name.removesuffix("_test") in components]
 
 
 def cases_in(program):

@@ -4,9 +4,9 @@
 
 #include <CLI/CLI.hpp>
 
-#include "layer/layer_file.h"
-#include "layer/memory_disk.h"
-#include "layer/timeline_index.h"
+#include "pageserver/layer/files/layer_file.h"
+#include "pageserver/layer/testing/memory_disk.h"
+#include "pageserver/layer/format/timeline_index.h"
 
 using namespace helium;
 using namespace helium::layer;

@@ -12,10 +12,10 @@
 
 #include <cstdio>
 
-#include "io/durable_file.h"
-#include "pg/wal_record.h"
-#include "pg/wal_segment.h"
-#include "pg/wal_stream.h"
+#include "common/io/durable_file.h"
+#include "common/pg/wal/wal_record.h"
+#include "common/pg/wal/wal_segment.h"
+#include "common/pg/wal/wal_stream.h"
 
 using namespace helium;
 

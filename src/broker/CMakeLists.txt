@@ -1,22 +1,4 @@
-find_package(Protobuf REQUIRED)
-find_package(gRPC CONFIG REQUIRED)
 find_package(prometheus-cpp REQUIRED)
 find_package(CLI11 REQUIRED)
-find_program(HELIUM_GRPC_PLUGIN grpc_cpp_plugin REQUIRED)
-
-# The generated code is a separate library, so that Helium's warning flags do not apply to it.
-add_library(broker_proto STATIC broker.proto)
-target_link_libraries(broker_proto PUBLIC gRPC::grpc++ protobuf::libprotobuf)
-target_compile_options(broker_proto PRIVATE ${HELIUM_BARELY_OPTIMIZED})
-target_include_directories(broker_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/proto
-                           ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
-file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
-protobuf_generate(TARGET broker_proto LANGUAGE cpp
-                  PROTOC_OUT_DIR ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
-protobuf_generate(TARGET broker_proto LANGUAGE grpc
-                  PROTOC_OUT_DIR ${CMAKE_CURRENT_BINARY_DIR}/proto/broker
-                  GENERATE_EXTENSIONS .grpc.pb.h .grpc.pb.cc
-                  PLUGIN protoc-gen-grpc=${HELIUM_GRPC_PLUGIN})
-
-add_component(broker DEPS base io auth LIBS broker_proto FUZZED message.cc WAITS)
+add_component(broker DEPS base io auth broker_client WAITS)
 add_daemon(storage_broker main.cc DEPS broker http LIBS CLI11::CLI11 prometheus-cpp::core nlohmann_json::nlohmann_json)

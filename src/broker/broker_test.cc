@@ -9,11 +9,11 @@
 #include <map>
 #include <mutex>
 
-#include "auth/test_keys.h"
-#include "base/cluster_identity.h"
+#include "common/auth/test_keys.h"
+#include "common/base/cluster_identity.h"
 #include "broker/broker.grpc.pb.h"
-#include "broker/client.h"
-#include "broker/message.h"
+#include "common/broker_client/client.h"
+#include "common/broker_client/message.h"
 #include "broker/server.h"
 
 namespace helium::broker {

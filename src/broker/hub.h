@@ -19,8 +19,8 @@
 #include <set>
 #include <utility>
 
-#include "base/result.h"
-#include "broker/client.h"
+#include "common/base/result.h"
+#include "common/broker_client/client.h"
 
 namespace helium::broker {
 

@@ -11,12 +11,12 @@
 
 #include <cstdio>
 
-#include "auth/identity.h"
-#include "base/cluster_identity.h"
-#include "base/daemon.h"
-#include "base/log.h"
+#include "common/auth/identity.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/daemon.h"
+#include "common/base/log.h"
 #include "broker/server.h"
-#include "http/server.h"
+#include "common/http/server.h"
 
 using namespace helium;
 

@@ -4,11 +4,11 @@
 
 #include <mutex>
 
-#include "auth/identity.h"
-#include "base/cluster_identity.h"
-#include "base/log.h"
+#include "common/auth/identity.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/log.h"
 #include "broker/broker.grpc.pb.h"
-#include "broker/message.h"
+#include "common/broker_client/message.h"
 
 namespace helium::broker {
 namespace {

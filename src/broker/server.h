@@ -9,9 +9,9 @@
 
 #include <memory>
 
-#include "base/result.h"
+#include "common/base/result.h"
 #include "broker/hub.h"
-#include "io/net.h"
+#include "common/io/net.h"
 
 namespace helium::broker {
 

@@ -7,7 +7,7 @@
 #include <CLI/CLI.hpp>
 #include <functional>
 
-#include "cli/commands.h"
+#include "cli/commands/commands.h"
 
 namespace helium::cli {
 

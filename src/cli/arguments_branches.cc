@@ -1,6 +1,6 @@
 // Declares the commands for tenants and branches, and their options.
 #include "cli/arguments.h"
-#include "cli/commands_transfer.h"
+#include "cli/commands/transfer.h"
 
 namespace helium::cli {
 
@@ -57,7 +57,7 @@ void add_timeline_commands(CommandLine& line) {
 
   static std::string rebuilt;
   command = add_command(*group, "rebuild",
-                        "make what the pageserver has of a branch, and of its branches, anew from WAL (docs/verify.md)");
+                        "make what the pageserver has of a branch, and of its branches, anew from WAL (docs/operations/verify.md)");
   command->add_option("name", rebuilt, "the branch")->required();
   add_tenant_id(command, tenant_id);
   command->callback([&line] { line.action = [] { return rebuild_timeline(rebuilt, tenant_id); }; });
@@ -66,7 +66,7 @@ void add_timeline_commands(CommandLine& line) {
 void add_transfer_commands(CommandLine& line) {
   CLI::App& timeline = *line.app.get_subcommand("timeline");
   static ImportOptions in;
-  CLI::App* command = add_command(timeline, "import", "make a branch of a stock PostgreSQL cluster (docs/import_export.md)");
+  CLI::App* command = add_command(timeline, "import", "make a branch of a stock PostgreSQL cluster (docs/guides/import-export.md)");
   CLI::Option* from = command->add_option("--from", in.from, "a stopped data directory, or a base backup: its folder or its base.tar");
   not_empty(command->add_option("--from-server", in.from_server, "a running server: 'host=HOST port=PORT user=USER', or a URI"))
       ->excludes(not_empty(from));

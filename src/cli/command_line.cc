@@ -2,8 +2,8 @@
 
 #include "cli/arguments.h"
 #include "cli/colour.h"
-#include "cluster/suggest.h"
-#include "control/routes.h"
+#include "control/state/suggest.h"
+#include "control/core/endpoints/routes.h"
 
 namespace helium::cli {
 namespace {

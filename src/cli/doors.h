@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "cli/commands.h"
-#include "http/client.h"
+#include "cli/commands/commands.h"
+#include "common/http/client.h"
 
 namespace helium::cli {
 

@@ -1,4 +1,4 @@
-// LogReader reads new lines from one log file, and follows both kinds of rotation (base/log_file.h).
+// LogReader reads new lines from one log file, and follows both kinds of rotation (common/base/log_file.h).
 //
 // It reports no errors, and treats a missing file as empty. Not thread safe.
 
@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "io/fd.h"
+#include "common/io/fd.h"
 
 namespace helium::cli {
 

@@ -4,8 +4,8 @@
 
 #include <fstream>
 
-#include "base/ids.h"
-#include "base/log_file.h"
+#include "common/base/ids.h"
+#include "common/base/log_file.h"
 
 namespace helium::cli {
 namespace {

@@ -15,7 +15,7 @@ struct PsqlTarget {
 // so only one thread may call it. Source: PostgreSQL 14 to 18 psql/startup.c.
 PsqlTarget parse_psql_target(std::vector<std::string> words);
 
-// Returns the value of PGOPTIONS for this command line: the settings from pg/admin_session.h that this server needs,
+// Returns the value of PGOPTIONS for this command line: the settings from common/pg/admin_session.h that this server needs,
 // with search_path set to "public". If a non-superuser has created a function or operator there that could be chosen
 // instead of a built-in one, search_path is "pg_catalog" and a warning goes to stderr. Runs psql to check this, in the
 // named database and in up to 20 others. `words` must begin with "psql -h HOST -p PORT -U cloud_admin". The result is

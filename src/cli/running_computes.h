@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "control/endpoints.h"
+#include "control/core/endpoints/endpoints.h"
 
 namespace helium::cli {
 

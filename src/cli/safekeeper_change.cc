@@ -4,13 +4,13 @@
 
 #include <algorithm>
 
-#include "cli/commands.h"
-#include "cluster/daemons.h"
-#include "cluster/output.h"
-#include "cluster/ports.h"
-#include "io/durable_file.h"
-#include "storage_client/membership_host.h"
-#include "storage_client/timelines.h"
+#include "cli/commands/commands.h"
+#include "control/node/daemons.h"
+#include "common/base/output.h"
+#include "common/process/ports.h"
+#include "common/io/durable_file.h"
+#include "control/clients/membership_host.h"
+#include "control/clients/timelines.h"
 
 namespace helium::cli {
 namespace {

@@ -9,7 +9,7 @@
 #include <cstdint>
 #include <optional>
 
-#include "base/result.h"
+#include "common/base/result.h"
 
 namespace helium::cli {
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "base/check.h"
+#include "common/base/check.h"
 
 namespace helium::cli {
 namespace {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/lsn.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
 
 namespace helium::cli {
 

@@ -7,11 +7,11 @@
 
 #include <string_view>
 
-#include "base/ids.h"
-#include "base/lsn.h"
-#include "io/net.h"
-#include "layer/key.h"
-#include "pg/rel.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/io/net.h"
+#include "pageserver/layer/key.h"
+#include "common/pg/rel.h"
 
 namespace helium::pageserver::format_detail {
 template <typename T>

@@ -10,7 +10,7 @@
 #include <atomic>
 #include <mutex>
 
-#include "pg/wal_record.h"
+#include "common/pg/wal/wal_record.h"
 
 namespace helium::pageserver {
 namespace {

@@ -1,4 +1,4 @@
-// The pageserver's Prometheus metrics. docs/metrics.md lists their names and meanings.
+// The pageserver's Prometheus metrics. docs/reference/metrics.md lists their names and meanings.
 //
 // This header does not include prometheus-cpp. Thread safe.
 

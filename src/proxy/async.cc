@@ -2,7 +2,7 @@
 
 #include <boost/asio/co_spawn.hpp>
 
-#include "base/log.h"
+#include "common/base/log.h"
 
 namespace helium::proxy {
 

@@ -16,7 +16,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
-#include "base/result.h"
+#include "common/base/result.h"
 
 namespace helium::proxy {
 

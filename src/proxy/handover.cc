@@ -3,7 +3,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-#include "base/bytes.h"
+#include "common/base/bytes.h"
 
 namespace helium::proxy {
 namespace {

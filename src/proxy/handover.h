@@ -17,8 +17,8 @@
 #include <string>
 #include <string_view>
 
-#include "base/result.h"
-#include "io/fd.h"
+#include "common/base/result.h"
+#include "common/io/fd.h"
 
 namespace helium::proxy {
 

@@ -11,7 +11,7 @@
 #include <set>
 #include <string>
 
-#include "wire/route.h"
+#include "common/wire/route.h"
 
 namespace helium::proxy {
 

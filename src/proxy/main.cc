@@ -7,8 +7,8 @@
 #include <cstdio>
 #include <thread>
 
-#include "base/cluster_identity.h"
-#include "base/daemon.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/daemon.h"
 #include "proxy/proxy.h"
 
 namespace {

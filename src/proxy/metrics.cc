@@ -1,6 +1,6 @@
 #include "proxy/metrics.h"
 
-#include "proxy/refusal.h"
+#include "proxy/session/refusal.h"
 
 namespace helium::proxy {
 namespace {

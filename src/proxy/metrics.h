@@ -1,4 +1,4 @@
-// The proxy's metrics, including the usage of each endpoint. See docs/metrics.md.
+// The proxy's metrics, including the usage of each endpoint. See docs/reference/metrics.md.
 // No label value comes from an unauthenticated client. Safe from any thread.
 
 #pragma once
@@ -12,7 +12,7 @@
 #include <memory>
 #include <mutex>
 
-#include "proxy/directory.h"
+#include "proxy/routing/directory.h"
 
 namespace helium::proxy {
 

@@ -12,17 +12,17 @@
 #include <deque>
 #include <thread>
 
-#include "auth/random.h"
-#include "base/log.h"
-#include "base/log_file.h"
-#include "base/readiness.h"
-#include "http/server.h"
-#include "io/accept_backoff.h"
-#include "io/durable_file.h"
-#include "io/privileges.h"
-#include "io/unix_socket.h"
+#include "common/auth/random.h"
+#include "common/base/log.h"
+#include "common/base/log_file.h"
+#include "common/base/readiness.h"
+#include "common/http/server.h"
+#include "common/io/accept_backoff.h"
+#include "common/io/durable_file.h"
+#include "common/io/privileges.h"
+#include "common/io/unix_socket.h"
 #include "proxy/handover.h"
-#include "proxy/session.h"
+#include "proxy/session/session.h"
 
 namespace helium::proxy {
 namespace {

@@ -1,12 +1,12 @@
 // Runs the proxy process. This part manages its files, threads and listening socket, and the handover between an old
-// and a new proxy. See docs/proxy.md.
+// and a new proxy. See docs/guides/proxy.md.
 
 #pragma once
 
 #include <filesystem>
 #include <string>
 
-#include "io/net.h"
+#include "common/io/net.h"
 #include "proxy/limits.h"
 
 namespace helium::proxy {

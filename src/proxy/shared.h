@@ -5,11 +5,11 @@
 #include <chrono>
 #include <functional>
 
-#include "proxy/cancel_keys.h"
-#include "proxy/directory.h"
+#include "proxy/session/cancel_keys.h"
+#include "proxy/routing/directory.h"
 #include "proxy/limits.h"
 #include "proxy/metrics.h"
-#include "proxy/tls.h"
+#include "proxy/session/tls.h"
 
 namespace helium::proxy {
 

@@ -3,7 +3,7 @@
 
 #pragma once
 
-#include "proxy/endpoints.h"
+#include "proxy/routing/endpoints.h"
 
 namespace helium::proxy {
 

@@ -8,11 +8,11 @@
 #include <sstream>
 
 #include "broker/server.h"
-#include "io/durable_file.h"
+#include "common/io/durable_file.h"
 #include "safekeeper/test_support.h"
-#include "walclient/pg_socket.h"
-#include "walclient/wal_feed.h"
-#include "wire/wal_commit.h"
+#include "common/walclient/pg_socket.h"
+#include "common/walclient/wal_feed.h"
+#include "common/wire/wal_commit.h"
 
 namespace helium::safekeeper {
 namespace {

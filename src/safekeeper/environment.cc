@@ -1,7 +1,7 @@
 #include "safekeeper/environment.h"
 
-#include "walclient/pg_socket.h"
-#include "walclient/wal_feed.h"
+#include "common/walclient/pg_socket.h"
+#include "common/walclient/wal_feed.h"
 
 namespace helium::safekeeper {
 namespace {

@@ -1,5 +1,5 @@
 // Environment bundles a timeline's external dependencies: disk, clock, object store and peers. Production uses the
-// operating system and the network. The simulation (src/sim) uses a disk that loses unsynced data, a clock that jumps,
+// operating system and the network. The simulation (src/safekeeper/sim) uses a disk that loses unsynced data, a clock that jumps,
 // and a lossy network.
 
 #pragma once
@@ -7,16 +7,16 @@
 #include <functional>
 #include <memory>
 
-#include "base/bytes.h"
-#include "base/ids.h"
-#include "base/lsn.h"
-#include "base/result.h"
-#include "io/disk.h"
-#include "io/net.h"
-#include "io/time_source.h"
-#include "store/object_store.h"
-#include "wire/term_history.h"
-#include "wire/term_limits.h"
+#include "common/base/bytes.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "common/io/disk.h"
+#include "common/io/net.h"
+#include "common/io/time_source.h"
+#include "common/object_store/object_store.h"
+#include "common/wire/term_history.h"
+#include "common/wire/term_limits.h"
 
 namespace helium::safekeeper {
 

@@ -8,15 +8,15 @@
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
-#include "auth/identity.h"
-#include "base/cluster_identity.h"
-#include "base/daemon.h"
-#include "base/log.h"
-#include "safekeeper/http_api.h"
-#include "safekeeper/inspect.h"
-#include "safekeeper/pg_server.h"
+#include "common/auth/identity.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/daemon.h"
+#include "common/base/log.h"
+#include "safekeeper/server/http_api.h"
+#include "safekeeper/inspect/inspect.h"
+#include "safekeeper/server/pg_server.h"
 #include "safekeeper/safekeeper.h"
-#include "store/open_store.h"
+#include "common/object_store/open_store.h"
 
 namespace helium::safekeeper {
 namespace {

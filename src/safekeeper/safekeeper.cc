@@ -4,10 +4,10 @@
 
 #include <chrono>
 
-#include "base/log.h"
-#include "pg/constants.h"
-#include "safekeeper/news_pace.h"
-#include "safekeeper/peer_follower.h"
+#include "common/base/log.h"
+#include "common/pg/constants.h"
+#include "safekeeper/timeline/news_pace.h"
+#include "safekeeper/timeline/peer_follower.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -116,7 +116,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
     // The control file was lost. Never recreate it (rule 8), and leave the other files untouched.
     if (error.code == ErrorCode::kNotFound) {
       error = {ErrorCode::kCorrupt, fmt::format("'{}' is missing: delete the timeline here and replace this "
-                                                "member (docs/operations.md)",
+                                                "member (docs/operations/manage.md)",
                                                 (folder / name / kControlFileName).string())};
     }
     log::error("timeline refused", {{"timeline", to_string(id)}, {"error", error}});

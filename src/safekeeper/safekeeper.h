@@ -25,14 +25,14 @@
 #include <thread>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/result.h"
-#include "broker/client.h"
-#include "io/net.h"
-#include "safekeeper/control_file.h"
-#include "safekeeper/metrics.h"
-#include "safekeeper/offloader.h"
-#include "safekeeper/timeline.h"
+#include "common/base/ids.h"
+#include "common/base/result.h"
+#include "common/broker_client/client.h"
+#include "common/io/net.h"
+#include "safekeeper/consensus/control_file.h"
+#include "safekeeper/server/metrics.h"
+#include "safekeeper/wal/offloader.h"
+#include "safekeeper/timeline/timeline.h"
 
 namespace helium::safekeeper {
 

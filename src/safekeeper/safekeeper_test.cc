@@ -9,7 +9,7 @@
 #include <fstream>
 #include <set>
 
-#include "io/durable_file.h"
+#include "common/io/durable_file.h"
 #include "safekeeper/test_support.h"
 
 namespace helium::safekeeper {

@@ -6,11 +6,11 @@
 
 #include <fstream>
 
-#include "base/source_dir.h"
-#include "io/durable_file.h"
-#include "safekeeper/offloader.h"
+#include "common/base/testing/source_dir.h"
+#include "common/io/durable_file.h"
+#include "safekeeper/wal/offloader.h"
 #include "safekeeper/test_support.h"
-#include "store/directory_store.h"
+#include "common/object_store/directory_store.h"
 
 namespace helium::safekeeper {
 namespace {

@@ -16,14 +16,14 @@
 #include <thread>
 #include <vector>
 
-#include "base/ids.h"
-#include "base/source_dir.h"
-#include "http/client.h"
-#include "io/net.h"
-#include "io/time_source.h"
-#include "pg/constants.h"
-#include "pg/wal_build.h"
-#include "walclient/wal_proposer.h"
+#include "common/base/ids.h"
+#include "common/base/testing/source_dir.h"
+#include "common/http/client.h"
+#include "common/io/net.h"
+#include "common/io/time_source.h"
+#include "common/pg/constants.h"
+#include "common/pg/wal/wal_build.h"
+#include "common/walclient/wal_proposer.h"
 
 extern char** environ;
 

@@ -8,10 +8,10 @@ import tempfile
 
 import pytest
 
-from control_plane import ControlledCluster
-from expected_logs import STORAGE_UNAVAILABLE
-from harness import PG_DISTRIB_DIR, Cluster
-from s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
+from harness.control_plane import ControlledCluster
+from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.cluster import PG_DISTRIB_DIR, Cluster
+from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 It shares no code with the client, and test_s3.py runs the same tests against it and against Ceph. When run as a
 program, it evaluates each input line as an expression and prints the value, until its input ends
-(src/store/s3_test_support.h).
+(src/common/object_store/s3/s3_test_support.h).
 """
 
 import base64

@@ -1,4 +1,4 @@
--- A small run of every native record type, for the recorded WAL of src/redo/testdata (see run.py --record-fixture).
+-- A small run of every native record type, for the recorded WAL of tests/data/redo (see run.py --record-fixture).
 \set ON_ERROR_STOP 1
 SET client_min_messages = warning;
 CREATE TABLE t (id int PRIMARY KEY, k int, v text) WITH (fillfactor = 70);

@@ -1,4 +1,4 @@
--- A small run of hash, GIN, GiST, SP-GiST, BRIN and generic record types, for the recorded WAL of src/redo/testdata.
+-- A small run of hash, GIN, GiST, SP-GiST, BRIN and generic record types, for the recorded WAL of tests/data/redo.
 \set ON_ERROR_STOP 1
 SET client_min_messages = warning;
 -- Bulk comes without check images (:off), to keep the file small: redo goes on, and the next image proves both.

@@ -82,7 +82,7 @@ def produce_wal(cluster):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--oracle", help="the redo_oracle program")
-    parser.add_argument("--record-fixture", help="only write src/redo/testdata/NAME.wal.zst: of fixture.sql, fixture_indexes.sql with --indexes, "
+    parser.add_argument("--record-fixture", help="only write tests/data/redo/NAME.wal.zst: of fixture.sql, fixture_indexes.sql with --indexes, "
                         "fixture_maps.sql with --maps")
     parser.add_argument("--maps", action="store_true", help="see --record-fixture")
     parser.add_argument("--pg-dir", help="a PostgreSQL with bin, lib and share; initdb, pg_ctl and postgres are enough")

@@ -1,6 +1,6 @@
 """Lists the record types that change blocks, and where the types that a run did not produce are tested."""
 
-# The types of every resource manager whose redo changes pages (src/redo/README.md). XLOG's images are applied but never
+# The types of every resource manager whose redo changes pages (src/common/redo/README.md). XLOG's images are applied but never
 # compared.
 COMMON = {
     "HEAP": "INSERT INSERT+INIT DELETE UPDATE UPDATE+INIT HOT_UPDATE CONFIRM LOCK INPLACE",
@@ -23,10 +23,10 @@ HEAP2_PRUNE = {14: "PRUNE VACUUM FREEZE_PAGE", 15: "PRUNE VACUUM FREEZE_PAGE", 1
 # These types always carry full images, which are applied but not compared.
 IMAGES_ONLY = {"HASH/SPLIT_PAGE", "GIN/SPLIT", "GIN/VACUUM_PAGE"}
 
-# The recorded WAL that redo_test replays (src/redo/testdata) contains all types except those below. See kNotRecorded in
-# src/redo/oracle_test.cc, which also lists the blocks that have handwritten tests.
-RECORDED = "RecordedWal.ReplaysWithoutADifferenceAndShowsEveryKindOfBlock (src/redo/oracle_test.cc)"
-BY_HAND = {"BTREE/INSERT_META": "BtreeRedo.AnInsertThatMovesTheFastRootChangesPageChildAndMetapage (src/redo/btree_redo_test.cc)"}
+# The recorded WAL that redo_test replays (tests/data/redo) contains all types except those below. See kNotRecorded in
+# src/common/redo/oracle/oracle_test.cc, which also lists the blocks that have handwritten tests.
+RECORDED = "RecordedWal.ReplaysWithoutADifferenceAndShowsEveryKindOfBlock (src/common/redo/oracle/oracle_test.cc)"
+BY_HAND = {"BTREE/INSERT_META": "BtreeRedo.AnInsertThatMovesTheFastRootChangesPageChildAndMetapage (src/common/redo/index/btree_redo_test.cc)"}
 
 
 def expected(pg_version):

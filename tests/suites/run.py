@@ -12,7 +12,7 @@ checks that:
 - a compute without local files gives the same pg_dumpall output and passes pg_amcheck.
 
 The exit status is 1 if a page or dump differs or a check fails. Tests with unexpected output are listed and their diffs
-are saved under DIR, but they do not fail the run. The script ends only processes that it started. See docs/testing.md.
+are saved under DIR, but they do not fail the run. The script ends only processes that it started. See docs/internals/testing.md.
 """
 
 import argparse
@@ -34,7 +34,7 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "integration")]
 
-import harness  # noqa: E402
+from harness import cluster as harness  # noqa: E402
 import record_types  # noqa: E402
 import suites  # noqa: E402
 

@@ -10,7 +10,7 @@ import json
 import re
 import shutil
 
-from harness import PORTS_PER_CLUSTER, Cluster, free_port_block, http
+from harness.cluster import PORTS_PER_CLUSTER, Cluster, free_port_block, http
 
 RUNNING_ENDPOINTS = 3
 SAVED_STATES_PER_BRANCH = 4

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import threading
 
-from harness import Cluster, Endpoint
+from harness.cluster import Cluster, Endpoint
 
 # An offset in the cluster's block of ports, after the endpoints' ports. The proxies of endpoints use any free port,
 # because only the test connects to them.

@@ -13,8 +13,8 @@ import time
 
 import psycopg
 
-from expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
-from harness import HeliumError, http, pid_alive
+from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+from harness.cluster import HeliumError, http, pid_alive
 from network import ProxiedCluster
 
 ENDPOINTS = ("a", "b")

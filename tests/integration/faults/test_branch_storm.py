@@ -15,8 +15,8 @@ import time
 import pytest
 
 from branch_storm import Storm, StormCluster
-from expected_logs import STORAGE_UNAVAILABLE
-from harness import wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.cluster import wait_until
 from system import fault_seed
 
 

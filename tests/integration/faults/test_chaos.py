@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import wait_until
+from harness.cluster import wait_until
 from ledger import Ledger, create_tables
 from nemesis import Nemesis
 from system import PATIENCE_S, System, fault_seed, wait_for_progress

@@ -11,7 +11,7 @@ import random
 import pytest
 
 from fight import ASYNC, COLD, HOT, SYNC, Arena, Event, create_tables, lives_in_logs, violations
-from harness import wait_until
+from harness.cluster import wait_until
 from network import SAFEKEEPERS
 from system import PATIENCE_S, System, fault_seed, wait_for_progress
 

@@ -10,8 +10,8 @@ import threading
 
 import pytest
 
-from expected_logs import STORAGE_UNAVAILABLE
-from harness import wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.cluster import wait_until
 from network import Network
 from proxy import Programs
 

@@ -7,8 +7,8 @@ import signal
 import subprocess
 import threading
 
-from expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
-from harness import pid_alive, wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+from harness.cluster import pid_alive, wait_until
 from network import ProxiedCluster
 
 AWAY = [("a", "sk1", "cut"), ("a", "sk2", "cut")]

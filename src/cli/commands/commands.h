@@ -1,0 +1,185 @@
+// The commands of `helium`, one function each. They print their output and return one-line errors. The files
+// arguments_*.cc translate command-line arguments into these calls. Every call blocks, and corresponds to one run of
+// the program.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/result.h"
+#include "control/state/config.h"
+#include "control/core/endpoints/endpoint_start.h"
+#include "control/clients/branch_point.h"
+
+namespace helium::cli {
+
+using namespace control;
+
+struct InitOptions {
+  ClusterConfig config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
+  uint64_t pageserver_count = 1;
+  PageserverConfig pageserver;  // The first pageserver. The others use the following ports.
+  uint64_t safekeeper_count = 3;
+  uint16_t safekeeper_port = 5454;
+  uint16_t safekeeper_http_port = 7676;
+};
+Status init_cluster(InitOptions options);
+// Starts the storage daemons. If `with_endpoints` is set, also starts the control plane, the proxy, and the endpoints
+// that were running when the cluster stopped.
+Status start_cluster(bool with_endpoints);
+Status stop_cluster(StopMode mode);
+Status cluster_status(bool as_json);
+// Starts the control plane and the proxy, or only the one named by `only`.
+Status start_front(Cluster& cluster, std::string_view only = "");
+
+struct TenantCreateOptions {
+  std::string tenant_id;    // Empty to generate an id.
+  std::string timeline_id;  // Empty to generate an id.
+  NewCluster cluster;
+  bool set_default = false;
+  std::optional<uint64_t> pageserver;  // If unset, the pageserver with the fewest tenants.
+};
+Status create_tenant_command(const TenantCreateOptions& options);
+Status list_tenants(bool as_json);
+Status set_default_tenant(const std::string& tenant_id);
+
+struct TimelineCreateOptions {
+  std::string tenant_id;  // Empty for the default tenant.
+  std::string timeline_id;
+  std::string branch_name;
+  NewCluster cluster;
+};
+Status create_timeline_command(const TimelineCreateOptions& options);
+
+struct BranchOptions {
+  std::string tenant_id;
+  std::string timeline_id;
+  std::string branch_name;
+  std::string ancestor_branch_name = "main";
+  Moment moment;
+};
+Status branch_timeline(Cluster& cluster, const BranchOptions& options);
+// Records a branch with its ancestor's roles in control.db, then creates it in storage. The caller must hold the
+// cluster lock.
+Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point,
+                  std::optional<TimelineId> replaced = std::nullopt);
+Status list_timelines(const std::string& tenant_id, bool as_json);
+Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
+
+struct BranchName {
+  std::string tenant_id;  // Empty for the default tenant.
+  std::string name;       // Empty for all branches, in commands that accept several.
+};
+Status delete_timeline_command(const BranchName& which);
+Status promote_timeline(const BranchName& which);
+Status set_timeline_archived(const BranchName& which, bool archived);
+Status delete_tenant_command(const std::string& tenant_id);
+Status set_tenant_attached(const std::string& tenant_id, bool attached);
+struct RestoreOptions {
+  BranchName branch;
+  bool to_parent = false;  // True for a reset to the parent branch.
+  std::string from;        // For a restore, the source branch. Empty for the branch's own history.
+  Moment moment;
+};
+Status restore_timeline(const RestoreOptions& options);
+
+struct TenantConfigOptions {
+  std::string tenant_id;
+  std::optional<std::string> pitr_interval, pitr_max_size;  // As typed. If both are unset, the values are printed.
+  bool as_json = false;
+};
+Status configure_tenant(const TenantConfigOptions& options);
+enum class Tidy { kGc, kCompact, kImages };
+Status tidy_tenant(const BranchName& which, Tidy tidy);
+Status show_lsn_at(const BranchName& which, const std::string& time);
+Status show_sizes(const BranchName& which, bool as_json);
+Status evict_timeline(const BranchName& which);
+// These two functions exec another program, so they return only on failure.
+Status fsck_tenant(const std::string& tenant_id);
+Status dump_layers(std::vector<std::string> files, bool with_entries);
+
+struct EndpointCreateOptions {
+  std::string name;
+  std::string tenant_id;
+  std::string branch_name = "main";
+  Moment moment;  // The point in history that a static endpoint reads.
+  bool hot_standby = false;
+  std::optional<int> pg_version;  // If unset, the version of the branch.
+  std::optional<uint16_t> pg_port;
+  std::optional<uint16_t> http_port;
+  std::vector<std::string> settings;  // "name=value"
+  std::vector<std::string> backpressure;  // "received=64MB:512MB"
+  std::string cache_size;                 // "1GB", "auto"
+  std::string temp_limit{};               // Same format as cache_size.
+};
+Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options);
+struct EndpointSetOptions {
+  std::string name;
+  std::vector<std::string> settings;  // "name=value"
+  std::vector<std::string> unset;     // Names of the settings to remove.
+  std::vector<std::string> backpressure;
+  std::string cache_size;
+  std::string temp_limit{};
+  std::optional<uint16_t> pg_port;
+  std::optional<uint16_t> http_port;
+};
+// Changes the endpoint's stored configuration. The changes take effect at its next start.
+Status set_endpoint(const EndpointSetOptions& options);
+// Starts an endpoint. With `take_over`, it starts even if another endpoint serves the branch, and ends that one.
+Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmth);
+// Like start_endpoint(), but also prints when each step of the start finished.
+Status time_start(const std::string& name, bool take_over, StartWarmth warmth);
+// Starts one endpoint for each branch: the one that ran last, or else the first by name. Skips branches that a running
+// endpoint already serves.
+Status start_all_endpoints();
+Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warmth);
+Status stop_endpoint(const std::string& name, StopMode mode, bool destroy);
+Status endpoint_status(const std::string& name, bool as_json);
+Status list_endpoints(const std::string& tenant_id, bool as_json);
+
+struct VerifyOptions {
+  std::string name;       // An endpoint name or a branch name.
+  std::string tenant_id;  // The tenant, if `name` is a branch. Empty for the default tenant.
+  std::string from_lsn;   // Empty for the start of the branch.
+  std::string to_lsn;     // Empty for the end of the branch.
+  bool records = true;    // Whether to compare redo with the consistency-check images in the stored WAL.
+  bool pages = true;      // Whether to check the stored pages, and those of a running compute.
+  bool as_json = false;
+};
+// Prints the verification report. Returns kCorrupt if it found a difference.
+Status verify_command(const VerifyOptions& options);
+
+// These three functions act on all pageservers if `id` is unset.
+Status start_pageserver(std::optional<uint64_t> id);
+Status stop_pageserver(std::optional<uint64_t> id, StopMode mode);
+Status pageserver_status(std::optional<uint64_t> id);
+Status list_pageservers(bool as_json);
+// Adds and starts a pageserver. A port of 0 selects a free port. Empty budgets are copied from the newest pageserver.
+Status add_pageserver(PageserverConfig wanted);
+Status remove_pageserver(uint64_t id);
+// Moves all tenants off a pageserver. If `to` is unset, each tenant goes to the reachable pageserver with the fewest
+// tenants.
+Status drain_pageserver(uint64_t id, std::optional<uint64_t> to);
+Status migrate_tenant_command(const std::string& tenant_id, uint64_t to);
+
+Status start_safekeeper(uint64_t id);
+Status stop_safekeeper(uint64_t id, StopMode mode);
+Status list_safekeepers(bool as_json);
+struct SafekeeperOptions {
+  uint64_t id = 1;
+  std::string tenant_id;  // The tenant, if `timeline` is a branch name. Empty for the default tenant.
+  std::string timeline;   // A timeline id or a branch name. Empty for all timelines.
+  bool as_json = false;
+};
+Status safekeeper_status(const SafekeeperOptions& options);
+// These two functions exec another program, so they return only on failure.
+Status dump_safekeeper(const SafekeeperOptions& options);
+Status verify_safekeeper(const SafekeeperOptions& options);
+Status start_broker();
+Status stop_broker(StopMode mode);
+Status broker_status();
+
+}  // namespace helium::cli

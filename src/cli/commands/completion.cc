@@ -1,0 +1,93 @@
+// Implements `helium completion`. The shell scripts contain no command names. They call this program for the
+// candidates, so they work with every release and with the names in every cluster.
+
+#include <sstream>
+
+#include "cli/arguments.h"
+#include "common/base/output.h"
+#include "control/clients/timelines.h"
+
+namespace helium::cli {
+namespace {
+
+const std::map<std::string, std::string> kCompletionScripts = {
+    {"bash", R"sh(_helium() {
+  local word
+  COMPREPLY=()
+  while IFS= read -r word; do
+    [[ $word == "$2"* ]] && COMPREPLY+=("$(printf %q "$word")")
+  done < <("$1" completion bash --after "${COMP_WORDS[*]:0:COMP_CWORD}" 2>/dev/null)
+  return 0
+}
+complete -o default -F _helium helium)sh"},
+    {"zsh", R"sh(#compdef helium
+_helium() {
+  compadd -- ${(f)"$(${words[1]} completion zsh --after "${words[1,CURRENT-1]}" 2>/dev/null)"} || _files
+}
+if [[ $funcstack[1] == _helium ]]; then _helium; else compdef _helium helium; fi)sh"},
+    {"fish", R"sh(function __helium_words
+  helium completion fish --after (commandline -opc | string join ' ') 2>/dev/null | string match '*'
+  or __fish_complete_path (commandline -ct)
+end
+complete -c helium -f -a '(__helium_words)')sh"},
+};
+
+enum class NamesOf { kTenants, kBranches, kEndpoints };
+
+void offer_names(NamesOf kind) {
+  Result<Cluster> cluster = Cluster::open();
+  if (!cluster) return;
+  if (kind == NamesOf::kEndpoints) {
+    for (const Endpoint& endpoint : load_endpoints(*cluster)) say("{}", endpoint.name);
+  } else if (kind == NamesOf::kTenants) {
+    for (const TenantConfig& tenant : cluster->config.tenants) say("{}", to_string(tenant.id));
+  } else if (const auto tenant = find_tenant(cluster->config, "")) {
+    for (const TimelineConfig& timeline : (*tenant)->timelines) {
+      if ((*tenant)->find_branch(timeline.branch_name) == &timeline) say("{}", timeline.branch_name);
+    }
+  }
+}
+
+// Prints the completion candidates. `typed` is the command line before the word that is being completed.
+void offer_words(const CLI::App& app, const std::string& typed) {
+  const CLI::App* command = &app;
+  std::string group, last;
+  std::istringstream words(typed);
+  for (std::string word; words >> word; last = word) {
+    const auto named = command->get_subcommands([&](const CLI::App* each) { return each->get_name() == word; });
+    if (named.empty()) continue;
+    if (command == &app) group = word;
+    command = named.front();
+  }
+  if (last.ends_with("-branch-name") || (group == "branch" && last == "--from")) return offer_names(NamesOf::kBranches);
+  if (last == "--tenant-id") return offer_names(NamesOf::kTenants);
+  if (const CLI::Option* option = command->get_option_no_throw(last);
+      last.starts_with('-') && option && option->get_expected_min() > 0)
+    return;
+  for (const CLI::App* each : command->get_subcommands([](const CLI::App*) { return true; })) say("{}", each->get_name());
+  bool takes_name = group == "psql";
+  for (const CLI::Option* option : command->get_options([](const CLI::Option* each) { return !each->get_group().empty(); })) {
+    takes_name |= option->get_positional() && command->get_name() != "create";
+    for (const std::string& name : option->get_lnames()) say("--{}", name);
+  }
+  if (!takes_name) return;
+  if (group == "endpoint" || group == "logs" || group == "verify") offer_names(NamesOf::kEndpoints);
+  if (group == "timeline" || group == "psql" || group == "connection-string") offer_names(NamesOf::kBranches);
+  if (group == "tenant") offer_names(NamesOf::kTenants);
+}
+
+}  // namespace
+
+void add_completion_command(CommandLine& line) {
+  static std::string shell, typed;
+  CLI::App* command = add_action(line, line.app, "completion",
+                                 "a script that completes commands and names: source <(helium completion bash)", [&line] {
+                                   if (typed.empty()) say("{}", kCompletionScripts.at(shell));
+                                   else offer_words(line.app, typed);
+                                   return Status();
+                                 });
+  command->add_option("shell", shell, "whose script")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+  command->add_option("--after", typed)->group("");
+}
+
+}  // namespace helium::cli

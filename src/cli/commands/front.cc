@@ -1,0 +1,231 @@
+// Declares `helium status`, and implements `branch`, `api-key`, `control` and `proxy`.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <nlohmann/json.hpp>
+
+#include "common/base/quantity.h"
+#include "common/base/timestamp.h"
+#include "cli/arguments.h"
+#include "cli/text.h"
+#include "control/node/front.h"
+#include "common/base/output.h"
+#include "control/core/api_keys.h"
+#include "control/core/branch_rules.h"
+#include "control/core/endpoints/routes.h"
+#include "common/io/durable_file.h"
+#include "control/clients/timelines.h"
+
+namespace helium::cli {
+namespace {
+
+// Appends the audit line to the control plane's log, where the API writes its own. Log lines go to stderr.
+void log_key_command(const Cluster& cluster, std::string_view event, const ApiKey& key) {
+  const std::vector<Daemon> daemons = front_daemons(cluster);
+  const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &Daemon::name)->files.log_file,
+                                   O_CREAT | O_WRONLY | O_APPEND);
+  if (!log) return tell("warning: this is not in the log: {}", log.error().full_text());
+  const Fd terminal(::dup(STDERR_FILENO));
+  ::dup2(log->get(), STDERR_FILENO);
+  log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
+  ::dup2(terminal.get(), STDERR_FILENO);
+}
+
+struct KeyExpiry {
+  std::string duration, time;  // at most one is given
+};
+
+Result<UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
+  constexpr uint64_t kSecondsMax = uint64_t{100} * 365 * 86400;
+  if (!expiry.time.empty()) {
+    HELIUM_ASSIGN(const Timestamp time, parse_timestamp(expiry.time));
+    return std::max<UnixMillis>(1, time.time_since_epoch().count() / 1000);
+  }
+  if (expiry.duration.empty()) return 0;
+  HELIUM_ASSIGN(const uint64_t seconds, parse_duration(expiry.duration));
+  return unix_millis() + 1000 * static_cast<UnixMillis>(std::min(seconds, kSecondsMax));
+}
+
+Status create_key_command(ApiKey key, const KeyExpiry& expiry) {
+  HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  if (!key.project.empty()) {
+    HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, key.project));
+    key.project = to_string(tenant->id);
+  }
+  HELIUM_ASSIGN(const std::string text, create_api_key(cluster, key));
+  log_key_command(cluster, "created", key);
+  tell("Created API key {} for {}. It is shown this once:", key.id, api_url(cluster.config));
+  say("{}", text);
+  return {};
+}
+
+Status list_keys_command(bool as_json) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const std::vector<ApiKey> keys, list_api_keys(cluster));
+  const auto when = [](UnixMillis time) {
+    return time == 0 ? "never" : format_timestamp(Timestamp(Timeout(time))).substr(0, 19) + "+00";
+  };
+  nlohmann::json list = nlohmann::json::array();
+  std::vector<std::vector<std::string>> rows;
+  for (const ApiKey& key : keys) {
+    rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all", key.project.empty() ? "all" : key.project,
+                    when(key.created_at), when(key.used_at),
+                    key.has_expired(unix_millis()) ? "expired" : when(key.expires_at)});
+    list.push_back({{"id", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
+                    {"created_at", when(key.created_at)}, {"last_used_at", when(key.used_at)},
+                    {"expires_at", when(key.expires_at)}, {"expired", key.has_expired(unix_millis())}});
+  }
+  if (as_json) say("{}", list.dump(2));
+  else fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
+  return {};
+}
+
+Status revoke_key_command(const std::string& id) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const ApiKey key, revoke_api_key(cluster, id));
+  log_key_command(cluster, "revoked", key);
+  say("API key {} ('{}') opens nothing any more", key.id, key.name);
+  return {};
+}
+
+void add_key_commands(CommandLine& line) {
+  static ApiKey key;
+  static KeyExpiry expiry;
+  static bool as_json = false;
+  static std::string id;
+  CLI::App& group = *add_group(line.app, "api-key", "keys for the API (docs/guides/api.md)");
+  CLI::App* command = add_action(line, group, "create", "make a key, and print it once",
+                                 [] { return create_key_command(key, expiry); });
+  command->add_option("name", key.name, "whose it is, or what for")->required();
+  command->add_flag("--read-only", key.is_read_only, "it changes nothing, and sees no password");
+  not_empty(command->add_option("--project,--tenant-id", key.project, "it knows of this project alone"));
+  CLI::Option* duration =
+      command->add_option("--expires-in", expiry.duration, "it stops working after this time, like 30d");
+  CLI::Option* time = command->add_option("--expires-at", expiry.time, "or at this time, like 2027-01-31T00:00:00Z");
+  not_empty(duration);
+  not_empty(time->excludes(duration));
+  add_action(line, group, "list", "list keys", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "as JSON");
+  add_action(line, group, "revoke", "end a key", [] { return revoke_key_command(id); })->add_option("id", id, "its id")->required();
+}
+
+Status branch_and_start(BranchOptions options, bool starts) {
+  const std::string& name = options.branch_name;
+  if (name == "list" || name == "ls" || name == "create" || name == "delete") {
+    return fail(ErrorCode::kInvalid, fmt::format("that would make a branch called '{}': 'helium timeline list' and 'helium timeline "
+                                                 "delete NAME' may be what you want", name));
+  }
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = default_branch(*tenant).branch_name;
+  if (const Result<Endpoint> taken = find_endpoint(cluster, name); starts && taken) {
+    return fail(ErrorCode::kExists, fmt::format("endpoint '{0}' exists already, in tenant {1}: choose another name, or 'helium endpoint start {0}'",
+                                                name, to_string(taken->tenant)));
+  }
+  HELIUM_TRY(branch_timeline(cluster, options));
+  if (!starts) return {};
+  HELIUM_TRY(create_endpoint(cluster, {.name = name, .tenant_id = options.tenant_id, .branch_name = name}));
+  return start_one_endpoint(cluster, name, WhenServed::kRefuse);
+}
+
+void add_branch_command(CommandLine& line) {
+  static BranchOptions options{.ancestor_branch_name = ""};
+  static bool starts = false;
+  CLI::App* command = add_action(line, line.app, "branch", "make a branch and, with --start, PostgreSQL on it",
+                                 [] { return branch_and_start(options, starts); });
+  command->add_option("name", options.branch_name, "of the branch, and of its endpoint")->required();
+  not_empty(command->add_option("--from", options.ancestor_branch_name, "where it leaves from; the default branch if not given"));
+  command->add_flag("--start", starts, "create an endpoint, and return when it takes connections");
+  add_moment(command, "--lsn", options.moment);
+  add_tenant_id(command, options.tenant_id);
+}
+
+Status back_up_state(const std::filesystem::path& file) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  if (cluster.has_earlier_format()) return fail(ErrorCode::kInvalid, "config.json still has all of the state: copy that");
+  if (std::error_code ignored; std::filesystem::exists(file, ignored))
+    return fail(ErrorCode::kExists, fmt::format("'{}' exists: choose another name", file.string()));
+  HELIUM_ASSIGN(const Bytes image, cluster.state().image());
+  if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
+    return fail(written.error().code, written.error().message + ": name a file in a folder that you may write to");
+  say("Copied the state to '{}': keep it with config.json and keys/ of '{}'", file.string(), cluster.shown());
+  return {};
+}
+
+void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
+  static StopMode mode = StopMode::kFast;
+  CLI::App& group = *add_group(line.app, name, description);
+  const auto add = [&](const char* word, const char* help, Status (*act)(Cluster&, const Daemon&)) {
+    return add_action(line, group, word, help, [name, act]() -> Status {
+      HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+      const std::vector<Daemon> daemons = front_daemons(cluster);
+      return act(cluster, *std::ranges::find(daemons, name, &Daemon::name));
+    });
+  };
+  add("start", "start it", [](Cluster& cluster, const Daemon& daemon) { return start_front(cluster, daemon.name); });
+  add_mode(add("stop", "stop it; endpoints go on", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
+           mode);
+  add("status", "tell whether it runs and answers", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
+  if (name == "control") {
+    static std::string file;
+    CLI::App* backup = add_action(line, group, "backup", "copy its state while everything runs", [] { return back_up_state(file); });
+    not_empty(backup->add_option("file", file, "a new file")->required());
+    return;
+  }
+  add("restart", "put a new one in its place; no session is dropped", [](Cluster& cluster, const Daemon& daemon) -> Status {
+    if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    return replace_daemon(daemon);
+  });
+}
+
+}  // namespace
+
+Status start_front(Cluster& cluster, std::string_view only) {
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.ensure_id());
+  // Rewrite the routes before the proxy reads them, because a power loss may have left stale ones.
+  HELIUM_TRY(publish_all_routes(cluster));
+  Status started;
+  do {  // Retry if another cluster took the same ports at the same moment.
+    const auto before = std::pair(cluster.config.control, cluster.config.proxy);
+    HELIUM_TRY(move_taken_front_ports(cluster));
+    if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;
+    std::vector<Daemon> daemons = front_daemons(cluster);
+    std::erase_if(daemons, [&](const Daemon& each) { return !only.empty() && each.name != only; });
+    started = start_daemons(daemons);
+  } while (!started);
+  return started;
+}
+
+void add_front_options(CLI::App* init, ClusterConfig& config) {
+  const auto add = [&](const std::string& prefix, FrontPorts& front, const std::string& what) {
+    init->add_option(prefix + "-host", front.host, "address of " + what + "; 0.0.0.0 lets other machines in")
+        ->capture_default_str();
+    init->add_option_function<uint16_t>(
+            prefix + "-port", [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
+            what + "; its status and metrics have the next port")
+        ->check(CLI::Range(1, 65534).description("PORT"))
+        ->default_str(std::to_string(front.port));
+  };
+  add("--api", config.control.listen, "the API");
+  add("--proxy", config.proxy.listen, "the proxy");
+  not_empty(init->add_option("--domain", config.proxy.domain, "endpoints have the host names ID.DOMAIN"))->capture_default_str();
+  CLI::Option* cert =
+      init->add_option("--tls-cert", config.proxy.tls_cert, "the proxy's certificate for *.DOMAIN; without it, its own");
+  cert->check(CLI::ExistingFile)
+      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "its key")->check(CLI::ExistingFile)->needs(cert));
+}
+
+void add_front_commands(CommandLine& line) {
+  static bool as_json = false;
+  add_action(line, line.app, "status", "one page about everything: addresses, daemons, endpoints, lag and disk",
+             [] { return cluster_status(as_json); })->add_flag("--json", as_json, "as JSON");
+  add_branch_command(line);
+  add_key_commands(line);
+  add_front_daemon_commands(line, "control", "the control plane by itself: it serves the API, and wakes endpoints");
+  add_front_daemon_commands(line, "proxy", "the proxy by itself");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,110 @@
+// Implements `helium logs`.
+
+#include <poll.h>
+
+#include <ranges>
+
+#include "common/base/daemon.h"
+#include "cli/arguments.h"
+#include "cli/colour.h"
+#include "cli/log_reader.h"
+#include "control/node/front.h"
+#include "control/state/names.h"
+
+namespace helium::cli {
+namespace {
+
+struct LogsOptions {
+  std::vector<std::string> names;
+  size_t lines = 50;
+  bool follows = false;
+};
+
+// Returns the log files by name, such as "safekeeper/1" or "main/postgres".
+std::map<std::string, std::filesystem::path> logs_of(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  std::map<std::string, std::filesystem::path> logs;
+  for (Daemon& daemon : all_daemons(cluster)) {
+    std::ranges::replace(daemon.name, ' ', '/');
+    logs[daemon.name] = daemon.files.log_file;
+  }
+  for (const Endpoint& endpoint : endpoints) {
+    const DaemonFiles files = cluster.endpoint_files(endpoint.name);
+    logs[endpoint.name + "/agent"] = files.log_file;
+    logs[endpoint.name + "/postgres"] = files.folder / "postgres.log";
+  }
+  return logs;
+}
+
+Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, const std::vector<std::string>& names) {
+  const std::vector<Endpoint> endpoints = load_endpoints(cluster);
+  const auto logs = logs_of(cluster, endpoints);
+  std::map<std::string, LogReader> chosen;
+  for (const std::string& wanted : names.empty() ? std::vector<std::string>{""} : names) {
+    const auto choose = [&](const std::string& owner) {
+      bool has_one = false;
+      for (const auto& [name, path] : logs) {
+        if (!owner.empty() && name != owner && !name.starts_with(owner + "/")) continue;
+        chosen.emplace(name, path);
+        has_one = true;
+      }
+      return has_one;
+    };
+    if (choose(wanted)) continue;
+    bool is_known = false;
+    for (const Endpoint& endpoint : endpoints)
+      if (endpoint.branch_name == wanted || endpoint.branch_id == wanted) is_known |= choose(endpoint.name);
+    if (is_known) continue;
+    const auto known = std::views::keys(logs);
+    return fail(ErrorCode::kNotFound, fmt::format("there is no log '{}', nor an endpoint on such a branch: there are {}", wanted,
+                                                  join_names(std::vector<std::string>(known.begin(), known.end()))));
+  }
+  return chosen;
+}
+
+// Prints the last `most` new lines of the logs, merged by time.
+void print_log_news(std::map<std::string, LogReader>& logs, size_t most) {
+  size_t width = 0;
+  for (const auto& [name, reader] : logs) width = std::max(width, name.size());
+  std::multimap<std::string, std::string> by_time;
+  for (auto& [name, reader] : logs) {
+    const std::vector<std::string> lines = reader.read();
+    std::string time;  // A line without a timestamp inherits that of the previous line.
+    for (const std::string& raw : std::span(lines).last(std::min(most, lines.size()))) {
+      LogLine line = read_log_line(raw);
+      time = std::max(time, line.time);
+      if (line.level == "WARN" || line.level == "ERROR")
+        line.text = paint(line.level == "WARN" ? Colour::kYellow : Colour::kRed, line.text);
+      by_time.emplace(time, paint(Colour::kFaint, fmt::format("{:{}} | ", name, width)) + line.text);
+      if (by_time.size() > most) by_time.erase(by_time.begin());
+    }
+  }
+  for (const auto& [time, text] : by_time) std::puts(text.c_str());
+  std::fflush(stdout);
+}
+
+Status show_logs(const LogsOptions& options) {
+  constexpr int kLookMs = 200;
+  raise_descriptor_limit();
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(auto logs, choose_logs(cluster, options.names));
+  print_log_news(logs, options.lines);
+  for (pollfd readers_end{STDOUT_FILENO, 0, 0}; options.follows && ::poll(&readers_end, 1, kLookMs) <= 0;) {
+    if (auto with_new_endpoints = choose_logs(cluster, options.names)) logs.merge(*with_new_endpoints);
+    print_log_news(logs, SIZE_MAX);
+  }
+  return {};
+}
+
+}  // namespace
+
+void add_logs_command(CommandLine& line) {
+  static LogsOptions options;
+  CLI::App* command =
+      add_action(line, line.app, "logs", "the logs of daemons and endpoints, merged by time", [] { return show_logs(options); });
+  command->add_option("name", options.names,
+                      "pageserver, safekeeper, safekeeper/2, an endpoint, main/postgres, a branch, …; all if not given");
+  command->add_option("-n,--lines", options.lines, "how many of the last lines")->capture_default_str();
+  command->add_flag("-f,--follow", options.follows, "go on with lines as they come");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,133 @@
+// Implements `helium service`, which runs a cluster under systemd or as the first process of a container.
+
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/base/daemon.h"
+#include "cli/arguments.h"
+#include "control/node/front.h"
+#include "control/state/names.h"
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+
+namespace helium::cli {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Restarts daemons that appear crashed in two consecutive checks. One check is not enough, because a daemon that is
+// being stopped briefly appears crashed. `suspects` carries the names from one check to the next.
+Status restart_crashed(std::set<std::string>& suspects) {
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  const std::set<std::string> before = std::exchange(suspects, {});
+  Status first;
+  for (const Daemon& daemon : all_daemons(cluster)) {
+    if (!has_crashed(daemon)) continue;
+    suspects.insert(daemon.name);
+    if (!before.contains(daemon.name)) continue;
+    HELIUM_TRY(cluster.take_lock());  // Wait for a concurrent 'helium stop' to finish.
+    if (has_crashed(daemon)) keep_first(first, start_daemons({daemon}));
+  }
+  return first;
+}
+
+Status run_service() {
+  constexpr Timeout kLook{500}, kAfterFailure{10'000};
+  block_stop_signals();
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  const FolderWatch folder(cluster.folder());
+  Status last = start_cluster(true);
+  const auto runs = [](const Daemon& daemon) { return daemon.is_dispensable || find_daemon(daemon); };
+  // Fail only if a required storage daemon is down. A failed endpoint does not fail the service.
+  if (!last && !std::ranges::all_of(storage_daemons(cluster), runs)) return last;
+  say("Helium runs");
+  for (std::set<std::string> suspects;; last = restart_crashed(suspects)) {
+    if (!last) tell("warning: {}", last.error().full_text());
+    if (wait_for_stop(folder, last ? kLook : kAfterFailure) != 0) return stop_cluster(StopMode::kFast);
+    while (::waitpid(-1, nullptr, WNOHANG) > 0) {
+    }
+  }
+}
+
+// Quotes a word for a unit file according to systemd.syntax(7), and escapes "%" according to systemd.unit(5).
+std::string unit_word(std::string_view text) {
+  std::string word;
+  for (const unsigned char c : text)
+    word += c == '%' ? "%%" : c < ' ' || c == '"' || c == '\\' ? fmt::format("\\x{:02x}", c) : std::string(1, c);
+  return '"' + word + '"';
+}
+
+constexpr std::string_view kUnitHead = "# Written by 'helium service install' for ";
+
+Result<std::string> make_unit(const Cluster& cluster) {
+  HELIUM_ASSIGN(const fs::path program, sibling_program("helium"));
+  std::string environment = unit_word("HELIUM_REPO_DIR=" + cluster.folder().string());
+  for (const char* name : {"HELIUM_PG_USER", "PGPASSFILE"}) {
+    if (const char* value = std::getenv(name)) environment += " " + unit_word(fmt::format("{}={}", name, value));
+  }
+  return fmt::format(R"({}{}
+[Unit]
+Description=Helium, serverless PostgreSQL
+After=network.target
+
+[Service]
+Type=exec
+Environment={}
+ExecStart={} service run
+Restart=on-failure
+RestartSec=5
+# It stops the others in their order; should it die itself, they go on.
+KillMode=process
+OOMPolicy=continue
+TimeoutStopSec=180
+TasksMax=infinity
+
+[Install]
+WantedBy={}.target
+)",
+                     kUnitHead, unit_word(cluster.folder().string()), environment, unit_word(program.string()),
+                     ::geteuid() == 0 ? "multi-user" : "default");
+}
+
+Result<fs::path> usual_unit_folder() {
+  if (::geteuid() == 0) return "/etc/systemd/system";
+  if (const char* config = std::getenv("XDG_CONFIG_HOME"); config && *config) return fs::path(config) / "systemd/user";
+  if (const char* home = std::getenv("HOME")) return fs::path(home) / ".config/systemd/user";
+  return fail(ErrorCode::kInvalid, "HOME is not set: name the unit's folder with --dir");
+}
+
+Status install_service(const std::string& name, const std::string& chosen_folder) {
+  HELIUM_TRY(check_name("service", name));
+  HELIUM_ASSIGN(const Cluster place, Cluster::at_default_place());
+  if (struct stat status {}; ::stat(place.folder().c_str(), &status) == 0 && status.st_uid != ::geteuid())
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is another user's: run this command as that user", place.shown()));
+  HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
+  HELIUM_ASSIGN(const std::string unit, make_unit(cluster));
+  HELIUM_ASSIGN(const fs::path folder, chosen_folder.empty() ? usual_unit_folder() : fs::absolute(chosen_folder));
+  const fs::path file = folder / (name + ".service");
+  if (!read_text_file(file).value_or(unit).starts_with(unit.substr(0, unit.find('\n'))))
+    return fail(ErrorCode::kExists, fmt::format("'{}' is not this cluster's: choose another --name, or remove it", file.string()));
+  ::umask(0022);
+  HELIUM_TRY(make_folders(folder));
+  HELIUM_TRY(write_durable(file, as_bytes(unit)));
+  const bool is_root = ::geteuid() == 0;
+  say("Wrote '{0}'. To run the cluster by it, now and after each boot:\n  helium stop && {1} daemon-reload && {1} enable --now "
+      "{2}{3}",
+      file.string(), is_root ? "systemctl" : "systemctl --user", name, is_root ? "" : " && loginctl enable-linger");
+  return {};
+}
+
+}  // namespace
+
+void add_service_commands(CommandLine& line) {
+  static std::string name = "helium", folder;
+  CLI::App& group = *add_group(line.app, "service", "the cluster under systemd, or in a container");
+  CLI::App* install = add_action(line, group, "install", "write a systemd unit: the system's as root, else the user's",
+                                 [] { return install_service(name, folder); });
+  install->add_option("--name", name, "of the unit")->capture_default_str();
+  install->add_option("--dir", folder, "another folder for it");
+  add_action(line, group, "run", "start the cluster, restart daemons that crash, and stop it at SIGTERM", run_service);
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,243 @@
+// An import may take hours, so it does not hold the cluster lock, and it is recorded in control.db only at the end.
+// Until then, its only record is the pageserver's directory imports/TENANT-TIMELINE, which the command keeps locked.
+
+#include "cli/commands/transfer.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+
+#include <atomic>
+#include <csignal>
+#include <thread>
+
+#include "common/base/quantity.h"
+#include "control/state/keys.h"
+#include "control/state/notice.h"
+#include "common/base/output.h"
+#include "control/core/catalog/catalog.h"
+#include "common/io/durable_file.h"
+#include "control/clients/pageserver_call.h"
+#include "control/clients/timelines.h"
+
+namespace helium::cli {
+namespace {
+
+namespace fs = std::filesystem;
+using nlohmann::json;
+
+constexpr const char* kTransferProgram = "helium_transfer";
+constexpr auto kImportPoll = std::chrono::milliseconds(50);
+constexpr int kImportPollsPerLine = 40, kPollsForCancel = 200;
+
+std::atomic<bool> import_interrupted{false};
+
+struct ImportFolder {
+  TenantTimelineId id;
+  fs::path path;
+  Fd lock;
+};
+
+fs::path imports_at(const Cluster& cluster, uint64_t pageserver) { return cluster.pageserver_files(pageserver).folder / "imports"; }
+std::string import_path(const TenantTimelineId& id) { return timeline_path(id) + "/import"; }
+
+// Locks an import directory. Fails if the command that owns it is still running. The caller must hold the cluster lock.
+Result<ImportFolder> lock_import(const fs::path& path) {
+  const std::string name = path.filename().string();
+  ImportFolder folder{{}, path, {}};
+  HELIUM_ASSIGN(folder.id.tenant, parse_tenant_id(name.substr(0, name.find('-'))));
+  HELIUM_ASSIGN(folder.id.timeline, parse_timeline_id(name.substr(name.find('-') + 1)));
+  HELIUM_ASSIGN(folder.lock, open_file(path, O_RDONLY | O_DIRECTORY));
+  if (::flock(folder.lock.get(), LOCK_EX | LOCK_NB) != 0) return fail_errno(fmt::format("lock '{}'", path.string()), errno);
+  return folder;
+}
+
+Result<ImportFolder> begin_import(Cluster& cluster, const ImportOptions& options) {
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  HELIUM_TRY(check_new_branch_name(*tenant, options.branch_name));
+  // Check that the tenant is attached.
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(tenant->id) + "/config"));
+  const fs::path path = imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
+  HELIUM_TRY(make_folders(path / "pgdata"));
+  return lock_import(path);
+}
+
+Status pause_import() {
+  std::this_thread::sleep_for(kImportPoll);
+  if (import_interrupted) return fail(ErrorCode::kCanceled, "the import was interrupted");
+  return {};
+}
+
+// Copies the source and prepares the copy for the pageserver. Returns one line with its roles and databases, followed
+// by the report for the user.
+Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder& folder, const ImportOptions& options) {
+  HELIUM_ASSIGN(const fs::path program, sibling_program(kTransferProgram));
+  HELIUM_ASSIGN(const Fd report, open_file(folder.path / "report", O_CREAT | O_WRONLY));
+  const std::string source = options.from + options.from_server, pgdata = (folder.path / "pgdata").string();
+  const pid_t child = ::fork();
+  if (child < 0) return fail_errno("start a process", errno);
+  if (child == 0) {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+    ::dup2(report.get(), STDOUT_FILENO);
+    ::execl(program.c_str(), program.c_str(), "stage", options.from.empty() ? "server" : "path", source.c_str(), pgdata.c_str(),
+            config.pg_distrib_dir.c_str(), static_cast<char*>(nullptr));
+    ::_exit(127);
+  }
+  int status = -1;
+  while (::waitpid(child, &status, WNOHANG) == 0)
+    if (!pause_import()) ::kill(child, SIGKILL);
+  HELIUM_TRY(pause_import());
+  HELIUM_ASSIGN(std::string text, read_text_file(folder.path / "report"));
+  if (status == 0) return text;
+  return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed, or its disk is full: import again", kTransferProgram) : text);
+}
+
+// Makes root the owner of the staged directories, and checks that they hold only regular files with one link that root
+// does not own. Code from the source has run in the copy as PostgreSQL's user and may still be running, and it must not
+// trick the pageserver into reading root's files. Each directory changes owner before it is listed, so its entries
+// cannot change after the check.
+Status take_copy_back(const fs::path& path) {
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
+  if (!S_ISDIR(status.st_mode)) {
+    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL has left '{}', which is no plain file of its own: do not trust this source",
+                                                 path.string()));
+  }
+  if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
+    return fail_errno(fmt::format("take '{}' back", path.string()), errno);
+  std::error_code error;
+  for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(take_copy_back(it->path()));
+  if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
+  return {};
+}
+
+Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_TRY(call_pageserver(config, "POST", import_path(id)));
+  for (int polls = 1;; ++polls) {
+    HELIUM_TRY(pause_import());
+    const Result<json> state = call_pageserver(config, "GET", import_path(id));
+    if (!state) return fail(state.error().code, state.error().message + "; import again");
+    if (state->value("state", "") == "done") return {};
+    if (state->contains("error")) return fail(ErrorCode::kInvalid, state->value("error", ""));
+    if (polls % kImportPollsPerLine != 0) continue;
+    const uint64_t done = number_field(*state, "done_bytes"), all = number_field(*state, "all_bytes");
+    if (done < all || all == 0) tell("Writing layers: {} of {} ...", format_size(done), format_size(all));
+    else tell("Finishing and uploading the layers of {} ...", format_size(all));
+  }
+}
+
+// Commits the import by recording it as a branch in control.db. As with any branch, the safekeepers create the timeline
+// when its first endpoint starts.
+Result<TimelineConfig> name_import(Cluster& cluster, const TenantTimelineId& id, const std::string& name,
+                                   const control::Catalog& catalog) {
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(TenantConfig* tenant, find_tenant(cluster.config, to_string(id.tenant)));
+  HELIUM_ASSIGN(const json made, call_pageserver(cluster.config, "GET", timeline_path(id)));
+  TimelineConfig timeline;
+  timeline.id = id.timeline;
+  // Use a fallback name if the requested one was taken during the import.
+  timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
+  HELIUM_ASSIGN(timeline.start_lsn, lsn_field(made, "initdb_lsn"));
+  timeline.pg_version = static_cast<int>(number_field(made, "pg_version"));
+  timeline.system_id = made.value("system_identifier", "");
+  tenant->timelines.push_back(timeline);
+  control::stage_catalog(cluster, id.tenant, tenant->timelines.back(), catalog);
+  HELIUM_TRY(cluster.store());
+  return timeline;
+}
+
+Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOptions& options) {
+  HELIUM_ASSIGN(const std::string staged, stage_import(cluster.config, folder, options));
+  const size_t line_end = staged.find('\n');
+  HELIUM_ASSIGN(const control::Catalog catalog, control::merge_catalog({}, staged.substr(0, line_end), unix_millis()));
+  const std::string notes = "Check the following before you use the branch:\n" + staged.substr(line_end + 1);
+  if (::geteuid() == 0) HELIUM_TRY(take_copy_back(folder.path / "pgdata"));
+  HELIUM_TRY(store_import(cluster.config, folder.id));
+  HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name, catalog));
+  say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
+      to_string(timeline.start_lsn), to_string(folder.id.tenant), timeline.branch_name);
+  say("{1}Settings were not imported: 'helium endpoint create {0} --branch-name {0}{2}' takes them as -c name=value", timeline.branch_name,
+      notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
+  return {};
+}
+
+// Ends the import at the pageserver, and deletes its timeline unless it was recorded as a branch.
+Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_TRY(cluster.load());
+  const TenantConfig* tenant = cluster.config.find_tenant(id.tenant);
+  if (tenant == nullptr) return {};
+  for (int polls = 0;; ++polls) {
+    const Result<json> known = call_pageserver(cluster.config, "DELETE", import_path(id));
+    if (!known && known.error().code == ErrorCode::kNotFound) break;
+    HELIUM_TRY(known);
+    if (polls == kPollsForCancel) return fail(ErrorCode::kTimeout, "the pageserver still uploads it");
+    if (polls > 0) std::this_thread::sleep_for(kImportPoll);
+  }
+  if (tenant->find_timeline(id.timeline) != nullptr) return {};
+  // Check that the tenant is attached, so that kNotFound below refers to the timeline.
+  HELIUM_TRY(call_pageserver(cluster.config, "GET", tenant_path(id.tenant) + "/config"));
+  const Result<json> made = call_pageserver(cluster.config, "GET", timeline_path(id));
+  if (made || made.error().code != ErrorCode::kNotFound) HELIUM_TRY(call_pageserver(cluster.config, "DELETE", timeline_path(id)));
+  return {};
+}
+
+void clear_import(Cluster& cluster, const ImportFolder& folder) {
+  const Notice notice("the copy of the source to be removed");
+  const Status ended = end_import_at_pageserver(cluster, folder.id);
+  std::error_code error;
+  fs::remove_all(ended ? folder.path : folder.path / "pgdata", error);
+  if (ended && !error) return;
+  tell("What is left of import {} ({}) goes at the next import or 'helium start' ...", to_string(folder.id.timeline),
+       ended ? error.message() : ended.error().message);
+}
+
+}  // namespace
+
+void clear_dead_imports(Cluster& cluster) {
+  std::vector<ImportFolder> dead;
+  for (const PageserverConfig& pageserver : cluster.config.pageservers) {
+    std::error_code error;
+    for (fs::directory_iterator it(imports_at(cluster, pageserver.id), error), end; !error && it != end; it.increment(error)) {
+      const Result<ClusterLock> lock = cluster.take_lock();
+      if (!lock) return;
+      if (Result<ImportFolder> folder = lock_import(it->path())) dead.push_back(std::move(*folder));
+    }
+  }
+  for (const ImportFolder& folder : dead) clear_import(cluster, folder);
+}
+
+Status import_timeline(const ImportOptions& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  clear_dead_imports(cluster);
+  HELIUM_ASSIGN(const ImportFolder folder, begin_import(cluster, options));
+  for (const int number : {SIGINT, SIGTERM}) {
+    std::signal(number, [](int caught) {
+      import_interrupted = true;
+      std::signal(caught, SIG_DFL);  // A second signal exits without waiting for the cleanup.
+    });
+  }
+  Status done = run_import(cluster, folder, options);
+  clear_import(cluster, folder);
+  return done;
+}
+
+Status export_timeline(const ExportOptions& options) {
+  HELIUM_ASSIGN(Cluster cluster, Cluster::open());
+  const ClusterConfig& config = cluster.config;
+  HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, options.branch_name));
+  HELIUM_ASSIGN(const LeasedPoint point, lease_moment(config, tenant->id, *branch, options.moment));
+  const PageserverConfig pageserver = config.pageserver_of(tenant->id);
+  return become_sibling(kTransferProgram, {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
+                                           to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id),
+                                           to_string(branch->id), std::to_string(branch->pg_version), to_string(point.lsn),
+                                           to_string(point.renewal_lsn), credentials_file(cluster, auth::kControlHolder).string()});
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,49 @@
+// Claims are the identity that a token proves. This header defines the roles, the actions, and which role may perform
+// which action. The functions are pure. docs/operations/security.md has the table of permissions.
+
+#pragma once
+
+#include <optional>
+#include <string_view>
+
+#include "common/base/ids.h"
+
+namespace helium::auth {
+
+// These numbers are stored in tokens and must not change.
+enum class Role : uint8_t {
+  kControl = 1,  // The command line and helium_control.
+  kPageserver = 2,
+  kSafekeeper = 3,
+  kBroker = 4,
+  kCompute = 5,  // One start of a primary endpoint.
+  kReader = 6,   // One start of a read-only endpoint.
+  kReplica = 7,  // An external WAL consumer, such as a stock standby or pg_receivewal.
+};
+std::string_view role_name(Role role);
+
+struct Claims {
+  Role role = Role::kBroker;    // The default role has no permissions.
+  uint64_t number = 0;          // A daemon's id, an endpoint's start number, or a replica's serial number.
+  TenantTimelineId timeline{};  // The timeline that a compute, reader or replica is restricted to.
+  bool is_endpoint() const { return role == Role::kCompute || role == Role::kReader; }
+  friend bool operator==(const Claims&, const Claims&) = default;
+};
+
+enum class Action {
+  kManage,       // Make any HTTP call that the next two actions do not cover.
+  kSeeTimeline,  // Read a timeline's WAL positions and members from a safekeeper.
+  kLease,
+  kReadPages,
+  kStreamWal,  // Stream committed WAL.
+  kFeedWal,    // Stream committed WAL, and report which WAL is no longer needed.
+  kReadTail,   // Read WAL that may not be committed yet.
+  kWriteWal,
+  kPublish,  // Publish progress to the broker.
+  kSubscribe,
+};
+
+// Returns whether `claims` allow `action`. `timeline` is the timeline that the action applies to, if any.
+bool permits(const Claims& claims, Action action, const std::optional<TenantTimelineId>& timeline);
+
+}  // namespace helium::auth

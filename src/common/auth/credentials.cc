@@ -1,0 +1,109 @@
+#include "common/auth/credentials.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "common/auth/base64.h"
+#include "common/base/crc32c.h"
+#include "common/base/sha256.h"
+
+namespace helium::auth {
+namespace {
+
+constexpr std::string_view kCredentialsKind = "helium-credentials", kKeyringKind = "helium-keyring";
+
+using NamedLines = std::multimap<std::string_view, std::string_view>;
+using RawKey = std::array<uint8_t, 32>;
+
+std::string checksum_line(std::string_view before) { return fmt::format("crc32c {:08x}\n", crc32c(as_bytes(before))); }
+std::string key_text(const RawKey& key) { return to_base64(std::as_bytes(std::span(key))); }
+
+std::string encode_lines(std::string_view kind, const Trust& trust, std::string_view own_lines) {
+  std::string text = fmt::format("{} 1\n{}", kind, own_lines);
+  for (const PublicKey& key : trust.keys) text += fmt::format("key {}\n", key_text(key.bytes));
+  for (const auto& [name, digest] : trust.replicas) text += fmt::format("replica {} {}\n", name, digest);
+  for (const std::string& address : trust.safekeepers) text += fmt::format("safekeeper {}\n", address);
+  return text + checksum_line(text);
+}
+
+std::pair<std::string_view, std::string_view> cut_at(std::string_view text, char mark) {
+  const size_t at = text.find(mark);
+  return {text.substr(0, at), at == text.npos ? "" : text.substr(at + 1)};
+}
+
+std::string line_named(const NamedLines& lines, std::string_view name) {
+  const auto found = lines.find(name);
+  return found == lines.end() ? "" : std::string(found->second);
+}
+
+Result<NamedLines> decode_lines(std::string_view kind, std::string_view text) {
+  const size_t last = text.find("\ncrc32c ");
+  if (last == text.npos || !text.substr(last + 1).starts_with(checksum_line(text.substr(0, last + 1))))
+    return fail(ErrorCode::kCorrupt, "the checksum is missing or wrong");
+  NamedLines lines;
+  for (std::string_view line, rest = text.substr(0, last); !rest.empty();) {
+    std::tie(line, rest) = cut_at(rest, '\n');
+    lines.insert(cut_at(line, ' '));
+  }
+  if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, "it is a file of another kind");
+  if (line_named(lines, kind) != "1") return fail(ErrorCode::kTooNew, "a later release has written it: use that one");
+  return lines;
+}
+
+Result<RawKey> decode_key(std::string_view text) {
+  const std::optional<Bytes> bytes = from_base64(text);
+  if (!bytes || bytes->size() != sizeof(RawKey)) return fail(ErrorCode::kCorrupt, "a key is malformed");
+  return load<RawKey>(bytes->data());
+}
+
+Result<Trust> decode_trust(const NamedLines& lines) {
+  Trust trust;
+  for (const auto& [name, value] : lines) {
+    if (name == "replica") trust.replicas.emplace(cut_at(value, ' '));
+    if (name == "safekeeper") trust.safekeepers.emplace(value);
+    if (name != "key") continue;
+    HELIUM_ASSIGN(const RawKey key, decode_key(value));
+    trust.keys.push_back({key});
+  }
+  return trust;
+}
+
+}  // namespace
+
+std::string token_digest(std::string_view token) { return to_base64(Sha256().add(as_bytes(token)).finish()); }
+
+std::optional<Claims> judge_token(const Trust& trust, std::string_view token) {
+  const std::optional<Claims> said = unverified_claims(token);
+  if (!said || said->role != Role::kReplica) return verify_token(token, trust.keys);
+  const std::string digest = token_digest(token);
+  return std::ranges::any_of(trust.replicas, [&](const auto& replica) { return replica.second == digest; }) ? said : std::nullopt;
+}
+
+std::string encode_credentials(const Credentials& credentials) {
+  std::string own = fmt::format("token {}\n", credentials.token);
+  if (!credentials.admin_verifier.empty()) own += fmt::format("verifier {}\n", credentials.admin_verifier);
+  return encode_lines(kCredentialsKind, credentials.trust, own);
+}
+
+Result<Credentials> decode_credentials(std::string_view text) {
+  HELIUM_ASSIGN(const NamedLines lines, decode_lines(kCredentialsKind, text));
+  HELIUM_ASSIGN(Trust trust, decode_trust(lines));
+  if (!unverified_claims(line_named(lines, "token"))) return fail(ErrorCode::kCorrupt, "the token is malformed");
+  return Credentials{std::move(trust), line_named(lines, "token"), line_named(lines, "verifier")};
+}
+
+std::string encode_keyring(const KeyringState& state) {
+  return encode_lines(kKeyringKind, state.trust,
+                      fmt::format("signer {}\npassword {}\nverifier {}\n", key_text(state.signer.bytes), state.admin_password,
+                                  state.admin_verifier));
+}
+
+Result<KeyringState> decode_keyring(std::string_view text) {
+  HELIUM_ASSIGN(const NamedLines lines, decode_lines(kKeyringKind, text));
+  HELIUM_ASSIGN(Trust trust, decode_trust(lines));
+  HELIUM_ASSIGN(const RawKey signer, decode_key(line_named(lines, "signer")));
+  return KeyringState{std::move(trust), {signer}, line_named(lines, "password"), line_named(lines, "verifier")};
+}
+
+}  // namespace helium::auth

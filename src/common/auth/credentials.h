@@ -1,0 +1,51 @@
+// The contents and file formats of credentials and of the keyring. Credentials are one process's authentication data:
+// its own token and the information that it needs to verify other tokens. The control plane generates them from the
+// keyring state.
+//
+// Both are stored as lines of "name value". The last line is a checksum, and any text after it is ignored. The
+// functions are pure. Decoding fails with kCorrupt or kTooNew, and error messages never quote the input. See
+// docs/formats/token.md.
+
+#pragma once
+
+#include <map>
+#include <set>
+#include <vector>
+
+#include "common/auth/token.h"
+
+namespace helium::auth {
+
+struct Trust {
+  std::vector<PublicKey> keys;
+  // Maps each replica's name to its token_digest(). A replica token is valid if and only if it is listed here,
+  // regardless of the key that signed it.
+  std::map<std::string, std::string> replicas;
+  // The safekeepers' addresses ("host:port"). A compute can make a daemon connect only to these.
+  std::set<std::string> safekeepers;
+  friend bool operator==(const Trust&, const Trust&) = default;
+};
+
+std::string token_digest(std::string_view token);
+std::optional<Claims> judge_token(const Trust& trust, std::string_view token);
+
+struct Credentials {
+  Trust trust;
+  std::string token;
+  // Set only for a primary. The password verifier to give cloud_admin if that role has no password.
+  std::string admin_verifier;
+  friend bool operator==(const Credentials&, const Credentials&) = default;
+};
+std::string encode_credentials(const Credentials& credentials);
+Result<Credentials> decode_credentials(std::string_view text);
+
+struct KeyringState {
+  Trust trust;
+  SecretKey signer;
+  std::string admin_password;
+  std::string admin_verifier;
+};
+std::string encode_keyring(const KeyringState& state);
+Result<KeyringState> decode_keyring(std::string_view text);
+
+}  // namespace helium::auth

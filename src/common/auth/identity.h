@@ -1,0 +1,71 @@
+// The credentials of this process. A client uses them to present its token, and a server uses them to verify the tokens
+// of its callers.
+//
+// Authentication is off until the process adopts a credentials file. The file stays open and is read again on every
+// use. Changes that the keyring writes to it therefore take effect immediately, even in a process that has dropped root
+// and could no longer open the file. If the file is damaged, its last valid content stays in effect.
+//
+// A rejected token is reported as kUnavailable, because a key rotation may have replaced the token a moment ago and a
+// retry can succeed. All functions are thread safe.
+
+#pragma once
+
+#include <sys/types.h>
+
+#include <filesystem>
+#include <functional>
+#include <memory>
+
+#include "common/auth/claims.h"
+#include "common/io/net.h"
+
+namespace helium::auth {
+
+inline constexpr const char* kCredentialsHelp = "its file in the cluster's keys/holders; without it anybody may do anything";
+
+// Makes `file` the credentials file of this process and disables core dumps. An empty path turns authentication off.
+Status adopt_credentials(const std::filesystem::path& file);
+bool is_on();
+std::optional<Claims> own_claims();
+std::string own_admin_verifier();
+
+// -- Client side
+
+// A token, together with the user that a server must run as to receive it.
+struct Pass {
+  std::string token;
+  std::optional<uid_t> server;  // The server must run as this user or as root. nullopt allows any server.
+};
+// Returns this process's token for the cluster's daemons, which must run as the user that owns the keys.
+Pass own_pass();
+
+// Checks that the process at the other end of `socket` runs as a user that `pass` allows. Call it before sending any
+// secret or trusting any received data. Returns the errors of peer_owner(), or kUnavailable if the server runs as
+// another user.
+Status check_server(int socket, const Pass& pass, Timeout timeout);
+// Connects with tcp_connect() and then calls check_server().
+Result<Fd> connect_to_daemon(const HostPort& address, const Pass& pass, Timeout timeout);
+
+// -- Server side
+
+struct Caller {
+  std::optional<Claims> claims = Claims();  // nullopt means that authentication is off and everything is allowed.
+  std::string token;
+  Status may(Action action, const std::optional<TenantTimelineId>& timeline = std::nullopt) const;
+};
+Result<Caller> authenticate(std::string_view token);
+
+// Returns whether a daemon may connect to this "host:port" when a compute supplies it as a safekeeper address.
+bool is_safekeeper_address(const std::string& address);
+
+// While it exists, a TokenWatch calls `end` within a second after the caller's token becomes invalid. `end` runs on
+// another thread and may be called more than once. It must return quickly and must not destroy any TokenWatch.
+class TokenWatch {
+ public:
+  TokenWatch(const Caller& caller, std::function<void()> end);
+  ~TokenWatch();
+  TokenWatch(const TokenWatch&) = delete;
+  TokenWatch& operator=(const TokenWatch&) = delete;
+};
+
+}  // namespace helium::auth

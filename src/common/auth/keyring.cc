@@ -1,0 +1,160 @@
+#include "common/auth/keyring.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <charconv>
+#include <thread>
+
+#include "common/auth/random.h"
+#include "common/auth/scram.h"
+#include "common/io/durable_file.h"
+
+namespace helium::auth {
+namespace {
+
+namespace fs = std::filesystem;
+
+SecretKey new_key() { return {load<decltype(SecretKey::bytes)>(random_bytes(sizeof(SecretKey::bytes)).data())}; }
+
+// Overwrites the file in place. If the file already exists, this also works on a full disk.
+Result<Fd> write_in_place(const fs::path& path, const std::string& text) {
+  HELIUM_ASSIGN(Fd file, open_file(path, O_CREAT | O_WRONLY, 0600));
+  Status written = pwrite_all(file, as_bytes(text), 0);
+  if (written && ::ftruncate(file.get(), static_cast<off_t>(text.size())) != 0) written = fail_errno("cut", errno);
+  if (!written) return fail(std::move(written).error().context(fmt::format("store '{}'", path.string())));
+  return file;
+}
+
+Status close_to_others(const fs::path& path, mode_t mode) {
+  if (::chmod(path.c_str(), mode) != 0) return fail_errno(fmt::format("close '{}' to others", path.string()), errno);
+  return {};
+}
+
+}  // namespace
+
+Result<Keyring> Keyring::lock(const fs::path& folder) {
+  HELIUM_ASSIGN(Fd lock, open_file(folder, O_RDONLY | O_DIRECTORY));
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+    if (errno != EWOULDBLOCK) return fail_errno(fmt::format("lock '{}'", folder.string()), errno);
+    if (std::chrono::steady_clock::now() > deadline)
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("another helium command keeps '{}' locked: wait for it, or stop it", folder.string()));
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  return Keyring(folder, std::move(lock));
+}
+
+Result<Keyring> Keyring::create(const fs::path& folder, const std::string& admin_password) {
+  for (const fs::path& each : {folder, folder / "holders"}) {
+    HELIUM_TRY(make_folders(each));
+    HELIUM_TRY(close_to_others(each, 0700));
+  }
+  HELIUM_ASSIGN(Keyring keyring, lock(folder));
+  const SecretKey key = new_key();
+  keyring.state_ = {{.keys = {key.public_key()}}, key, admin_password, make_verifier(admin_password)};
+  HELIUM_TRY(keyring.tell_holders());
+  HELIUM_TRY(keyring.store());
+  return keyring;
+}
+
+Result<Keyring> Keyring::open(const fs::path& folder) {
+  HELIUM_ASSIGN(Keyring keyring, lock(folder));
+  HELIUM_ASSIGN(const std::string text, read_text_file(folder / "keyring"));
+  Result<KeyringState> state = decode_keyring(text);
+  if (!state) return fail(std::move(state).error().context(fmt::format("read '{}/keyring'", folder.string())));
+  keyring.state_ = std::move(*state);
+  return keyring;
+}
+
+Status Keyring::store() const {
+  HELIUM_TRY(write_durable(folder_ / "keyring", as_bytes(encode_keyring(state_))));
+  after_write();
+  return close_to_others(folder_ / "keyring", 0600);
+}
+
+Result<fs::path> Keyring::issue(const std::string& holder, const Claims& claims) const {
+  Credentials credentials{state_.trust, sign_token(state_.signer, claims), ""};
+  if (claims.role == Role::kCompute) credentials.admin_verifier = state_.admin_verifier;
+  if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
+  fs::path path = holder_file(folder_, holder);
+  HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
+  // The control plane's credentials must be durable, because no launch rewrites them.
+  if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");
+  after_write();
+  return path;
+}
+
+Status Keyring::tell_holders() const {
+  std::error_code error;
+  for (fs::directory_iterator it(folder_ / "holders", error), end; !error && it != end; it.increment(error)) {
+    const std::string holder = it->path().filename();
+    const Result<std::string> text = read_text_file(it->path());
+    if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
+    // A damaged file is left over from a power failure, so its process is no longer running and it can be skipped.
+    const Result<Credentials> present = decode_credentials(text.value_or(""));
+    if (present && holder != kControlHolder) HELIUM_TRY(issue(holder, *unverified_claims(present->token)));
+  }
+  if (error) return fail_errno(fmt::format("list '{}/holders'", folder_.string()), error.value());
+  HELIUM_TRY(issue(kControlHolder, {.role = Role::kControl}));
+  return {};
+}
+
+Result<uint64_t> Keyring::next_start(uint64_t seen) const {
+  const Result<std::string> text = read_text_file(folder_ / "last_start");
+  if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
+  uint64_t last = 0;
+  if (text) std::from_chars(text->data(), text->data() + text->size(), last);
+  const uint64_t next = std::max(last, seen) + 1;
+  HELIUM_ASSIGN(const Fd file, write_in_place(folder_ / "last_start", fmt::format("{}\n", next)));
+  fdatasync_or_die(file, "last_start");
+  return next;
+}
+
+// The next three functions store the keyring last. Everything that the keyring records is therefore in effect, and an
+// interrupted change is redone when the caller repeats it.
+
+Status Keyring::set_safekeepers(std::set<std::string> addresses) {
+  if (state_.trust.safekeepers == addresses) return {};
+  state_.trust.safekeepers = std::move(addresses);
+  HELIUM_TRY(tell_holders());
+  return store();
+}
+
+Result<std::string> Keyring::add_replica(const std::string& name, const TenantTimelineId& timeline) {
+  std::string token = sign_token(state_.signer, {Role::kReplica, random_u64(), timeline});
+  if (!state_.trust.replicas.emplace(name, token_digest(token)).second)
+    return fail(ErrorCode::kExists, fmt::format("replica '{0}' has a token: 'helium auth revoke {0}' ends it", name));
+  HELIUM_TRY(tell_holders());
+  HELIUM_TRY(store());
+  return token;
+}
+
+Status Keyring::remove_replica(const std::string& name) {
+  if (state_.trust.replicas.erase(name) == 0)
+    return fail(ErrorCode::kNotFound, fmt::format("there is no replica '{}': 'helium auth status' lists them", name));
+  HELIUM_TRY(tell_holders());
+  return store();
+}
+
+Status Keyring::begin_rotation() {
+  const SecretKey key = new_key();
+  state_.trust.keys.push_back(key.public_key());
+  HELIUM_TRY(tell_holders());
+  state_.signer = key;
+  HELIUM_TRY(store());
+  return tell_holders();
+}
+
+Status Keyring::end_rotation() {
+  HELIUM_TRY(tell_holders());  // Another rotation may have been interrupted in the meantime.
+  state_.trust.keys = {state_.signer.public_key()};
+  HELIUM_TRY(tell_holders());
+  return store();
+}
+
+}  // namespace helium::auth

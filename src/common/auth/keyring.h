@@ -1,0 +1,67 @@
+// Keyring is the control plane's interface to the cluster's keys/ directory (mode 0700). Only the keyring signs tokens.
+//
+//   keyring        The KeyringState. It is replaced atomically.
+//   last_start     The most recently issued start number.
+//   holders/NAME   The Credentials of one process. The file is written in place, because the process keeps it open.
+//                  It is also rewritten before each launch.
+//
+// A Keyring object holds the directory's lock, so destroy it promptly. If the process is killed between any two writes,
+// all holders still accept each other's tokens, and the next change brings all of them up to date. Functions return
+// file I/O errors. The class is not thread safe.
+
+#pragma once
+
+#include <filesystem>
+#include <functional>
+
+#include "common/auth/credentials.h"
+#include "common/io/fd.h"
+
+namespace helium::auth {
+
+inline constexpr const char* kControlHolder = "control";
+
+class Keyring {
+ public:
+  // Creates a new keyring, replacing any existing one. `admin_password` must be printable ASCII.
+  static Result<Keyring> create(const std::filesystem::path& folder, const std::string& admin_password);
+  static Result<Keyring> open(const std::filesystem::path& folder);
+  static std::filesystem::path holder_file(const std::filesystem::path& folder, const std::string& holder) {
+    return folder / "holders" / holder;
+  }
+
+  const KeyringState& state() const { return state_; }
+
+  // Writes the credentials file of `holder` and returns its path.
+  Result<std::filesystem::path> issue(const std::string& holder, const Claims& claims) const;
+  // Issues a start number that is greater than all earlier ones of this cluster and greater than `seen`. `seen` is
+  // needed because storage may know of later starts than a keys directory that was restored from a backup.
+  Result<uint64_t> next_start(uint64_t seen) const;
+
+  Status set_safekeepers(std::set<std::string> addresses);
+  // Registers a replica and returns its token. The token itself is not stored. `name` must be a single word. Returns
+  // kExists if the name is taken.
+  Result<std::string> add_replica(const std::string& name, const TenantTimelineId& timeline);
+  // Revokes a replica's token. Returns kNotFound if there is no such replica.
+  Status remove_replica(const std::string& name);
+
+  // These two functions rotate the signing key. begin_rotation() makes all holders accept a new key in addition to the
+  // old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them accept
+  // only the new key.
+  Status begin_rotation();
+  Status end_rotation();
+
+  std::function<void()> after_write = [] {};  // A hook for tests, called after writing the keyring or a holder's file.
+
+ private:
+  Keyring(std::filesystem::path folder, Fd lock) : folder_(std::move(folder)), lock_(std::move(lock)) {}
+  static Result<Keyring> lock(const std::filesystem::path& folder);
+  Status store() const;
+  Status tell_holders() const;
+
+  std::filesystem::path folder_;
+  Fd lock_;
+  KeyringState state_;
+};
+
+}  // namespace helium::auth

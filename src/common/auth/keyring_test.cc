@@ -1,0 +1,66 @@
+#include <gtest/gtest.h>
+
+#include <fstream>
+
+#include "common/auth/test_keys.h"
+#include "common/io/durable_file.h"
+
+namespace helium::auth {
+namespace {
+
+void expect_all_take_all(const TestKeys& keys) {
+  std::vector<Credentials> all;
+  for (const auto& file : std::filesystem::directory_iterator(keys.folder / "holders"))
+    all.push_back(decode_credentials(read_text_file(file).value()).value());
+  for (const Credentials& server : all) {
+    for (const Credentials& client : all) EXPECT_TRUE(judge_token(server.trust, client.token));
+  }
+}
+
+TEST(Keyring, ARotationThatIsKilledAnywhereShutsNobodyOut) {
+  struct Killed {};
+  const TestKeys keys;
+  keys.become({Role::kSafekeeper, 1});
+  const std::string first = own_pass().token;
+  for (int writes = 1;; ++writes) {
+    SCOPED_TRACE(writes);
+    ASSERT_TRUE(keys.open().issue("launched meanwhile", {Role::kPageserver, 1}));
+    expect_all_take_all(keys);
+    try {
+      Keyring keyring = keys.open();
+      keyring.after_write = [left = writes]() mutable {
+        if (--left == 0) throw Killed();
+      };
+      ASSERT_TRUE(keyring.begin_rotation() && keyring.end_rotation());
+      EXPECT_GT(writes, 10);
+      break;
+    } catch (const Killed&) {
+      expect_all_take_all(keys);
+    }
+  }
+  EXPECT_FALSE(authenticate(first));
+  EXPECT_EQ(own_claims(), (Claims{Role::kSafekeeper, 1}));
+}
+
+TEST(Keyring, StartsRiseAboveAllThatWasGivenOrSeen) {
+  const TestKeys keys;
+  EXPECT_EQ(keys.open().next_start(0).value(), 1u);
+  EXPECT_EQ(keys.open().next_start(99).value(), 100u);
+  EXPECT_EQ(keys.open().next_start(5).value(), 101u);
+}
+
+TEST(Identity, ADamagedOrRemovedFileOpensNoDoor) {
+  const TestKeys keys;
+  keys.become({Role::kSafekeeper, 1});
+  const std::filesystem::path file = Keyring::holder_file(keys.folder, "test");
+  std::ofstream(file) << "";
+  EXPECT_FALSE(adopt_credentials(file));
+  std::filesystem::remove(file);
+  EXPECT_FALSE(adopt_credentials(file));
+  EXPECT_FALSE(authenticate(""));
+  EXPECT_TRUE(authenticate(keys.token({Role::kControl})));
+  EXPECT_FALSE(Caller().may(Action::kStreamWal));
+}
+
+}  // namespace
+}  // namespace helium::auth

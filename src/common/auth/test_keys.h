@@ -1,0 +1,27 @@
+// A keyring in a temporary directory, for tests. Its destructor turns authentication off again for this process.
+
+#pragma once
+
+#include "common/auth/identity.h"
+#include "common/auth/keyring.h"
+
+namespace helium::auth {
+
+struct TestKeys {
+  TestKeys() { Keyring::create(folder, "password").value(); }
+  ~TestKeys() {
+    adopt_credentials("").value();
+    std::filesystem::remove_all(folder);
+  }
+  Keyring open() const { return Keyring::open(folder).value(); }
+  void become(const Claims& claims) const { adopt_credentials(open().issue("test", claims).value()).value(); }
+  std::string token(const Claims& claims) const { return sign_token(open().state().signer, claims); }
+  void rotate() const {
+    open().begin_rotation().value();
+    open().end_rotation().value();
+  }
+
+  const std::filesystem::path folder = std::filesystem::temp_directory_path() / ("helium-keys-" + std::to_string(random_u64()));
+};
+
+}  // namespace helium::auth

@@ -1,0 +1,96 @@
+#include "common/auth/token.h"
+
+#include <openssl/err.h>
+#include <openssl/evp.h>
+
+#include <memory>
+
+#include "common/auth/base64.h"
+#include "common/base/check.h"
+
+namespace helium::auth {
+namespace {
+
+constexpr std::string_view kTokenPrefix = "helium1_";
+constexpr size_t kKeyIdSize = 8, kSignedSize = 49, kSignatureSize = 64;
+
+struct FreeEvp {
+  void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
+  void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
+};
+template <typename T>
+using Evp = std::unique_ptr<T, FreeEvp>;
+
+Evp<EVP_PKEY> key_pair(const SecretKey& key) {
+  Evp<EVP_PKEY> pair(EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
+  CHECK(pair != nullptr);
+  return pair;
+}
+
+const uint8_t* octets(const void* data) { return static_cast<const uint8_t*>(data); }
+
+std::string signed_part(ByteView token) { return std::string(kTokenPrefix).append(as_text(token.first(kSignedSize))); }
+
+std::optional<Bytes> token_bytes(std::string_view token) {
+  if (!token.starts_with(kTokenPrefix)) return std::nullopt;
+  std::optional<Bytes> bytes = from_base64(token.substr(kTokenPrefix.size()), Base64::kUrl);
+  return bytes && bytes->size() == kSignedSize + kSignatureSize ? bytes : std::nullopt;
+}
+
+bool has_signed(const PublicKey& key, ByteView token) {
+  if (std::memcmp(key.bytes.data(), token.data(), kKeyIdSize) != 0) return false;
+  const Evp<EVP_PKEY> verifier(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
+  const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
+  const std::string text = signed_part(token);
+  const bool fits =
+      verifier && context && EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
+      EVP_DigestVerify(context.get(), octets(&token[kSignedSize]), kSignatureSize, octets(text.data()), text.size()) == 1;
+  ERR_clear_error();
+  return fits;
+}
+
+}  // namespace
+
+PublicKey SecretKey::public_key() const {
+  PublicKey key;
+  size_t size = key.bytes.size();
+  CHECK(EVP_PKEY_get_raw_public_key(key_pair(*this).get(), key.bytes.data(), &size) == 1);
+  return key;
+}
+
+std::string sign_token(const SecretKey& key, const Claims& claims) {
+  ByteWriter out;
+  out.raw(key.public_key().bytes.data(), kKeyIdSize);
+  out.u8(static_cast<uint8_t>(claims.role));
+  out.u64(claims.number);
+  out.raw(std::as_bytes(std::span(claims.timeline.tenant.bytes)));
+  out.raw(std::as_bytes(std::span(claims.timeline.timeline.bytes)));
+  const std::string text = signed_part(out.view());
+  const Evp<EVP_PKEY> pair = key_pair(key);
+  const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
+  uint8_t signature[kSignatureSize];
+  size_t size = sizeof signature;
+  CHECK(context && EVP_DigestSignInit(context.get(), nullptr, nullptr, nullptr, pair.get()) == 1);
+  CHECK(EVP_DigestSign(context.get(), signature, &size, octets(text.data()), text.size()) == 1);
+  out.raw(signature, sizeof signature);
+  return std::string(kTokenPrefix) + to_base64(out.view(), Base64::kUrl);
+}
+
+std::optional<Claims> unverified_claims(std::string_view token) {
+  const std::optional<Bytes> bytes = token_bytes(token);
+  if (!bytes) return std::nullopt;
+  ByteReader in(ByteView(*bytes).subspan(kKeyIdSize));
+  const Claims claims{static_cast<Role>(in.u8()), in.u64(), {{in.array<16>()}, {in.array<16>()}}};
+  if (claims.role < Role::kControl || claims.role > Role::kReplica) return std::nullopt;
+  return claims;
+}
+
+std::optional<Claims> verify_token(std::string_view token, std::span<const PublicKey> keys) {
+  const std::optional<Bytes> bytes = token_bytes(token);
+  for (const PublicKey& key : keys) {
+    if (bytes && has_signed(key, *bytes)) return unverified_claims(token);
+  }
+  return std::nullopt;
+}
+
+}  // namespace helium::auth

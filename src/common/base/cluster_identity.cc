@@ -1,0 +1,75 @@
+#include "common/base/cluster_identity.h"
+
+#include <charconv>
+#include <filesystem>
+
+namespace helium {
+namespace {
+
+ClusterIdentity& identity_of_this_process() {
+  static ClusterIdentity identity;
+  return identity;
+}
+
+bool is_elsewhere(const std::string& ours, const std::string& theirs) {
+  if (ours == theirs || ours.empty() || theirs.empty()) return false;
+  // A directory that this process cannot see may be the same directory under another name.
+  std::error_code error;
+  for (const std::string& folder : {ours, theirs}) {
+    if (!std::filesystem::exists(folder, error) || error) return false;
+  }
+  const bool is_same = std::filesystem::equivalent(ours, theirs, error);
+  return !error && !is_same;
+}
+
+std::string describe_cluster(const ClusterIdentity& cluster) {
+  return "cluster " + cluster.id + " in '" + cluster.folder + "'";
+}
+
+}  // namespace
+
+const ClusterIdentity& own_cluster() { return identity_of_this_process(); }
+void set_own_cluster(ClusterIdentity identity) {
+  if (own_cluster() != identity) identity_of_this_process() = std::move(identity);
+}
+
+Status check_same_cluster(const ClusterIdentity& ours, const ClusterIdentity& theirs, std::string_view ours_is) {
+  if (!ours.is_known() || !theirs.is_known()) return {};
+  if (ours.id == theirs.id && !is_elsewhere(ours.folder, theirs.folder)) return {};
+  return fail(ErrorCode::kInvalid, std::string(ours_is) + " belongs to " + describe_cluster(ours) + ", not to " +
+                                       describe_cluster(theirs) +
+                                       ": the two use the same ports; stop one of them, or give one other ports");
+}
+
+std::string encode_folder(std::string_view folder) {
+  constexpr char kDigits[] = "0123456789ABCDEF";
+  std::string text;
+  for (const char c : folder) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (byte > 0x20 && byte < 0x7F && c != '%') {
+      text += c;
+    } else {
+      text += '%';
+      text += kDigits[byte >> 4];
+      text += kDigits[byte & 15];
+    }
+  }
+  return text;
+}
+
+std::string decode_folder(std::string_view text) {
+  std::string folder;
+  for (size_t i = 0; i < text.size(); ++i) {
+    unsigned byte = 0;
+    if (text[i] == '%' && i + 2 < text.size() &&
+        std::from_chars(text.data() + i + 1, text.data() + i + 3, byte, 16).ptr == text.data() + i + 3) {
+      folder += static_cast<char>(byte);
+      i += 2;
+    } else {
+      folder += text[i];
+    }
+  }
+  return folder;
+}
+
+}  // namespace helium

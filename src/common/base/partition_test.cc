@@ -1,0 +1,20 @@
+// Tests that count_while() agrees with a linear count for every size and every partition point.
+
+#include "common/base/partition.h"
+
+#include <gtest/gtest.h>
+
+namespace helium {
+namespace {
+
+TEST(CountWhile, FindsTheBorderWhereverItIs) {
+  for (size_t count = 0; count <= 20; ++count) {
+    for (size_t border = 0; border <= count; ++border) {
+      SCOPED_TRACE(testing::Message() << count << " indices, border at " << border);
+      EXPECT_EQ(count_while(count, [&](size_t i) { return i < border; }), border);
+    }
+  }
+}
+
+}  // namespace
+}  // namespace helium

@@ -1,0 +1,203 @@
+#include "common/broker_client/client.h"
+
+#include <fcntl.h>
+#include <grpcpp/create_channel_posix.h>
+#include <grpcpp/grpcpp.h>
+
+#include <algorithm>
+#include <condition_variable>
+#include <list>
+#include <map>
+#include <mutex>
+#include <set>
+#include <thread>
+
+#include "common/auth/identity.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "broker/broker.grpc.pb.h"
+#include "common/broker_client/message.h"
+
+namespace helium::broker {
+namespace {
+
+using std::chrono::milliseconds;
+constexpr milliseconds kBackoffMin{50};
+constexpr milliseconds kBackoffMax{1000};
+constexpr int kPingMs = 5000;
+constexpr milliseconds kConnectPatience{500};  // This also limits how long stop() can take.
+
+using UseStream = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
+
+// Opens a connection and runs `use` on it. The socket is connected here and not by gRPC, so that the server's user can
+// be checked before the token is sent.
+grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const UseStream& use) {
+  const auth::Pass pass = auth::own_pass();
+  Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectPatience);
+  if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().message};
+  if (!pass.token.empty()) context.AddMetadata(kTokenMetadata, pass.token);
+  ::fcntl(socket->get(), F_SETFL, O_NONBLOCK);
+  grpc::ChannelArguments arguments;
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kPingMs);
+  arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kPingMs);
+  arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // 0 removes the limit on keepalive pings.
+  v1::Broker::Stub stub(grpc::CreateCustomInsecureChannelFromFd(to_string(broker), socket->release(), arguments));
+  return use(stub, context);
+}
+
+}  // namespace
+
+// Each connection has its own thread, which opens a stream, uses it until it breaks, waits, and reconnects.
+struct BrokerClient::Impl {
+  using Key = std::pair<TenantTimelineId, uint64_t>;
+
+  explicit Impl(const HostPort& broker) : address(broker) {
+    route_grpc_log();
+    grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
+  }
+  ~Impl() { grpc_shutdown(); }
+
+  const HostPort address;
+
+  std::mutex mutex;
+  std::condition_variable changed;
+  bool stopping = false;
+  std::set<grpc::ClientContext*> open;        // The contexts of the open streams, which stop() cancels.
+  std::map<Key, TimelineProgress> published;  // The last value of each key, which is resent after a reconnect.
+  std::set<Key> unsent;
+  std::list<std::thread> threads;
+  bool publisher_started = false;
+
+  void publish(const TimelineProgress& progress);
+  void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
+  void stop();
+
+  // Calls `use` with a new connection and a context registered in `open`, repeatedly until stop(). `use` returns the
+  // final status of its stream.
+  void keep_connected(const char* purpose, const UseStream& use);
+  grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
+};
+
+void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
+  milliseconds backoff = kBackoffMin;
+  bool reported = false;  // Log once per outage, not once per attempt.
+  std::unique_lock lock(mutex);
+  while (!stopping) {
+    grpc::ClientContext context;
+    if (const ClusterIdentity& ours = own_cluster(); ours.is_known()) {
+      context.AddMetadata(kClusterIdName, ours.id);
+      context.AddMetadata(kClusterFolderName, encode_folder(ours.folder));
+    }
+    open.insert(&context);
+    lock.unlock();
+    const auto began = std::chrono::steady_clock::now();
+    const grpc::Status status = with_connection(address, context, use);
+    const bool worked = std::chrono::steady_clock::now() - began > kBackoffMax;
+    lock.lock();
+    open.erase(&context);
+    if (stopping) return;
+    if (worked) {
+      backoff = kBackoffMin;
+      reported = false;
+    }
+    if (!reported) {
+      log::info("no stream to the storage broker, trying on",
+                {{"purpose", purpose}, {"broker", to_string(address)}, {"reason", status.error_message()}});
+      reported = true;
+    }
+    changed.wait_for(lock, backoff, [&] { return stopping; });
+    backoff = std::min(backoff * 2, kBackoffMax);
+  }
+}
+
+void BrokerClient::Impl::publish(const TimelineProgress& progress) {
+  const Key key{progress.id, progress.safekeeper_id};
+  {
+    const std::lock_guard lock(mutex);
+    if (stopping) return;
+    published[key] = progress;
+    unsent.insert(key);
+    if (!publisher_started) {
+      publisher_started = true;
+      threads.emplace_back([this] {
+        keep_connected("publish", std::bind_front(&Impl::publish_stream, this));
+      });
+    }
+  }
+  changed.notify_all();
+}
+
+grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
+  const auto stream = stub.Publish(&context);
+  bool broken = false;  // Guarded by mutex.
+  // The broker never sends replies. This thread reads only to detect a broken stream while there is nothing to publish.
+  auto reader = start_thread([&] {
+    v1::PublishReply reply;
+    while (stream->Read(&reply)) {
+    }
+    const std::lock_guard lock(mutex);
+    broken = true;
+    changed.notify_all();
+  });
+  if (!reader) {  // The caller retries, as it does for an unreachable broker.
+    context.TryCancel();
+    return stream->Finish();
+  }
+
+  std::unique_lock lock(mutex);
+  for (const auto& [key, progress] : published) unsent.insert(key);
+  while (true) {
+    changed.wait(lock, [&] { return stopping || broken || !unsent.empty(); });
+    if (stopping || broken) break;
+    const Key key = *unsent.begin();
+    unsent.erase(unsent.begin());
+    const v1::TimelineProgress message = to_message(published.at(key));
+    lock.unlock();
+    const bool written = stream->Write(message);
+    lock.lock();
+    if (!written) break;
+  }
+  lock.unlock();
+  context.TryCancel();
+  reader->join();
+  return stream->Finish();
+}
+
+void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
+                                   std::function<void(const TimelineProgress&)> on_progress) {
+  const std::lock_guard lock(mutex);
+  if (stopping) return;
+  threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
+    keep_connected("subscribe", [&](v1::Broker::Stub& stub, grpc::ClientContext& context) {
+      const auto stream = stub.Subscribe(&context, to_request(id));
+      v1::TimelineProgress message;
+      while (stream->Read(&message)) {
+        if (const auto progress = from_message(message)) on_progress(*progress);
+      }
+      return stream->Finish();
+    });
+  });
+}
+
+void BrokerClient::Impl::stop() {
+  std::list<std::thread> ending;
+  {
+    const std::lock_guard lock(mutex);
+    stopping = true;
+    for (grpc::ClientContext* context : open) context->TryCancel();
+    ending = std::move(threads);
+  }
+  changed.notify_all();
+  for (std::thread& thread : ending) thread.join();
+}
+
+BrokerClient::BrokerClient(HostPort broker) : impl_(std::make_unique<Impl>(broker)) {}
+BrokerClient::~BrokerClient() { impl_->stop(); }
+void BrokerClient::publish(const TimelineProgress& progress) { impl_->publish(progress); }
+void BrokerClient::subscribe(std::optional<TenantTimelineId> id,
+                             std::function<void(const TimelineProgress&)> on_progress) {
+  impl_->subscribe(std::move(id), std::move(on_progress));
+}
+
+}  // namespace helium::broker

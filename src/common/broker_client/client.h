@@ -1,0 +1,65 @@
+// BrokerClient publishes a safekeeper's progress to the storage broker, and subscribes to the progress of safekeepers.
+//
+// Delivery is best effort. The next publish makes up for a lost value, and correctness never depends on delivery. Only
+// the newest value per (timeline, safekeeper) is kept, and it replaces any older unsent value, so memory is bounded by
+// the number of those pairs.
+//
+// The client connects in its own threads and reconnects indefinitely, with a backoff from 50 ms to 1 s. publish() and
+// subscribe() never block on the network and never fail. Changes of the connection state are logged. The class is
+// thread safe.
+//
+// See docs/protocols/broker.md for the protocol. This header must not include gRPC.
+
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/io/net.h"
+
+namespace helium::broker {
+
+// One safekeeper's progress on one timeline.
+struct TimelineProgress {
+  TenantTimelineId id;
+  uint64_t safekeeper_id = 0;
+  std::string wal_address;   // "host:port" of the safekeeper's PostgreSQL protocol port.
+  std::string http_address;  // "host:port" of its HTTP port.
+  uint32_t generation = 0;   // The generation of the membership.
+  uint64_t term = 0;         // The highest term that the safekeeper has voted for.
+  uint64_t log_term = 0;     // The term that owns flush_lsn and in which commit_lsn was computed.
+  Lsn flush_lsn;
+  Lsn commit_lsn;
+  Lsn timeline_start_lsn;
+  Lsn backup_lsn;             // WAL up to here is in the object store. Zero means none or unknown.
+  Lsn remote_consistent_lsn;  // The last known position up to which a pageserver has stored WAL durably.
+  bool filling = false;      // True for a new member that does not count toward the quorum yet.
+  friend bool operator==(const TimelineProgress&, const TimelineProgress&) = default;
+};
+
+class BrokerClient {
+ public:
+  explicit BrokerClient(HostPort broker);
+  // Stops all threads within a second and drops unsent values. No callback runs after the destructor returns.
+  ~BrokerClient();
+  BrokerClient(const BrokerClient&) = delete;
+  BrokerClient& operator=(const BrokerClient&) = delete;
+
+  void publish(const TimelineProgress& progress);
+
+  // Subscribes to timeline `id`, or to all timelines if `id` is nullopt. A client thread calls `on_progress` first with
+  // the last known value of every safekeeper (and again after each reconnect), and then with each update. The callback
+  // must return quickly and must not destroy this client.
+  void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
+
+ private:
+  struct Impl;
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace helium::broker

@@ -1,0 +1,27 @@
+// Converts TimelineProgress to and from its protobuf message. Include this header only from .cc files, because it pulls
+// in protobuf.
+
+#pragma once
+
+#include "common/base/result.h"
+#include "broker/broker.pb.h"
+#include "common/broker_client/client.h"
+
+namespace helium::broker {
+
+inline constexpr const char* kTokenMetadata = "helium-token";
+
+v1::TimelineProgress to_message(const TimelineProgress& progress);
+// Validates and converts a message. Returns kInvalid if an id is not 16 bytes long or is all zeros, or if an address
+// exceeds 255 bytes.
+Result<TimelineProgress> from_message(const v1::TimelineProgress& message);
+
+// Returns the timeline that a subscription is limited to, or nullopt for all timelines. Malformed ids give kInvalid.
+Result<std::optional<TenantTimelineId>> filter_from(const v1::SubscribeRequest& request);
+v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter);
+
+// Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
+// Idempotent.
+void route_grpc_log();
+
+}  // namespace helium::broker

@@ -1,0 +1,82 @@
+#include "common/io/peer_owner.h"
+
+#include <fmt/format.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <sys/socket.h>
+// These headers must be included after those of the C library.
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+
+#include <fstream>
+#include <sstream>
+
+namespace helium {
+namespace {
+
+struct TcpSocketInfo {
+  unsigned state = 0;
+  uid_t owner = 0;
+  uint64_t inode = 0;  // 0 means that no process holds the socket, and `owner` is then meaningless.
+  bool is_accepted() const { return state == TCP_ESTABLISHED && inode != 0; }
+};
+
+std::optional<TcpSocketInfo> ask_sock_diag(const sockaddr_in& local, const sockaddr_in& remote) {
+  const Fd kernel(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+  struct {
+    nlmsghdr head;
+    inet_diag_req_v2 body;
+  } question{{sizeof question, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {AF_INET, IPPROTO_TCP, 0, 0, ~0u, {}}};
+  question.body.id = {local.sin_port, remote.sin_port, {local.sin_addr.s_addr}, {remote.sin_addr.s_addr}, 0, {~0u, ~0u}};
+  struct {
+    nlmsghdr head;
+    inet_diag_msg body;
+  } answer{};
+  if (!kernel || ::send(kernel.get(), &question, sizeof question, 0) < 0) return std::nullopt;
+  if (::recv(kernel.get(), &answer, sizeof answer, MSG_DONTWAIT) != sizeof answer) return std::nullopt;
+  if (answer.head.nlmsg_type != SOCK_DIAG_BY_FAMILY) return std::nullopt;
+  return TcpSocketInfo{answer.body.idiag_state, answer.body.idiag_uid, answer.body.idiag_inode};
+}
+
+std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const sockaddr_in& remote) {
+  for (const auto& [table, mapped] : {std::pair("/proc/net/tcp", ""), std::pair("/proc/net/tcp6", "0000000000000000FFFF0000")}) {
+    const std::string ends = fmt::format(": {0}{1:08X}:{2:04X} {0}{3:08X}:{4:04X} ", mapped, local.sin_addr.s_addr,
+                                         ntohs(local.sin_port), remote.sin_addr.s_addr, ntohs(remote.sin_port));
+    std::ifstream file(table);
+    for (std::string line; std::getline(file, line);) {
+      const size_t at = line.find(ends);
+      if (at == line.npos) continue;
+      std::istringstream fields(line.substr(at + ends.size()));
+      TcpSocketInfo info;
+      std::string other;
+      if (fields >> std::hex >> info.state >> std::dec >> other >> other >> other >> info.owner >> other >> info.inode) return info;
+    }
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
+  constexpr long kFirstPauseNs = 30'000, kLongestPauseNs = 20'000'000;
+  const auto ended = [] { return fail(ErrorCode::kUnavailable, "the connection was closed at once"); };
+  sockaddr_in ours{}, theirs{};
+  socklen_t size = sizeof ours;
+  if (::getsockname(socket, reinterpret_cast<sockaddr*>(&ours), &size) != 0 || ours.sin_family != AF_INET)
+    return fail(ErrorCode::kUnavailable, "the connection is not one of IPv4");
+  if (::getpeername(socket, reinterpret_cast<sockaddr*>(&theirs), &size) != 0) return ended();
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  for (timespec pause{0, kFirstPauseNs};; pause.tv_nsec = std::min(pause.tv_nsec * 3 / 2, kLongestPauseNs)) {
+    std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? ask_sock_diag(theirs, ours) : std::nullopt;
+    if (!peer) peer = read_proc_table(theirs, ours);
+    if (peer && peer->is_accepted()) return peer->owner;
+    if (std::chrono::steady_clock::now() >= deadline)
+      return fail(ErrorCode::kTimeout, peer ? "no answer in time" : "no process of this machine has taken the connection");
+    pollfd end{socket, POLLRDHUP, 0};
+    if (::ppoll(&end, 1, &pause, nullptr) > 0) return ended();
+  }
+}
+
+}  // namespace helium

@@ -1,0 +1,87 @@
+#include "common/io/privileges.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <grp.h>
+#include <pwd.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+
+#include "common/io/fd.h"
+
+namespace helium {
+namespace {
+
+namespace fs = std::filesystem;
+
+std::optional<RunAs> find_user(const char* name) {
+  const passwd* entry = ::getpwnam(name);
+  if (entry == nullptr) return {};
+  return RunAs{entry->pw_name, entry->pw_uid, entry->pw_gid};
+}
+
+// A hard link could lead to any of root's files. The name is checked too, because it may be gone since it was opened.
+bool is_only_name(const fs::path& path, const struct stat& opened) {
+  struct stat named {};
+  return opened.st_nlink == 1 && ::lstat(path.c_str(), &named) == 0 && named.st_nlink == 1 &&
+         named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+}
+
+}  // namespace
+
+Result<std::optional<RunAs>> choose_user() {
+  if (::geteuid() != 0) return std::nullopt;
+  if (const char* wanted = std::getenv("HELIUM_PG_USER"); wanted != nullptr && *wanted != '\0') {
+    std::optional<RunAs> user = find_user(wanted);
+    if (!user) {
+      return fail(ErrorCode::kInvalid, fmt::format("there is no user '{}': set HELIUM_PG_USER to an ordinary user", wanted));
+    }
+    if (user->uid == 0) {
+      return fail(ErrorCode::kInvalid, "PostgreSQL does not run as root: set HELIUM_PG_USER to an ordinary user");
+    }
+    return user;
+  }
+  for (const char* name : {"postgres", "nobody"}) {
+    if (std::optional<RunAs> user = find_user(name); user && user->uid != 0) return user;
+  }
+  return fail(ErrorCode::kInvalid,
+              "PostgreSQL does not run as root, and there is neither a user 'postgres' nor 'nobody': set HELIUM_PG_USER");
+}
+
+// This works on file descriptors, because the user could replace entries with links while it runs.
+Status give_folder(const std::string& folder, const RunAs& user, std::string_view kept) {
+  std::error_code error;
+  for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+    const std::string name = it->path().filename();
+    const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+    struct stat status {};
+    // An entry that the user already owns, such as pgdata or the cache, was created by that user, along with everything
+    // in it.
+    if (name == kept || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
+    if (!S_ISDIR(status.st_mode) && !is_only_name(it->path(), status)) continue;
+    if (S_ISDIR(status.st_mode)) HELIUM_TRY(give_folder(fmt::format("/proc/self/fd/{}", entry.get()), user));
+    else if (::fchownat(entry.get(), "", user.uid, user.gid, AT_EMPTY_PATH) != 0)
+      return fail_errno(fmt::format("give '{}' to user '{}'", name, user.name), errno);
+  }
+  if (error) return fail(ErrorCode::kIo, fmt::format("list folder '{}': {}", folder, error.message()));
+  if (::chown(folder.c_str(), user.uid, user.gid) != 0)
+    return fail_errno(fmt::format("give folder '{}' to user '{}'", folder, user.name), errno);
+  return {};
+}
+
+Status step_down(const RunAs& user) {
+  if (::initgroups(user.name.c_str(), user.gid) != 0) return fail_errno("set the groups of PostgreSQL's user", errno);
+  if (::setgid(user.gid) != 0) return fail_errno("set the group of PostgreSQL's user", errno);
+  if (::setuid(user.uid) != 0) return fail_errno(fmt::format("become user '{}'", user.name), errno);
+  // After setuid() the process cannot read its own /proc/self, which it needs to refer to inherited descriptors by
+  // path.
+  ::prctl(PR_SET_DUMPABLE, 1);
+  return {};
+}
+
+}  // namespace helium

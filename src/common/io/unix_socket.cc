@@ -1,0 +1,43 @@
+#include "common/io/unix_socket.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <cerrno>
+
+namespace helium {
+namespace {
+
+// Creates a socket and calls `attach`, which is bind or connect, with `path`.
+Result<Fd> socket_at(const std::string& path, std::string_view name, int (*attach)(int, const sockaddr*, socklen_t)) {
+  const std::string what = fmt::format("socket '{}'", name);
+  sockaddr_un address{.sun_family = AF_UNIX};
+  if (path.copy(address.sun_path, sizeof(address.sun_path) - 1) < path.size()) return fail_errno(what, ENAMETOOLONG);
+  Fd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  if (socket && attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0) return socket;
+  if (errno == ENOENT || errno == ECONNREFUSED || errno == EAGAIN) return fail(ErrorCode::kUnavailable, what + ": nobody answers");
+  return fail_errno(what, errno);
+}
+
+}  // namespace
+
+Result<Fd> listen_in(const Fd& folder, std::string_view name) {
+  ::unlinkat(folder.get(), std::string(name).c_str(), 0);
+  HELIUM_ASSIGN(Fd socket, socket_at(fmt::format("/proc/self/fd/{}/{}", folder.get(), name), name, ::bind));
+  if (::listen(socket.get(), SOMAXCONN) != 0) return fail_errno("listen", errno);
+  return socket;
+}
+
+// connect() follows symbolic links, so the name is opened first. Connecting to a link itself is refused.
+Result<Fd> connect_in(const Fd& folder, std::string_view name) {
+  const Fd entry(::openat(folder.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
+  if (entry) return socket_at(fmt::format("/proc/self/fd/{}", entry.get()), name, ::connect);
+  if (errno == ENOENT) return fail(ErrorCode::kUnavailable, fmt::format("socket '{}': nobody answers", name));
+  return fail_errno(fmt::format("socket '{}'", name), errno);
+}
+
+Fd accept_now(const Fd& listener) { return Fd(::accept4(listener.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)); }
+
+}  // namespace helium

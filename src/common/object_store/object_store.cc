@@ -1,0 +1,51 @@
+#include "common/object_store/object_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace helium {
+namespace {
+
+constexpr size_t kKeyMax = 512;
+
+bool is_key_character(char c) {
+  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '.' ||
+         c == '=' || c == '-';
+}
+
+bool is_part(std::string_view part) {
+  return !part.empty() && part.front() != '.' && std::ranges::all_of(part, is_key_character);
+}
+
+}  // namespace
+
+Status ObjectStore::put_from(std::string_view key, uint64_t size, const ContentReader& read) {
+  Bytes content(size);
+  if (size > 0) HELIUM_TRY(read(0, content));
+  return put(key, content, PutMode::kReplace);
+}
+
+Status ObjectStore::copy(std::string_view from, std::string_view to) {
+  HELIUM_ASSIGN(const uint64_t bytes, size(from));
+  return put_from(to, bytes, [&](uint64_t offset, MutableByteView piece) { return get_range(from, offset, piece); });
+}
+
+Status ObjectStore::remove_many(std::span<const std::string> keys) {
+  for (const std::string& key : keys) HELIUM_TRY(remove(key));
+  return {};
+}
+
+Status check_object_key(std::string_view key) {
+  bool good = key.size() <= kKeyMax;
+  for (std::string_view rest = key; good;) {
+    const size_t slash = rest.find('/');
+    good = is_part(rest.substr(0, slash));
+    if (slash == std::string_view::npos) break;
+    rest = rest.substr(slash + 1);
+  }
+  if (!good) return fail(ErrorCode::kInvalid, fmt::format("'{}' is no object key", key.substr(0, kKeyMax)));
+  return {};
+}
+
+}  // namespace helium

@@ -1,0 +1,82 @@
+// s3::Client executes single S3 requests. It signs a request, takes a connection from its pool, enforces timeouts, and
+// retries.
+//
+// It retries, after a backoff, in these cases:
+// - No complete response arrived.
+// - The status is 408, 429, or 5xx other than 501 and 507.
+// - The request body was corrupted in transit.
+// - The request conflicted with another put.
+// - The caller's `accept` function rejected the response with kUnavailable.
+//
+// The keys are reloaded for every request, so they can be changed while the process runs. The class is thread safe and
+// has no threads of its own.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <mutex>
+#include <optional>
+
+#include "common/object_store/s3/http_connection.h"
+#include "common/object_store/s3/s3_config.h"
+
+namespace helium::s3 {
+
+using Duration = std::chrono::milliseconds;
+
+struct Limits {
+  // The size of the connection pool. Further requests wait until their deadline. Requests with large bodies use at most
+  // half of the connections.
+  size_t connections = 16;
+  int attempts = 6;
+  // The first backoff. It doubles with each retry, and jitter shortens each wait by up to half.
+  Duration first_pause{50};
+  Duration stall{10'000};     // An attempt is aborted if no byte is transferred for this long.
+  // The time limit for a request, including all attempts. It is extended by one second for every slowest_bytes_per_s
+  // bytes that the current attempt has transferred.
+  Duration deadline{30'000};
+  uint64_t slowest_bytes_per_s = 128 << 10;
+  uint64_t multipart_from_bytes = 64 << 20;
+  uint64_t part_bytes = 16 << 20;  // S3 requires at least 5 MiB.
+  size_t keys_per_request = 1000;  // The batch size for listing and removing, at most 1000.
+};
+
+class Client {
+ public:
+  Client(Bucket bucket, S3Access access, Limits limits) : bucket_(std::move(bucket)), access_(std::move(access)), limits_(limits) {}
+
+  // Validates each 2xx response. Returning kUnavailable causes a retry, and any other error fails the request.
+  using Accept = std::function<Status(const Answer&)>;
+  // Sends a request and returns the final response, which may have an error status. Returns kUnavailable if the
+  // attempts or the time run out. Can also return kCanceled, kIo, or an error from the body's reader or from `accept`.
+  Result<Answer> send(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
+  // Like send(), but converts an error status into an error with error_of().
+  Result<Answer> demand(Request request, const Accept& accept = nullptr, std::optional<Duration> deadline = {});
+  // Converts an error response into kNotFound, kTruncated, kNoSpace, kIo or kUnavailable. The result is kNotFound only
+  // if the server reports that the object itself is missing.
+  Error error_of(const Answer& refused) const;
+  void cancel();
+
+  const Bucket& bucket() const { return bucket_; }
+  const Limits& limits() const { return limits_; }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  Result<Answer> attempt(Request request, const Keys& keys, Clock::time_point deadline);
+  Result<std::unique_ptr<HttpConnection>> borrow(bool is_large, Clock::time_point deadline);
+  void give_back(std::unique_ptr<HttpConnection> connection, bool is_large);
+
+  const Bucket bucket_;
+  const S3Access access_;
+  const Limits limits_;
+  std::atomic<bool> canceled_ = false;
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  std::vector<std::unique_ptr<HttpConnection>> idle_;
+  size_t busy_ = 0;
+  size_t busy_large_ = 0;
+};
+
+}  // namespace helium::s3

@@ -1,0 +1,34 @@
+// Parses and validates the user's S3 configuration, which consists of the bucket and the access keys.
+//
+// The functions fail with kInvalid and a message that explains the fix. Messages never contain a key, a line of the
+// keys file, or a URL that could include a password.
+
+#pragma once
+
+#include <string>
+
+#include "common/base/result.h"
+#include "common/object_store/location.h"
+
+namespace helium::s3 {
+
+struct Bucket {
+  std::string endpoint;  // "https://host:port"
+  std::string host;      // "host:port"
+  std::string region;
+  std::string name;
+  std::string prefix;  // Empty, or ends with '/'.
+};
+Result<Bucket> parse_bucket(const StoreLocation& location);
+
+struct Keys {
+  std::string id;
+  std::string secret;
+  std::string session_token;  // Set only for temporary keys.
+};
+// Loads AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the optional AWS_SESSION_TOKEN from `file`, or from the
+// environment if `file` is empty. The file must be accessible only to its owner. It contains NAME=VALUE lines with
+// case-insensitive names, and other lines are ignored.
+Result<Keys> load_keys(const std::string& file);
+
+}  // namespace helium::s3

@@ -1,0 +1,297 @@
+#include "common/object_store/s3/s3_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "common/base/crc32c.h"
+#include "common/base/ids.h"
+#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_signature.h"
+
+namespace helium {
+namespace {
+
+// Metadata that is stored with the objects.
+constexpr const char* kPutIdHeader = "x-amz-meta-helium-put";
+constexpr const char* kCrcHeader = "x-amz-meta-helium-crc32c";
+
+constexpr uint64_t kPartsMax = 10'000;           // S3's limit. Larger objects use larger parts.
+constexpr uint64_t kWholeMaxBytes = 5ull << 30;  // Larger objects can be read only by range.
+constexpr int kEmptyPagesMax = 1000;             // A listing fails after this many consecutive empty pages.
+constexpr s3::Duration kAbortPatience{2000};
+
+std::string crc_text(uint32_t crc) { return fmt::format("{:08x}", crc); }
+
+// Checks that the response has an ETag. Status 200 alone could come from any web server.
+Status has_etag(const s3::Answer& answer) {
+  if (answer.header("etag").empty()) return fail(ErrorCode::kUnavailable, "the answer is not that of an S3 server: no ETag");
+  return {};
+}
+
+}  // namespace
+
+Result<std::unique_ptr<S3Store>> S3Store::create(const StoreLocation& location, const s3::Limits& limits) {
+  HELIUM_ASSIGN(s3::Bucket bucket, s3::parse_bucket(location));
+  HELIUM_TRY(s3::load_keys(location.s3.keys_file));
+  return std::unique_ptr<S3Store>(new S3Store(std::move(bucket), location.s3, limits));
+}
+
+std::string S3Store::describe() const {
+  const s3::Bucket& bucket = client_.bucket();
+  return fmt::format("s3://{}/{} at {}", bucket.name, bucket.prefix, bucket.endpoint);
+}
+
+s3::Request S3Store::request(const char* method, std::string_view key, const s3::Fields& query) const {
+  const s3::Bucket& bucket = client_.bucket();
+  const std::string path = key.empty() ? fmt::format("/{}", bucket.name) : fmt::format("/{}/{}{}", bucket.name, bucket.prefix, key);
+  return {.method = method, .path = s3::encode_path(path), .query = s3::encode_query(query)};
+}
+
+std::unexpected<Error> S3Store::failed(std::string_view verb, std::string_view key, Error error) const {
+  return fail(std::move(error).context(fmt::format("{} '{}' in {}", verb, key, describe())));
+}
+
+// -- checking the server ----------------------------------------------------------------------------------------------
+
+Status S3Store::check(s3::Duration patience) {
+  if (Status fit = probe(patience); !fit) return fail(std::move(fit).error().context("object store " + describe()));
+  return {};
+}
+
+Status S3Store::probe(s3::Duration patience) {
+  const auto end = std::chrono::steady_clock::now() + patience;
+  const auto left = [&] { return std::chrono::duration_cast<s3::Duration>(end - std::chrono::steady_clock::now()); };
+  const std::string key = ".probe-" + hex(random_id_bytes());  // This is not a valid object key, so list() omits it.
+  // List first, so that a response that is not from S3 at all, such as a proxy's temporary error page, is not mistaken
+  // for an unsuitable server.
+  HELIUM_TRY(list_all(key, left()));
+  const auto examine = [&]() -> Status {
+    s3::Request put = request("PUT", key);
+    put.headers["if-none-match"] = "*";
+    put.body = s3::Body::of(as_bytes(key));
+    for (const bool is_there : {false, true}) {
+      HELIUM_ASSIGN(const s3::Answer answer, client_.send(put, nullptr, left()));
+      if (answer.status == 501 || (is_there && answer.ok())) {
+        return fail(ErrorCode::kInvalid, "the server has no conditional put (If-None-Match: *), without which two writers could "
+                                         "overwrite each other: use a server that has it, or a folder");
+      }
+      if (!answer.ok() && answer.status != 412) return fail(client_.error_of(answer));
+    }
+    HELIUM_ASSIGN(const auto listed, list_all(key, left()));
+    if (!listed.empty()) return {};
+    return fail(ErrorCode::kInvalid, "the server's lists do not show at once what was put, so a writer could miss its successor: "
+                                     "use a server whose lists do, or a folder");
+  };
+  const Status examined = examine();
+  const Result<s3::Answer> removed = client_.demand(request("DELETE", key), nullptr, left());
+  HELIUM_TRY(examined);
+  if (!removed && removed.error().code != ErrorCode::kNotFound) return fail(removed.error());
+  is_fit_ = true;
+  return {};
+}
+
+// -- putting ----------------------------------------------------------------------------------------------------------
+
+Status S3Store::put(std::string_view key, ByteView content, PutMode mode) { return put_body(key, s3::Body::of(content), mode); }
+
+Status S3Store::put_from(std::string_view key, uint64_t size, const ContentReader& read) {
+  return put_body(key, {size, std::cref(read)}, PutMode::kReplace);
+}
+
+Status S3Store::put_body(std::string_view key, const s3::Body& body, PutMode mode) {
+  HELIUM_TRY(check_object_key(key));
+  if (!is_fit_) HELIUM_TRY(check(client_.limits().deadline));
+  const std::string put_id = hex(random_id_bytes());
+  const bool in_parts = mode == PutMode::kReplace && body.size >= client_.limits().multipart_from_bytes;
+  const Status done = in_parts ? put_in_parts(key, body, put_id) : put_whole(key, body, mode, put_id);
+  return done ? done : failed("put object", key, done.error());
+}
+
+Status S3Store::put_whole(std::string_view key, const s3::Body& body, PutMode mode, const std::string& put_id) {
+  HELIUM_ASSIGN(const s3::Digests digests, s3::digest(body));
+  s3::Request put = request("PUT", key);
+  put.body = body;
+  put.headers = {{"x-amz-content-sha256", digests.sha256}, {kCrcHeader, crc_text(digests.crc32c)}, {kPutIdHeader, put_id}};
+  if (mode == PutMode::kIfAbsent) put.headers["if-none-match"] = "*";
+  HELIUM_ASSIGN(const s3::Answer answer, client_.send(std::move(put), has_etag));
+  if (answer.ok()) return {};
+  if (answer.status != 412) return fail(client_.error_of(answer));
+  HELIUM_ASSIGN(const bool is_ours, was_put_by(key, put_id));
+  return is_ours ? Status() : fail(ErrorCode::kExists, "it exists");
+}
+
+Status S3Store::put_in_parts(std::string_view key, const s3::Body& body, const std::string& put_id) {
+  s3::Request begin = request("POST", key, {{"uploads", ""}});
+  begin.headers[kPutIdHeader] = put_id;
+  std::string upload_id;
+  HELIUM_TRY(client_.demand(std::move(begin), [&](const s3::Answer& answer) -> Status {
+    HELIUM_ASSIGN(upload_id, s3::parse_upload_id(as_text(answer.body)));
+    return {};
+  }));
+  const Status sent = send_parts(key, body, put_id, upload_id);
+  // If the abort also fails, the bucket's lifecycle rule has to remove the parts.
+  if (!sent) (void)client_.send(request("DELETE", key, {{"uploadId", upload_id}}), nullptr, kAbortPatience);
+  return sent;
+}
+
+Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std::string& put_id, const std::string& upload_id) {
+  const uint64_t part_bytes = std::max(client_.limits().part_bytes, body.size / kPartsMax + 1);
+  std::string xml = "<CompleteMultipartUpload>";
+  for (uint64_t start = 0, number = 1; start < body.size; start += part_bytes, ++number) {
+    s3::Request part = request("PUT", key, {{"partNumber", std::to_string(number)}, {"uploadId", upload_id}});
+    part.body = {std::min(part_bytes, body.size - start), [&](uint64_t offset, MutableByteView to) { return body.read(start + offset, to); }};
+    HELIUM_ASSIGN(const s3::Answer answer, client_.demand(std::move(part), has_etag));
+    xml += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", number, answer.header("etag"));
+  }
+  xml += "</CompleteMultipartUpload>";
+  s3::Request complete = request("POST", key, {{"uploadId", upload_id}});
+  complete.headers["content-type"] = "application/xml";
+  complete.body = s3::Body::of(as_bytes(xml));
+  const auto completed = client_.demand(std::move(complete), [](const s3::Answer& answer) { return s3::parse_completion(as_text(answer.body)); });
+  // If the response to a successful completion was lost, the retry fails because the upload no longer exists.
+  if (completed || was_put_by(key, put_id).value_or(false)) return {};
+  return fail(completed.error());
+}
+
+Status S3Store::copy(std::string_view from, std::string_view to) {
+  HELIUM_TRY(check_object_key(from));
+  HELIUM_TRY(check_object_key(to));
+  s3::Request copy = request("PUT", to);
+  copy.headers["x-amz-copy-source"] = request("GET", from).path;
+  const auto copied =
+      client_.demand(std::move(copy), [](const s3::Answer& answer) { return s3::parse_copy(as_text(answer.body)); });
+  return copied ? Status() : failed("copy object", from, copied.error());
+}
+
+Result<bool> S3Store::was_put_by(std::string_view key, const std::string& put_id) {
+  const Result<s3::Answer> there = head(key);
+  if (!there && there.error().code != ErrorCode::kNotFound) return fail(there.error());
+  return there && there->header(kPutIdHeader) == put_id;
+}
+
+// -- reading ----------------------------------------------------------------------------------------------------------
+
+Result<s3::Answer> S3Store::head(std::string_view key) {
+  HELIUM_ASSIGN(s3::Answer answer, client_.send(request("HEAD", key), has_etag));
+  if (answer.ok()) return answer;
+  // A HEAD response has no body, so a GET is needed to find out whether the object or the bucket is missing.
+  s3::Request first_byte = request("GET", key);
+  first_byte.headers["range"] = "bytes=0-0";
+  HELIUM_ASSIGN(const s3::Answer reason, client_.send(std::move(first_byte)));
+  if (!reason.ok() && reason.status != 416) return fail(client_.error_of(reason));
+  return client_.demand(request("HEAD", key), has_etag);  // The object was created in the meantime.
+}
+
+Result<uint64_t> S3Store::size(std::string_view key) {
+  HELIUM_TRY(check_object_key(key));
+  const Result<s3::Answer> answer = head(key);
+  if (!answer) return failed("look for object", key, answer.error());
+  return s3::parse_size(answer->header("content-length"));
+}
+
+Result<Bytes> S3Store::get(std::string_view key) {
+  HELIUM_TRY(check_object_key(key));
+  s3::Request get = request("GET", key);
+  get.answer_max_bytes = kWholeMaxBytes;
+  int damaged = 0;
+  Result<s3::Answer> got = client_.demand(std::move(get), [&](const s3::Answer& answer) -> Status {
+    HELIUM_TRY(has_etag(answer));
+    const std::string_view crc = answer.header(kCrcHeader);
+    if (crc.empty() || crc == crc_text(crc32c(answer.body))) return {};
+    return fail(++damaged < client_.limits().attempts ? ErrorCode::kUnavailable : ErrorCode::kCorrupt, "its bytes do not fit its checksum");
+  });
+  if (!got) return failed("get object", key, got.error());
+  return std::move(got->body);
+}
+
+Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
+  HELIUM_TRY(check_object_key(key));
+  const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range lies past the object's end"); };
+  if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot express these cases.
+    HELIUM_ASSIGN(const uint64_t object_size, size(key));
+    return offset <= object_size ? Status() : past_end();
+  }
+  const uint64_t end = offset + to.size();
+  s3::Request get = request("GET", key);
+  get.headers["range"] = fmt::format("bytes={}-{}", offset, end - 1);
+  get.answer_max_bytes += to.size();
+  const auto got = client_.demand(std::move(get), [&](const s3::Answer& answer) -> Status {
+    // A server may ignore the range and send the whole object.
+    s3::ContentRange range{0, answer.body.size(), answer.body.size()};
+    if (answer.status == 206) {
+      HELIUM_ASSIGN(range, s3::parse_content_range(answer.header("content-range")));
+    } else {
+      HELIUM_TRY(has_etag(answer));
+    }
+    if (end > range.object_size) return past_end();
+    if (range.begin > offset || range.end < end || answer.body.size() != range.end - range.begin) {
+      return fail(ErrorCode::kUnavailable, "the server sent another range than was asked for");
+    }
+    std::memcpy(to.data(), answer.body.data() + (offset - range.begin), to.size());
+    return {};
+  });
+  return got ? Status() : failed("read object", key, got.error());
+}
+
+Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
+  auto objects = list_all(prefix, client_.limits().deadline);
+  if (!objects) return failed("list", prefix, objects.error());
+  std::erase_if(*objects, [](const ObjectInfo& object) { return !check_object_key(object.key); });
+  return objects;
+}
+
+Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::Duration page_deadline) {
+  const std::string& root = client_.bucket().prefix;
+  const std::string wanted = root + std::string(prefix);
+  s3::Fields query{{"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", wanted}};
+  std::vector<ObjectInfo> objects;
+  for (int empty_pages = 0; empty_pages < kEmptyPagesMax;) {
+    s3::ListPage page;
+    const auto read_page = [&](const s3::Answer& answer) -> Status {
+      HELIUM_ASSIGN(page, s3::parse_list_page(as_text(answer.body)));
+      return {};
+    };
+    HELIUM_TRY(client_.demand(request("GET", "", query), read_page, page_deadline));
+    for (ObjectInfo& object : page.objects) {
+      if (!object.key.starts_with(wanted)) return fail(ErrorCode::kIo, "the server lists what was not asked for");
+      object.key.erase(0, root.size());
+      if (!objects.empty() && object.key <= objects.back().key) return fail(ErrorCode::kIo, "the server's list is out of order");
+      objects.push_back(std::move(object));
+    }
+    if (page.next.empty()) return objects;
+    empty_pages = page.objects.empty() ? empty_pages + 1 : 0;
+    query["continuation-token"] = page.next;
+  }
+  return fail(ErrorCode::kUnavailable, "the server's list does not end");
+}
+
+// -- removing ---------------------------------------------------------------------------------------------------------
+
+Status S3Store::remove(std::string_view key) {
+  HELIUM_TRY(check_object_key(key));
+  const auto removed = client_.demand(request("DELETE", key));
+  if (removed || removed.error().code == ErrorCode::kNotFound) return {};
+  return failed("remove object", key, removed.error());
+}
+
+Status S3Store::remove_many(std::span<const std::string> keys) {
+  for (const std::string& key : keys) HELIUM_TRY(check_object_key(key));  // Valid keys need no XML escaping.
+  while (!keys.empty()) {
+    const auto batch = keys.first(std::min(keys.size(), client_.limits().keys_per_request));
+    keys = keys.subspan(batch.size());
+    // Do not use <Quiet>, because some servers then omit failures too.
+    std::string xml = "<Delete>";
+    for (const std::string& key : batch) xml += fmt::format("<Object><Key>{}{}</Key></Object>", client_.bucket().prefix, key);
+    xml += "</Delete>";
+    s3::Request remove = request("POST", "", {{"delete", ""}});
+    remove.headers = {{"content-md5", s3::content_md5(xml)}, {"content-type", "application/xml"}};
+    remove.body = s3::Body::of(as_bytes(xml));
+    const auto removed = client_.demand(std::move(remove), [](const s3::Answer& answer) { return s3::parse_removals(as_text(answer.body)); });
+    if (!removed) return failed("remove objects from", batch.front(), removed.error());
+  }
+  return {};
+}
+
+}  // namespace helium

@@ -1,0 +1,180 @@
+// Tests that every call terminates and returns a correct result, whatever the server or the network does. The tests use
+// a server with fault injection. tests/integration/storage/test_s3.py covers the error messages for wrong options.
+
+#include "common/object_store/s3/s3_store.h"
+
+#include <gtest/gtest.h>
+
+#include <thread>
+
+#include "common/object_store/open_store.h"
+#include "common/object_store/s3/s3_answers.h"
+#include "common/object_store/s3/s3_signature.h"
+#include "common/object_store/s3/s3_test_support.h"
+
+namespace helium {
+namespace {
+
+using namespace std::chrono_literals;
+
+TEST(S3Signature, IsThatOfTheExampleInTheSpecification) {
+  s3::Request get{.method = "GET", .path = "/test.txt"};
+  get.headers = {{"host", "examplebucket.s3.amazonaws.com"}, {"range", "bytes=0-9"}, {"x-amz-content-sha256", s3::digest({})->sha256}};
+  s3::sign(get, {"EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"}, "us-east-1", 1369353600);
+  EXPECT_TRUE(get.headers["authorization"].ends_with("=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"));
+}
+
+TEST(S3Answers, AListThatIsCutOffIsNoShorterList) {
+  const std::string_view xml = "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a&amp;</Key><Size>7</Size>"
+                               "</Contents></ListBucketResult>";
+  EXPECT_EQ(s3::parse_list_page(xml).value().objects, (std::vector<ObjectInfo>{{"a&", 7}}));
+  for (size_t size = 0; size < xml.size(); ++size) EXPECT_FALSE(s3::parse_list_page(xml.substr(0, size))) << size;
+  EXPECT_FALSE(s3::parse_list_page("<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>"));
+  EXPECT_FALSE(s3::parse_list_page("<!DOCTYPE a []>" + std::string(xml)));
+}
+
+class S3 : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    reopen();
+    ASSERT_EQ(error_text(put("a", "0123456789")), "");
+  }
+  void reopen() { store_ = S3Store::create(location_, limits_).value(); }
+  static std::string ask(const std::string& expression) { return TestS3Server::shared().ask(expression); }
+  Status put(std::string_view key, std::string_view text, PutMode mode = PutMode::kReplace) { return store_->put(key, as_bytes(text), mode); }
+  std::string text(std::string_view key) {
+    const auto bytes = store_->get(key);
+    return bytes ? std::string(as_text(*bytes)) : bytes.error().message;
+  }
+
+  StoreLocation location_ = TestS3Server::shared().fresh();
+  s3::Limits limits_{.first_pause = 1ms, .multipart_from_bytes = 20, .part_bytes = 10, .keys_per_request = 2};
+  std::unique_ptr<S3Store> store_;
+  const std::string large_ = "three parts: two and a half";
+};
+
+TEST_F(S3, AFaultAtAnyRequestOfALifeIsNotNoticed) {
+  ask("set(part_min=10)");
+  for (const std::string kind : {"503", "lost", "lost_as_500", "cut", "damaged_upload"}) {
+    for (int skip = 0;; ++skip) {
+      SCOPED_TRACE(kind + " at request " + std::to_string(skip));
+      reopen();
+      ask("inject('" + kind + "', skip=" + std::to_string(skip) + ")");
+      ASSERT_EQ(error_text(put("b", "ours", PutMode::kIfAbsent)), "");
+      ASSERT_EQ(code_of(put("b", "ours", PutMode::kIfAbsent)), ErrorCode::kExists);
+      ASSERT_EQ(error_text(put("c", large_)), "");
+      ASSERT_EQ(text("c"), large_);
+      ASSERT_EQ(store_->list("").value(), (std::vector<ObjectInfo>{{"a", 10}, {"b", 4}, {"c", large_.size()}}));
+      ASSERT_EQ(error_text(store_->remove_many(std::vector<std::string>{"b", "c"})), "");
+      ASSERT_EQ(code_of(store_->size("b")), ErrorCode::kNotFound);
+      if (ask("heal()") == "0") continue;
+      ASSERT_GT(skip, 15);
+      break;
+    }
+  }
+}
+
+TEST_F(S3, AShortOrShiftedRangeIsNeitherDataNorTheEnd) {
+  for (const std::string kind : {"short_range", "shifted_range", "cut"}) {
+    Bytes part(4);
+    ask("inject('" + kind + "', times=2)");
+    EXPECT_TRUE(store_->get_range("a", 3, part));
+    EXPECT_EQ(as_text(part), "3456");
+    ask("inject('" + kind + "', times=6)");
+    EXPECT_EQ(code_of(store_->get_range("a", 3, part)), ErrorCode::kUnavailable);
+    EXPECT_EQ(ask("heal()"), "0");
+  }
+}
+
+TEST_F(S3, DamagedBytesAreAskedForAgainAndThenAnError) {
+  ask("inject('damaged_answer', times=7)");
+  EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kCorrupt);
+  EXPECT_EQ(text("a"), "0123456789");
+}
+
+TEST_F(S3, AFailureUnderStatus200IsOneAndLeavesNoParts) {
+  ask("set(part_min=10), inject('failure_in_200', 'POST .*(uploadId|delete)', times=None)");
+  EXPECT_EQ(code_of(put("a", large_)), ErrorCode::kUnavailable);
+  EXPECT_EQ(ask("len(uploads)"), "0");
+  EXPECT_EQ(code_of(store_->remove_many(std::vector<std::string>{"a"})), ErrorCode::kUnavailable);
+  EXPECT_EQ(text("a"), "0123456789");
+}
+
+TEST_F(S3, NeitherAMissingBucketNorAWebServerSaysAnythingOfObjects) {
+  for (const char* change : {"set(bucket='another')", "inject('web_page', times=None)"}) {
+    ask(change);
+    Bytes part(1);
+    for (const auto code : {code_of(store_->get("a")), code_of(store_->size("a")), code_of(store_->list("")), code_of(put("a", "")),
+                            code_of(store_->get_range("a", 0, part)), code_of(store_->check(30s))}) {
+      EXPECT_EQ(code, ErrorCode::kUnavailable) << change;
+    }
+  }
+}
+
+TEST_F(S3, ARefusalIsNotTriedAgain) {
+  ask("inject('507', times=2)");
+  EXPECT_EQ(code_of(put("a", "")), ErrorCode::kNoSpace);
+  EXPECT_EQ(ask("heal()"), "1");
+}
+
+TEST_F(S3, AStallEndsTheAttemptAndADeadlineTheCall) {
+  limits_.stall = 300ms;
+  reopen();
+  ask("inject('stall')");
+  EXPECT_EQ(text("a"), "0123456789");
+  limits_ = {.attempts = 1000, .stall = 1h, .deadline = 100ms};
+  reopen();
+  ask("inject('stall', times=None)");
+  EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kUnavailable);
+}
+
+TEST_F(S3, ConnectionsAreFewAndKept) {
+  limits_.connections = 2;
+  reopen();
+  ask("set(connections=0)");
+  std::vector<std::jthread> readers;
+  for (int i = 0; i < 20; ++i) readers.emplace_back([&] { EXPECT_EQ(text("a"), "0123456789"); });
+  readers.clear();
+  EXPECT_LE(std::stoi(ask("connections")), 2);
+}
+
+TEST_F(S3, LargePutsLeaveRoomForReadsAndCancelingEndsThem) {
+  limits_ = {.connections = 2, .stall = 1h, .deadline = 1h};
+  reopen();
+  ASSERT_TRUE(store_->check(30s));
+  ask("inject('stall', 'PUT', times=None)");
+  const auto upload = [&] { EXPECT_EQ(code_of(put("b", std::string(1 << 20, 'x'))), ErrorCode::kCanceled); };
+  const std::jthread one(upload), two(upload);
+  while (ask("injected") == "0") std::this_thread::sleep_for(20ms);
+  EXPECT_EQ(text("a"), "0123456789");
+  store_->cancel();
+}
+
+TEST_F(S3, AServerThatWasAwayAtTheStartIsCheckedBeforeTheFirstPut) {
+  int warnings = 0;
+  const auto when_away = [&](const Error&) { ++warnings; };
+  ask("inject('403', times=None)");
+  EXPECT_FALSE(open_store(location_));
+  const auto store = open_store(location_, when_away).value();
+  ask("heal()");
+  for (const std::string flaw : {"ignores_conditions", "refuses_conditions", "stale_lists"}) {
+    ask("set(flaw='" + flaw + "')");
+    EXPECT_EQ(code_of(store->put("a", {}, PutMode::kIfAbsent)), ErrorCode::kInvalid) << flaw;
+    EXPECT_EQ(code_of(open_store(location_, when_away)), ErrorCode::kInvalid) << flaw;
+  }
+  ask("set(flaw=None)");
+  EXPECT_EQ(code_of(store->put("a", {}, PutMode::kIfAbsent)), ErrorCode::kExists);
+  EXPECT_EQ(warnings, 1);
+  EXPECT_EQ(ask("len(objects)"), "1") << "probes are removed";
+}
+
+TEST_F(S3, KeysMayChangeUnderARunningStore) {
+  ask("set(secret='next', session_token='a+b/c=')");
+  EXPECT_EQ(code_of(store_->size("a")), ErrorCode::kIo);
+  ::setenv("AWS_SECRET_ACCESS_KEY", "next", 1);
+  ::setenv("AWS_SESSION_TOKEN", "a+b/c=", 1);
+  EXPECT_EQ(store_->size("a"), 10u);
+}
+
+}  // namespace
+}  // namespace helium

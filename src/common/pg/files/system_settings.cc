@@ -1,0 +1,211 @@
+#include "common/pg/files/system_settings.h"
+
+#include <cstdint>
+#include <optional>
+
+namespace helium::pg {
+namespace {
+
+// These do not use <cctype>, because inside PostgreSQL the locale is chosen by the user.
+constexpr bool is_blank(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
+constexpr char lower_ascii(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; }
+
+std::string lower_text(std::string_view text) {
+  std::string result(text);
+  for (char& c : result) c = lower_ascii(c);
+  return result;
+}
+
+std::string_view trim_text(std::string_view text) {
+  while (!text.empty() && is_blank(text.front())) text.remove_prefix(1);
+  while (!text.empty() && is_blank(text.back())) text.remove_suffix(1);
+  return text;
+}
+
+// Parses a boolean as PostgreSQL does. It accepts on, off, true, false, yes, no, 1, 0 and their unique prefixes.
+std::optional<bool> boolean_of(std::string_view value) {
+  const std::string v = lower_text(trim_text(value));
+  if (v.empty()) return {};
+  const auto prefix_of = [&](std::string_view word) { return word.substr(0, v.size()) == v; };
+  if (v == "1" || v == "on" || prefix_of("true") || prefix_of("yes")) return true;
+  if (v == "0" || v == "of" || v == "off" || prefix_of("false") || prefix_of("no")) return false;
+  return {};
+}
+
+enum class GuardRule : uint8_t {
+  kManaged,   // The user must not set it at all.
+  kMustBeOn,  // The value must be a true boolean.
+  kMustBeOff,
+  kMustEqual,  // The value must equal `wanted`.
+  kMustNotBe,  // The value must differ from `wanted`.
+};
+
+struct Guard {
+  std::string_view name;
+  GuardRule rule;
+  std::string_view wanted;
+  std::string_view why;
+};
+
+// Settings that could break the file layer or that belong to compute_ctl.
+constexpr Guard kGuards[] = {
+    {"port", GuardRule::kManaged, "", "the endpoint's port is chosen at 'endpoint create'"},
+    {"listen_addresses", GuardRule::kManaged, "", "the endpoint's address is chosen by Helium"},
+    {"unix_socket_directories", GuardRule::kManaged, "", "the socket lies in the endpoint's folder"},
+    {"data_directory", GuardRule::kManaged, "", "the data directory is Helium's cache"},
+    {"config_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
+    {"hba_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
+    {"ident_file", GuardRule::kManaged, "", "the configuration is written by Helium at each start"},
+    {"external_pid_file", GuardRule::kManaged, "", "compute_ctl supervises PostgreSQL"},
+    {"logging_collector", GuardRule::kManaged, "", "the log goes to the endpoint's postgres.log"},
+    {"restart_after_crash", GuardRule::kMustBeOff, "", "after a crash Helium starts the compute anew from the WAL service"},
+    {"fsync", GuardRule::kMustBeOn, "", "it is how a commit reaches the safekeepers"},
+    {"wal_sync_method", GuardRule::kMustEqual, "fdatasync", "it is how a commit reaches the safekeepers"},
+    {"wal_level", GuardRule::kMustNotBe, "minimal", "storage needs all WAL"},
+    {"debug_io_direct", GuardRule::kMustEqual, "", "direct I/O goes around the file layer"},
+    {"io_method", GuardRule::kMustNotBe, "io_uring", "io_uring goes around the file layer"},
+    {"file_copy_method", GuardRule::kMustNotBe, "clone", "cloning files goes around the file layer"},
+    {"restore_command", GuardRule::kMustEqual, "", "a compute starts from the WAL service, never from an archive"},
+    {"primary_conninfo", GuardRule::kMustEqual, "", "a compute starts from the WAL service"},
+    {"primary_slot_name", GuardRule::kMustEqual, "", "a compute starts from the WAL service"},
+    {"recovery_target", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+    {"recovery_target_lsn", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+    {"recovery_target_name", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+    {"recovery_target_time", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+    {"recovery_target_xid", GuardRule::kMustEqual, "", "make a branch at the wanted LSN instead"},
+};
+
+std::string describe_refusal(const Guard& guard, std::string_view value, std::string_view what_to_do) {
+  std::string text = "setting ";
+  text += guard.name;
+  if (guard.rule != GuardRule::kManaged) {
+    text += " = '";
+    text += value;
+    text += '\'';
+  }
+  text += " is refused: ";
+  text += guard.why;
+  text += "; ";
+  text += what_to_do;
+  return text;
+}
+
+std::string check_guard(const Guard& guard, std::string_view value) {
+  switch (guard.rule) {
+    case GuardRule::kManaged: return describe_refusal(guard, value, "leave it out");
+    case GuardRule::kMustBeOn:
+      return boolean_of(value) == true ? "" : describe_refusal(guard, value, "leave it out or set it to on");
+    case GuardRule::kMustBeOff:
+      return boolean_of(value) == false ? "" : describe_refusal(guard, value, "leave it out or set it to off");
+    case GuardRule::kMustEqual: {
+      if (lower_text(trim_text(value)) == guard.wanted) return "";
+      std::string what_to_do = "leave it out";
+      if (!guard.wanted.empty()) (what_to_do += " or set it to ") += guard.wanted;
+      return describe_refusal(guard, value, what_to_do);
+    }
+    case GuardRule::kMustNotBe:
+      return lower_text(trim_text(value)) != guard.wanted ? "" : describe_refusal(guard, value, "choose another value");
+  }
+  return "";
+}
+
+// Parses the part of a line after the name. It consists of an optional "=", a quoted or bare value, and an optional
+// comment.
+std::optional<std::string> value_of(std::string_view rest) {
+  rest = trim_text(rest);
+  if (!rest.empty() && rest.front() == '=') rest = trim_text(rest.substr(1));
+  std::string value;
+  if (rest.empty()) return {};
+  if (rest.front() != '\'') {
+    while (!rest.empty() && !is_blank(rest.front()) && rest.front() != '#') {
+      value += rest.front();
+      rest.remove_prefix(1);
+    }
+    if (value.empty()) return {};
+  } else {
+    bool closed = false;
+    for (rest.remove_prefix(1); !rest.empty() && !closed; rest.remove_prefix(1)) {
+      const char c = rest.front();
+      if (c == '\'' && rest.size() > 1 && rest[1] == '\'') {
+        value += '\'';
+        rest.remove_prefix(1);
+      } else if (c == '\'') {
+        closed = true;
+      } else if (c == '\\' && rest.size() > 1) {
+        switch (rest[1]) {
+          case 'n': value += '\n'; break;
+          case 'r': value += '\r'; break;
+          case 't': value += '\t'; break;
+          case 'b': value += '\b'; break;
+          case 'f': value += '\f'; break;
+          default: value += rest[1];
+        }
+        rest.remove_prefix(1);
+      } else {
+        value += c;
+      }
+    }
+    if (!closed) return {};
+  }
+  rest = trim_text(rest);
+  if (!rest.empty() && rest.front() != '#') return {};
+  return value;
+}
+
+constexpr bool is_name_character(char c) {
+  return (lower_ascii(c) >= 'a' && lower_ascii(c) <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '$' || c == '.' ||
+         static_cast<unsigned char>(c) >= 0x80;
+}
+
+}  // namespace
+
+std::string refuse_setting(std::string_view name, std::string_view value) {
+  const std::string wanted = lower_text(name);
+  for (const Guard& guard : kGuards) {
+    if (guard.name == wanted) return check_guard(guard, value);
+  }
+  return "";
+}
+
+std::string refuse_system_setting(std::string_view name, std::string_view value) {
+  if (lower_text(name) == "full_page_writes")
+    return "setting full_page_writes is refused: storage rebuilds torn pages, so a compute does without; leave it out, or give -c "
+           "full_page_writes=on at 'endpoint create'";
+  return refuse_setting(name, value);
+}
+
+std::vector<SystemSetting> parse_system_settings(std::string_view text, std::vector<std::string>* unread) {
+  std::vector<SystemSetting> settings;
+  while (!text.empty()) {
+    const size_t newline = text.find('\n');
+    const std::string_view line = trim_text(text.substr(0, newline));
+    text.remove_prefix(newline == std::string_view::npos ? text.size() : newline + 1);
+    if (line.empty() || line.front() == '#') continue;
+    size_t name_size = 0;
+    while (name_size < line.size() && is_name_character(line[name_size])) ++name_size;
+    std::optional<std::string> value;
+    if (name_size > 0) value = value_of(line.substr(name_size));
+    if (value)
+      settings.push_back({lower_text(line.substr(0, name_size)), std::move(*value)});
+    else if (unread != nullptr)
+      unread->emplace_back(line);
+  }
+  return settings;
+}
+
+std::string quote_setting(std::string_view value) {
+  std::string quoted = "'";
+  for (const char c : value) {
+    switch (c) {
+      case '\'': quoted += "''"; break;
+      case '\\': quoted += "\\\\"; break;
+      case '\n': quoted += "\\n"; break;
+      case '\r': quoted += "\\r"; break;
+      case '\t': quoted += "\\t"; break;
+      default: quoted += c;
+    }
+  }
+  return quoted + "'";
+}
+
+}  // namespace helium::pg

@@ -1,0 +1,442 @@
+#include "common/process/process.h"
+
+#include <fcntl.h>
+#include <linux/close_range.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <charconv>
+#include <cstdlib>
+#include <cstring>
+#include <ctime>
+#include <mutex>
+#include <sstream>
+#include <thread>
+
+#include "common/base/log_file.h"
+#include "common/base/readiness.h"
+#include "common/base/failpoint.h"
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+#include "common/io/untrusted_file.h"
+
+namespace helium::cluster {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Timeout kDeathTimeout = std::chrono::seconds(10);
+constexpr size_t kPidFileBytesMax = 4096;
+
+struct ProcessStat {
+  char state = '?';
+  uint64_t flags = 0;
+  uint64_t threads = 0;
+  uint64_t start_ticks = 0;
+
+  // The main thread can be a zombie while other threads are still exiting. The ports are free only after the last one.
+  bool has_ended() const { return (state == 'Z' || state == 'X') && threads <= 1; }
+  bool is_exiting() const {
+    constexpr uint64_t kExiting = 0x4;  // PF_EXITING in the kernel's sched.h.
+    return (flags & kExiting) != 0;
+  }
+};
+
+// Parses /proc/PID/stat: "PID (name) STATE …". The name may contain anything, so fields are counted from the last ')'.
+std::optional<ProcessStat> read_stat(pid_t pid) {
+  const Result<std::string> text = read_text_file(fmt::format("/proc/{}/stat", pid));
+  if (!text) return std::nullopt;
+  const size_t name_end = text->rfind(')');
+  if (name_end == std::string::npos) return std::nullopt;
+  std::vector<std::string_view> fields;  // fields[0] is field 3 in proc(5), the state.
+  std::string_view rest = std::string_view(*text).substr(name_end + 1);
+  while (!rest.empty()) {
+    const size_t begin = rest.find_first_not_of(" \n");
+    if (begin == std::string_view::npos) break;
+    const size_t end = std::min(rest.find_first_of(" \n", begin), rest.size());
+    fields.push_back(rest.substr(begin, end - begin));
+    rest.remove_prefix(end);
+  }
+  constexpr size_t kFlagsField = 9 - 3;
+  constexpr size_t kThreadsField = 20 - 3;
+  constexpr size_t kStartTimeField = 22 - 3;
+  if (fields.size() <= kStartTimeField) return std::nullopt;
+  ProcessStat stat;
+  stat.state = fields[0][0];
+  const auto read_number = [&](size_t field, uint64_t& value) {
+    std::from_chars(fields[field].data(), fields[field].data() + fields[field].size(), value);
+  };
+  read_number(kFlagsField, stat.flags);
+  read_number(kThreadsField, stat.threads);
+  read_number(kStartTimeField, stat.start_ticks);
+  return stat;
+}
+
+// Returns true if /proc/PID/status shows a pending SIGKILL.
+bool is_being_killed(pid_t pid) {
+  const Result<std::string> text = read_text_file(fmt::format("/proc/{}/status", pid));
+  if (!text) return true;  // The process is already gone.
+  for (const std::string_view name : {"\nSigPnd:\t", "\nShdPnd:\t"}) {
+    const size_t at = text->find(name);
+    if (at == std::string::npos) continue;
+    uint64_t pending = 0;
+    std::from_chars(text->data() + at + name.size(), text->data() + text->size(), pending, 16);
+    if (pending >> (SIGKILL - 1) & 1) return true;
+  }
+  return false;
+}
+
+std::string boot_id() {
+  Result<std::string> text = read_text_file("/proc/sys/kernel/random/boot_id");
+  if (!text) return "unknown";
+  return text->substr(0, text->find('\n'));
+}
+
+fs::path identity_file(const fs::path& pid_file) {
+  fs::path path = pid_file;
+  path += ".identity";
+  return path;
+}
+
+std::string describe_identity(pid_t pid, uint64_t start_ticks) {
+  return fmt::format("{} started {} boot {}\n", pid, start_ticks, boot_id());
+}
+
+std::optional<pid_t> read_pid(const fs::path& pid_file) {
+  const Result<std::string> text = read_untrusted_file(pid_file, kPidFileBytesMax);
+  if (!text) return std::nullopt;
+  pid_t pid = 0;
+  std::from_chars(text->data(), text->data() + text->size(), pid);
+  return pid > 1 ? std::optional(pid) : std::nullopt;
+}
+
+// Prepared before the fork, because the child must not allocate.
+struct DaemonPaths {
+  const char* folder;
+  const char* pid_file;
+  char* const* environment;
+  int ready_fd;  // -1 if there is no ready pipe.
+};
+
+std::mutex spawned_mutex;
+std::vector<pid_t> spawned;
+
+std::vector<char*> c_strings(const std::vector<std::string>& texts) {
+  std::vector<char*> pointers;
+  for (const std::string& text : texts) pointers.push_back(const_cast<char*>(text.c_str()));
+  pointers.push_back(nullptr);
+  return pointers;
+}
+
+// Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
+// programs that drop privileges to that user.
+bool is_secret_from(std::string_view program, std::string_view variable) {
+  const std::string_view name = variable.substr(0, variable.find('='));
+  const bool opens_store = name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
+  return name == "HELIUM_ADMIN_PASSWORD" || name == "PGPASSWORD" || name == "NEON_API_KEY" ||
+         (opens_store && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
+}
+
+std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
+  std::vector<std::string> variables{
+      fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // The daemon rotates this file.
+  if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
+  for (char** each = environ; *each != nullptr; ++each) {
+    const std::string_view text = *each;
+    if (is_secret_from(program, text)) continue;
+    if (!text.starts_with(kLogFileVariable) && !text.starts_with("HELIUM_CLI_DIES_AT_STEP")) variables.emplace_back(text);
+  }
+  return variables;
+}
+
+// Writes a file without syncing it. Pid files need not survive a power loss, because the processes do not either.
+Status write_small_file(const fs::path& path, std::string_view content) {
+  HELIUM_ASSIGN(const Fd file, open_untrusted_file(path, O_CREAT | O_TRUNC | O_WRONLY));
+  return pwrite_all(file, as_bytes(content), 0);
+}
+
+struct flock whole_file(short type) {
+  struct flock lock {};
+  lock.l_type = type;
+  lock.l_whence = SEEK_SET;
+  return lock;
+}
+
+// Writes this process's pid without allocating. On failure, returns false with errno set.
+bool write_own_pid(int file) {
+  char text[24];
+  char* begin = text + sizeof(text);
+  *--begin = '\n';
+  for (pid_t rest = getpid(); rest > 0; rest /= 10) *--begin = static_cast<char>('0' + rest % 10);
+  const auto size = static_cast<size_t>(text + sizeof(text) - begin);
+  return ftruncate(file, 0) == 0 && write(file, begin, size) == static_cast<ssize_t>(size);
+}
+
+// Locks and writes the pid file between fork and exec. The descriptor and the lock survive the exec. Retries because a
+// process that removes a stale file locks it briefly, and may unlink it after it was opened here. On failure, returns
+// false with errno set, to EAGAIN if another daemon holds the file.
+bool take_pid_file(const char* path) {
+  constexpr int kAttempts = 200;
+  constexpr timespec kPause{0, 5'000'000};
+  int error = EAGAIN;
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    const int file = open_untrusted(AT_FDCWD, path, O_RDWR | O_CREAT, 0600);
+    if (file < 0 && errno == ENOENT) {  // a stale file was removed while it was being checked
+      error = ENOENT;
+      continue;
+    }
+    if (file < 0) return false;
+    struct flock lock = whole_file(F_WRLCK);
+    struct stat opened {};
+    struct stat present {};
+    if (fcntl(file, F_SETLK, &lock) == 0) {
+      if (fstat(file, &opened) == 0 && stat(path, &present) == 0 && opened.st_ino == present.st_ino) return write_own_pid(file);
+    } else {
+      error = errno == EACCES ? EAGAIN : errno;
+      lock = whole_file(F_WRLCK);
+      if (fcntl(file, F_GETLK, &lock) == 0 && lock.l_type == F_WRLCK) {
+        errno = EAGAIN;
+        return false;
+      }
+    }
+    close(file);
+    nanosleep(&kPause, nullptr);
+  }
+  errno = error;
+  return false;
+}
+
+// Runs in the child between fork and exec, so it makes only async-signal-safe calls. Writes errno to `report` on
+// failure.
+[[noreturn]] void run_child(char* const* argv, const DaemonPaths& paths, int log_fd, int input_fd, int report) {
+  setsid();
+  dup2(input_fd, STDIN_FILENO);
+  dup2(log_fd, STDOUT_FILENO);
+  dup2(log_fd, STDERR_FILENO);
+  sigset_t none;
+  sigemptyset(&none);
+  sigprocmask(SIG_SETMASK, &none, nullptr);
+  signal(SIGPIPE, SIG_DFL);
+  // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. They close only at
+  // exec, so the child keeps the cluster lock until it has its pid file. If the parent dies, the next command therefore
+  // cannot miss this daemon.
+  syscall(SYS_close_range, 3U, ~0U, CLOSE_RANGE_CLOEXEC);
+  if (paths.ready_fd >= 0) fcntl(paths.ready_fd, F_SETFD, 0);
+  if (take_pid_file(paths.pid_file) && chdir(paths.folder) == 0) execve(argv[0], argv, paths.environment);
+  const int error = errno;
+  [[maybe_unused]] const ssize_t written = write(report, &error, sizeof(error));
+  _exit(127);
+}
+
+// Returns the process that holds the lock on a pid file. A daemon holds it from before its exec.
+std::optional<pid_t> lock_holder(const fs::path& pid_file) {
+  const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
+  if (!file) return std::nullopt;
+  struct flock lock = whole_file(F_WRLCK);
+  // A read lock belongs to a process that is removing a stale file.
+  if (fcntl(file->get(), F_GETLK, &lock) != 0 || lock.l_type != F_WRLCK) return std::nullopt;
+  return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
+}
+
+// The owner of a directory can write any pid into a pid file there. Returns whether that owner could signal the process
+// without our help.
+bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
+  struct stat directory {};
+  if (::stat((pid_file.parent_path() / ".").c_str(), &directory) != 0) return false;
+  if (directory.st_uid == ::geteuid() || directory.st_uid == 0) return true;
+  const Result<std::string> status = read_text_file(fmt::format("/proc/{}/status", pid));
+  return status && status->contains(fmt::format("\nUid:\t{}\t", directory.st_uid));
+}
+
+// An agent runs as root for a moment after it has given its directory to PostgreSQL's user.
+bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
+  std::error_code error;
+  return lock_holder(pid_file) == pid &&
+         fs::equivalent(fmt::format("/proc/{}/cwd", pid), pid_file.parent_path(), error);
+}
+
+// Checks the identity file of a daemon that holds no lock, because it is from an earlier release or was adopted.
+bool is_identified(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
+  const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
+  return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);
+}
+
+// Removes the pid file of a process that has exited, unless a new process has taken it in the meantime.
+void remove_pid_file(const fs::path& pid_file) {
+  const Result<Fd> file = open_untrusted_file(pid_file, O_RDONLY);
+  if (!file) return;
+  struct flock lock = whole_file(F_RDLCK);
+  struct stat opened {};
+  struct stat present {};
+  if (fcntl(file->get(), F_SETLK, &lock) != 0) return;
+  if (fstat(file->get(), &opened) != 0 || stat(pid_file.c_str(), &present) != 0 || opened.st_ino != present.st_ino) return;
+  ::unlink(identity_file(pid_file).c_str());
+  ::unlink(pid_file.c_str());
+}
+
+}  // namespace
+
+Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
+  HELIUM_ASSIGN(const Fd log, open_untrusted_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
+  HELIUM_ASSIGN(const Fd null, open_file("/dev/null", O_RDONLY));
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+  const Fd report_in(ends[0]);
+  Fd report_out(ends[1]);
+  Fd ready_out;
+  if (ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) std::tie(*ready, ready_out) = std::pair(Fd(ends[0]), Fd(ends[1]));
+  const std::vector<std::string> variables = daemon_environment(argv[0], files, ready_out);
+  const std::vector<char*> environment = c_strings(variables);
+
+  const std::vector<char*> arguments = c_strings(argv);
+  const std::string folder = files.folder.string();
+  const std::string pid_file = files.pid_file.string();
+  const DaemonPaths paths{folder.c_str(), pid_file.c_str(), environment.data(), ready_out.get()};
+
+  may_die_here();
+  const pid_t pid = fork();
+  if (pid > 0) may_die_here();
+  if (pid < 0) return fail_errno("fork", errno);
+  if (pid == 0) run_child(arguments.data(), paths, log.get(), input ? input.get() : null.get(), report_out.get());
+  report_out.reset();
+  int error = 0;
+  if (::read(report_in.get(), &error, sizeof(error)) == sizeof(error)) {
+    waitpid(pid, nullptr, 0);
+    if (error == EAGAIN) {
+      return fail(ErrorCode::kExists, fmt::format("another process has its pid file '{}': another command starts or stops it at "
+                                                  "this moment, try again", pid_file));
+    }
+    return fail(ErrorCode::kIo, fmt::format("run '{}': {}", argv[0], std::strerror(error)));
+  }
+  const std::lock_guard lock(spawned_mutex);
+  return spawned.emplace_back(pid);
+}
+
+void reap_daemons() {
+  const std::lock_guard lock(spawned_mutex);
+  std::erase_if(spawned, [](pid_t pid) { return waitpid(pid, nullptr, WNOHANG) != 0; });
+}
+
+Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
+  int ends[2];
+  if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+  const Fd error_in(ends[0]);
+  Fd error_out(ends[1]);
+  // Use memory files for stdin and stdout. The data is small, and pipes could deadlock.
+  const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
+  if (!stdin_file || !stdout_file) return fail_errno("make a file in memory", errno);
+  HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
+  const std::vector<char*> arguments = c_strings(argv);
+  const pid_t pid = fork();
+  if (pid < 0) return fail_errno("fork", errno);
+  if (pid == 0) {
+    dup2(stdin_file.get(), STDIN_FILENO);
+    dup2(error_out.get(), STDERR_FILENO);
+    dup2(stdout_file.get(), STDOUT_FILENO);
+    syscall(SYS_close_range, 3U, ~0U, 0);
+    execv(arguments[0], arguments.data());
+    _exit(127);
+  }
+  error_out.reset();
+  ProgramResult result;
+  char buffer[4096];
+  constexpr size_t kErrorBytesKept = 64 << 10;  // a tenant may choose what the program reports
+  for (ssize_t n; (n = ::read(error_in.get(), buffer, sizeof(buffer))) > 0;) {
+    if (result.error.size() < kErrorBytesKept) result.error.append(buffer, static_cast<size_t>(n));
+  }
+  int status = 0;
+  while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  result.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+  if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("run '{}': it cannot be started", argv[0]));
+  result.output.resize(static_cast<size_t>(lseek(stdout_file.get(), 0, SEEK_END)));
+  HELIUM_TRY(pread_exact(stdout_file, std::as_writable_bytes(std::span(result.output)), 0));
+  return result;
+}
+
+Status adopt_daemon(pid_t pid, const DaemonFiles& files) {
+  const std::optional<ProcessStat> stat = read_stat(pid);
+  if (!stat) return {};  // The process has already exited.
+  // Write the identity first, because an unlocked pid file is not trusted without one.
+  HELIUM_TRY(write_small_file(identity_file(files.pid_file), describe_identity(pid, stat->start_ticks)));
+  return write_small_file(files.pid_file, fmt::format("{}\n", pid));
+}
+
+std::optional<pid_t> running_pid(const fs::path& pid_file) {
+  const auto deadline = std::chrono::steady_clock::now() + kDeathTimeout;
+  while (true) {
+    const std::optional<pid_t> holder = lock_holder(pid_file);
+    const std::optional<pid_t> pid = holder ? holder : read_pid(pid_file);
+    if (!pid) return std::nullopt;
+    const std::optional<ProcessStat> stat = read_stat(*pid);
+    if (!stat || stat->has_ended()) return std::nullopt;
+    if (!holder && !is_identified(pid_file, *pid, *stat)) return std::nullopt;
+    const bool dies = stat->is_exiting() || is_being_killed(*pid);
+    if (!dies || std::chrono::steady_clock::now() >= deadline) return pid;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+}
+
+bool has_exited(pid_t pid) {
+  if (waitpid(pid, nullptr, WNOHANG) == pid) return true;
+  const std::optional<ProcessStat> stat = read_stat(pid);
+  return !stat || stat->has_ended();
+}
+
+bool signal_daemon(const fs::path& pid_file, int signal) {
+  const std::optional<pid_t> candidate = running_pid(pid_file);
+  if (!candidate) return false;
+  // Open a pidfd first and then verify the process, so that the pid cannot be reused between the check and the signal.
+  const Fd handle(static_cast<int>(syscall(SYS_pidfd_open, *candidate, 0)));
+  if (running_pid(pid_file) != candidate) return false;
+  if (!holds_lock_in_directory(pid_file, *candidate) && !directory_owner_may_signal(pid_file, *candidate)) return false;
+  if (handle) return syscall(SYS_pidfd_send_signal, handle.get(), signal, nullptr, 0) == 0;
+  return kill(*candidate, signal) == 0;
+}
+
+bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::string& name) {
+  const auto begin = std::chrono::steady_clock::now();
+  const auto deadline = begin + timeout;
+  bool said = name.empty();
+  auto pause = std::chrono::milliseconds(1);
+  // Wait only for the current process, not for a successor that a client may wake immediately.
+  for (const std::optional<pid_t> pid = running_pid(pid_file); pid && running_pid(pid_file) == pid;) {
+    if (has_exited(*pid)) break;  // This also reaps it if it is a child of this process.
+    const auto now = std::chrono::steady_clock::now();
+    if (now >= deadline) return false;
+    if (!said && now >= begin + std::chrono::seconds(1)) {
+      tell("Waiting for {} (pid: {}) to end ...", name, *pid);
+      said = true;
+    }
+    std::this_thread::sleep_for(pause);
+    pause = std::min(pause * 2, std::chrono::milliseconds(20));
+  }
+  remove_pid_file(pid_file);
+  return true;
+}
+
+std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
+  constexpr size_t kBytesMax = 64 * 1024;
+  const Result<Fd> log = open_untrusted_file(log_file, O_RDONLY);
+  struct stat status {};
+  if (!log || ::fstat(log->get(), &status) != 0) return "";
+  if (static_cast<uintmax_t>(status.st_size) < from) from = 0;  // The log was rotated in the meantime.
+  std::string text = read_file_tail(*log, kBytesMax, from);
+  // The text is printed on the operator's terminal.
+  std::ranges::replace_if(text, [](unsigned char c) { return c < ' ' && c != '\t' && c != '\n'; }, '?');
+  std::istringstream file(text);
+  std::vector<std::string> all;
+  for (std::string line; std::getline(file, line);) all.push_back(std::move(line));
+  std::string tail;
+  for (size_t i = all.size() > lines ? all.size() - lines : 0; i < all.size(); ++i) tail += "  " + all[i] + "\n";
+  return tail;
+}
+
+}  // namespace helium::cluster

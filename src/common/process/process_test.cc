@@ -1,0 +1,182 @@
+// Goal: a daemon is found and stopped through its pid file, and no other process is ever signalled.
+
+#include "common/process/process.h"
+
+#include <fmt/format.h>
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <fstream>
+#include <thread>
+
+namespace helium::cluster {
+namespace {
+
+namespace fs = std::filesystem;
+
+class ProcessTest : public testing::Test {
+ protected:
+  ProcessTest() {
+    std::string pattern = (fs::temp_directory_path() / "helium cli test XXXXXX").string();
+    folder_ = mkdtemp(pattern.data());
+    files_ = {folder_, folder_ / "daemon.pid", folder_ / "daemon.log"};
+  }
+  ~ProcessTest() override {
+    signal_daemon(files_.pid_file, SIGKILL);
+    wait_until_stopped(files_.pid_file, std::chrono::seconds(5));
+    fs::remove_all(folder_);
+  }
+  void write(const fs::path& path, const std::string& text) { std::ofstream(path) << text; }
+
+  fs::path folder_;
+  DaemonFiles files_;
+};
+
+TEST_F(ProcessTest, IsFoundSignalledAndForgotten) {
+  const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, files_);
+  ASSERT_TRUE(pid) << pid.error().message;
+  EXPECT_EQ(running_pid(files_.pid_file), *pid);
+  EXPECT_FALSE(wait_until_stopped(files_.pid_file, std::chrono::milliseconds(20)));
+  EXPECT_TRUE(signal_daemon(files_.pid_file, SIGTERM));
+  EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
+  EXPECT_FALSE(fs::exists(files_.pid_file));
+  EXPECT_FALSE(signal_daemon(files_.pid_file, SIGTERM));
+}
+
+TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
+  const Result<pid_t> daemon = spawn_daemon({"/bin/sleep", "60"}, files_);
+  ASSERT_TRUE(daemon);
+  const DaemonFiles other{folder_, folder_ / "other.pid", folder_ / "other.log"};
+  const Result<pid_t> bystander = spawn_daemon({"/bin/sleep", "60"}, other);
+  ASSERT_TRUE(bystander);
+  // The daemon's pid file now names the bystander, but the holder of the lock takes precedence.
+  write(files_.pid_file, std::to_string(*bystander) + "\n");
+  EXPECT_EQ(running_pid(files_.pid_file), *daemon);
+  // No process holds the lock, and the pid has been reused.
+  const DaemonFiles stale{folder_, folder_ / "stale.pid", folder_ / "stale.log"};
+  write(stale.pid_file, std::to_string(*bystander) + "\n");
+  EXPECT_EQ(running_pid(stale.pid_file), std::nullopt);
+  EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
+  // A stale pid file of an earlier release has the same pid but a different start time.
+  write(fs::path(stale.pid_file) += ".identity", std::to_string(*bystander) + " started 1 boot x\n");
+  EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
+  EXPECT_FALSE(has_exited(*bystander));
+  EXPECT_TRUE(signal_daemon(other.pid_file, SIGKILL));
+  EXPECT_TRUE(wait_until_stopped(other.pid_file, std::chrono::seconds(5)));
+}
+
+// Goal: a daemon is found even if its starter was killed right after the fork. Method: the starter is a separate
+// process that dies as soon as the daemon exists, without writing anything.
+TEST_F(ProcessTest, IsFoundThoughItsStarterWasKilled) {
+  const pid_t starter = fork();
+  ASSERT_GE(starter, 0);
+  if (starter == 0) {
+    const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, files_);
+    kill(getpid(), SIGKILL);
+    _exit(pid ? 0 : 1);
+  }
+  waitpid(starter, nullptr, 0);
+  const std::optional<pid_t> pid = running_pid(files_.pid_file);
+  ASSERT_TRUE(pid);
+  std::string number;
+  std::ifstream(files_.pid_file) >> number;
+  EXPECT_EQ(number, std::to_string(*pid));
+  EXPECT_TRUE(signal_daemon(files_.pid_file, SIGTERM));
+  EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
+}
+
+TEST_F(ProcessTest, ASecondOneOfTheSamePidFileIsRefused) {
+  const Result<pid_t> first = spawn_daemon({"/bin/sleep", "60"}, files_);
+  ASSERT_TRUE(first);
+  const Result<pid_t> second = spawn_daemon({"/bin/sleep", "60"}, files_);
+  ASSERT_FALSE(second);
+  EXPECT_EQ(second.error().code, ErrorCode::kExists);
+  EXPECT_EQ(running_pid(files_.pid_file), *first);
+}
+
+// A daemon's children inherit the descriptor but not the lock, so a child that outlives it is not taken for the daemon.
+TEST_F(ProcessTest, ItsChildrenDoNotCountAsTheDaemon) {
+  ASSERT_TRUE(spawn_daemon({"/bin/sh", "-c", "sleep 5 & echo $! > child; exec sleep 60"}, files_));
+  pid_t child = 0;
+  while (!(std::ifstream(folder_ / "child") >> child)) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  EXPECT_TRUE(signal_daemon(files_.pid_file, SIGKILL));
+  EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
+  EXPECT_EQ(kill(child, SIGKILL), 0) << "it had ended before it could count";
+}
+
+TEST_F(ProcessTest, ADaemonOfAnEarlierReleaseAndALostPidFileAreFound) {
+  const DaemonFiles lost{folder_, folder_ / "lost.pid", folder_ / "lost.log"};
+  const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, lost);
+  ASSERT_TRUE(pid);
+  fs::remove(lost.pid_file);
+  EXPECT_EQ(running_pid(lost.pid_file), std::nullopt);
+  ASSERT_TRUE(adopt_daemon(*pid, lost));
+  EXPECT_EQ(running_pid(lost.pid_file), *pid);
+  EXPECT_TRUE(signal_daemon(lost.pid_file, SIGTERM));
+  EXPECT_TRUE(wait_until_stopped(lost.pid_file, std::chrono::seconds(5)));
+  EXPECT_FALSE(fs::exists(lost.pid_file));
+}
+
+TEST_F(ProcessTest, GarbageInAPidFileMeansNotRunning) {
+  for (const char* text : {"", "\n", "-1\n", "0\n", "1\n", "abc", "99999999999999\n"}) {
+    write(files_.pid_file, text);
+    EXPECT_EQ(running_pid(files_.pid_file), std::nullopt) << text;
+    EXPECT_FALSE(signal_daemon(files_.pid_file, SIGKILL)) << text;
+  }
+}
+
+TEST_F(ProcessTest, OutputGoesToTheLogAndItsTailIsFound) {
+  const Result<pid_t> pid = spawn_daemon({"/bin/sh", "-c", "pwd; for i in 1 2 3 4; do echo line $i >&2; done"}, files_);
+  ASSERT_TRUE(pid);
+  for (int i = 0; i < 500 && !has_exited(*pid); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  EXPECT_EQ(log_tail(files_.log_file, 0, 2), "  line 3\n  line 4\n");
+  EXPECT_THAT(log_tail(files_.log_file, 0, 99), testing::HasSubstr(folder_.string()));
+  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file), 5), "");
+  EXPECT_EQ(log_tail(files_.log_file, fs::file_size(files_.log_file) + 1, 2), "  line 3\n  line 4\n") << "begun anew meanwhile";
+  EXPECT_EQ(log_tail(folder_ / "none", 0, 5), "");
+}
+
+TEST_F(ProcessTest, AProgramThatCannotRunIsAnErrorHere) {
+  const Result<pid_t> pid = spawn_daemon({"/no/such/program"}, files_);
+  ASSERT_FALSE(pid);
+  EXPECT_THAT(pid.error().message, testing::HasSubstr("/no/such/program"));
+}
+
+TEST_F(ProcessTest, AShortProgramIsRunWithItsInput) {
+  const Result<ProgramResult> result = run_program({"/bin/sh", "-c", "cat >&2; exit 3"}, "what it reads\n");
+  ASSERT_TRUE(result) << result.error().message;
+  EXPECT_EQ(result->status, 3);
+  EXPECT_EQ(result->error, "what it reads\n");
+  EXPECT_FALSE(run_program({"/no/such/program"}, ""));
+}
+
+TEST_F(ProcessTest, AZombieCountsAsEnded) {
+  const Result<pid_t> pid = spawn_daemon({"/bin/true"}, files_);
+  ASSERT_TRUE(pid);
+  for (int i = 0; i < 500 && running_pid(files_.pid_file); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  EXPECT_EQ(running_pid(files_.pid_file), std::nullopt);
+}
+
+// Goal: right after 'kill -9', a daemon is not reported as running. Method: use a process that takes a while to release
+// its memory.
+TEST_F(ProcessTest, AProcessThatWasKilledAMomentAgoCountsAsEnded) {
+  // tail buffers all input while it searches for a newline.
+  const Result<pid_t> pid = spawn_daemon({"/usr/bin/tail", "/dev/zero"}, files_);
+  ASSERT_TRUE(pid);
+  constexpr uint64_t kPages = 5'000;
+  uint64_t size = 0, resident = 0;
+  while (resident < kPages) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    ASSERT_FALSE(has_exited(*pid));
+    std::ifstream(fmt::format("/proc/{}/statm", *pid)) >> size >> resident;
+  }
+  EXPECT_EQ(running_pid(files_.pid_file), *pid);
+  ASSERT_EQ(kill(*pid, SIGKILL), 0);
+  EXPECT_EQ(running_pid(files_.pid_file), std::nullopt);
+}
+
+}  // namespace
+}  // namespace helium::cluster

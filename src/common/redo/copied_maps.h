@@ -1,0 +1,55 @@
+// CopiedMaps tracks which parts of visibility maps and BRIN revmaps cannot be derived from WAL, so that page
+// comparisons can ignore them.
+//
+// CREATE DATABASE … STRATEGY wal_log logs each page of the new database as a standard page. The entire content of a map
+// page lies in the hole of a standard page, which is not logged. Replay therefore produces zeros, while PostgreSQL has
+// the content of the source database. A bit or entry becomes known again when a later record changes it, and a
+// full-page image makes the whole page known.
+//
+// To track this, the class keeps a second copy of the page that starts as all ones instead of zeros and receives the
+// same redo. A bit is known if it is equal in both copies.
+//
+// Memory use is 8 kB for each such page, and a few bytes for each other map page of a user-created database. Not thread
+// safe.
+// Source: PostgreSQL 15 bufmgr.c RelationCopyStorageUsingBuffer (the same in 18), visibilitymap.c, brin_revmap.c.
+
+#pragma once
+
+#include <functional>
+#include <map>
+
+#include "common/base/bytes.h"
+#include "common/pg/wal/wal_record.h"
+#include "common/redo/redo.h"
+
+namespace helium::redo {
+
+struct MapPage {
+  pg::RelTag rel;  // a visibility map, or the main fork of a BRIN index
+  uint32_t blkno = 0;
+  friend auto operator<=>(const MapPage&, const MapPage&) = default;
+};
+
+class CopiedMaps {
+ public:
+  // Returns whether the page predates the first record passed to note(). Such a page may come from a database copy, so
+  // its whole content starts as unknown. Called once per page.
+  using IsOlder = std::function<bool(const MapPage&)>;
+
+  // Must be called for each record, in order, before the record's pages are compared.
+  void note(const pg::DecodedRecord& record, int pg_version, Lsn record_end_lsn, const IsOlder& is_older);
+
+  // Copies the unknown bits from `ours` (the result of redo) to `theirs` (PostgreSQL's page). Both pages must be as of
+  // the last record passed to note().
+  void copy_unknown(const MapPage& page, ByteView ours, MutableByteView theirs) const;
+
+ private:
+  Bytes& find(const MapPage& page, const IsOlder& is_older);
+  void note_database(const pg::DecodedRecord& record, int pg_version);
+  void note_truncation(const pg::DecodedRecord& record);
+  void note_image(const MapPage& page, const pg::BlockImage& image);
+
+  std::map<MapPage, Bytes> full_;  // The second copy of each page. An empty value means that the page is fully known.
+};
+
+}  // namespace helium::redo

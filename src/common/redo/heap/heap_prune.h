@@ -1,0 +1,52 @@
+// Parses the RM_HEAP2_ID records 0x10, 0x20 and 0x30, which prune, vacuum and freeze a heap page, into one structure
+// for all PostgreSQL versions.
+//
+//   version  0x10              0x20                0x30                   freeze plans
+//   14, 15   PRUNE             VACUUM              FREEZE_PAGE            one for each tuple
+//   16       PRUNE             VACUUM              FREEZE_PAGE            one for many tuples, offsets after the plans
+//   17, 18   PRUNE_ON_ACCESS   PRUNE_VACUUM_SCAN   PRUNE_VACUUM_CLEANUP   as 16; one layout for all three
+//
+// When it defragments a page, version 14 keeps trailing unused line pointers. Later versions remove them.
+// All views point into the record's bytes. Parsing fails with kRedo if the record's length does not match its parts.
+// Source: PostgreSQL 15 heapam_xlog.h (14 is the same); 18.6 heapam_xlog.h, heapdesc.c (17 is the same).
+
+#pragma once
+
+#include <cstdint>
+
+#include "common/base/bytes.h"
+#include "common/base/result.h"
+#include "common/redo/rmgr_redo.h"
+
+namespace helium::redo {
+
+struct HeapPrune {
+  ByteView redirects;          // pairs of u16: from, to
+  ByteView dead;               // u16 each
+  ByteView unused;             // u16 each
+  bool moves_tuples = false;   // The page is defragmented.
+  bool cuts_unused = true;     // Trailing unused line pointers are removed (in 14, only when no tuples move).
+  bool changes_items = false;  // False if the record only freezes tuples.
+  uint32_t nplans = 0;
+  ByteView plans;              // kFreezePlanSize each
+  ByteView offsets;            // u16 each: the plans' tuples, in the plans' order; empty before 16
+};
+inline constexpr size_t kFreezePlanSize = 12;
+
+// A freeze plan, which holds the new values for a tuple header.
+struct FreezePlan {
+  uint32_t xmax = 0;
+  uint16_t infomask2 = 0;
+  uint16_t infomask = 0;
+  uint8_t flags = 0;           // kFreezeXvac, kInvalidXvac
+  uint16_t offset = 0;         // 14 and 15: the offset number of the tuple.
+  uint16_t ntuples = 1;        // 16 and later: the number of entries of HeapPrune::offsets that use this plan.
+};
+inline constexpr uint8_t kFreezeXvac = 0x02;
+inline constexpr uint8_t kInvalidXvac = 0x04;
+
+Result<HeapPrune> parse_heap_prune(const BlockRedo& redo);
+// Returns plan `index`, which must be less than prune.nplans.
+FreezePlan read_freeze_plan(const HeapPrune& prune, uint32_t index, int pg_version);
+
+}  // namespace helium::redo

@@ -1,0 +1,57 @@
+// Declares the redo function of each resource manager. Each has its own file, and redo.cc dispatches to them.
+//
+// On entry, `page` is the old page or zeros. Its content is valid afterwards only if the function succeeds. Each
+// function sets the page LSN itself, because not every record changes it. Errors are kRedo and state only the cause.
+// redo.cc adds the record and page.
+
+#pragma once
+
+#include "common/redo/page_edit.h"
+#include "common/redo/redo.h"
+
+namespace helium::redo {
+
+struct BlockRedo {
+  const pg::DecodedRecord& record;
+  const pg::BlockRef& ref;
+  const RedoContext& context;
+  MutableByteView page;
+
+  void stamp() const { pg::set_page_lsn(page, context.record_end_lsn); }
+  Status need_will_init(bool expected) const {
+    if (ref.will_init != expected) return bad("block {} has the wrong WILL_INIT", ref.id);
+    return {};
+  }
+  // Fails unless the record's main data has at least `size` bytes. Call it before main().
+  Status need_main(size_t size) const {
+    if (record.main_data.size() < size) return bad("main data of {} bytes, {} needed", record.main_data.size(), size);
+    return {};
+  }
+  template <typename T>
+  T main(size_t offset) const {
+    return load<T>(record.main_data.data() + offset);
+  }
+};
+
+Status redo_heap(const BlockRedo& redo);    // heap_redo.cc
+Status redo_heap2(const BlockRedo& redo);   // heap2_redo.cc
+Status redo_btree(const BlockRedo& redo);   // btree_redo.cc
+Status redo_seq(const BlockRedo& redo);     // seq_redo.cc
+Status redo_generic(const BlockRedo& redo); // generic_redo.cc
+Status redo_brin(const BlockRedo& redo);    // brin_redo.cc
+Status redo_hash(const BlockRedo& redo);    // hash_redo.cc
+Status redo_gin(const BlockRedo& redo);     // gin_redo.cc
+Status redo_gist(const BlockRedo& redo);    // gist_redo.cc
+Status redo_spgist(const BlockRedo& redo);  // spgist_redo.cc
+// Applies a record to a visibility map page that it references as a block: HEAP2/VISIBLE, or a heap record of 17 and
+// later. Defined in vm_redo.cc.
+Status redo_vm_block(const BlockRedo& redo);
+
+// Prefixes the error with text like "redo: HEAP/INSERT at 1663/5/16385 blk 3, LSN 0/1A2B3C4: ". Defined in redo.cc.
+Error with_redo_context(Error error, const pg::DecodedRecord& record, const RedoContext& context);
+
+// These apply the changes that a record still makes after the page's image was restored (rule 19).
+Status finish_hash_image(const BlockRedo& redo);  // hash_redo.cc
+Status finish_gist_image(const BlockRedo& redo);  // gist_redo.cc
+
+}  // namespace helium::redo

@@ -1,0 +1,322 @@
+#include "common/walclient/proposer.h"
+
+#include <algorithm>
+#include <tuple>
+
+#include "common/base/check.h"
+#include "common/base/testing/planted_bugs.h"
+#include "common/wire/quorum.h"
+
+namespace helium::walclient {
+namespace {
+
+// Returns true if a message sent in generation `said_in` counts in `generation`.
+bool counts_in(uint32_t said_in, uint32_t generation) {
+  return said_in == generation || (planted(Bug::kOldGenerationAccepted) && said_in > generation);
+}
+
+}  // namespace
+
+// -- acceptor state ----------------------------------------------------------------------------------------------------
+
+bool Proposer::on_greeting(uint64_t safekeeper_id, const Greeted& greeted) {
+  const bool is_new = on_membership(safekeeper_id, greeted.term, greeted.membership);
+  Acceptor& acceptor = acceptors_[safekeeper_id];
+  if (greeted.membership.generation == acceptor.generation) {
+    acceptor.filling = greeted.filling;
+    acceptor.heard = true;
+    acceptor.has_answered = false;
+  }
+  return is_new;
+}
+
+bool Proposer::on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership) {
+  if (!wire::is_valid_membership(membership)) return false;
+  // Nothing can be committed in a generation below the one that last committed.
+  const bool is_over = commit_lsn_.is_valid() && membership.generation < memberships_.begin()->first;
+  const bool is_new = !is_over && memberships_.try_emplace(membership.generation, membership).second;
+  Acceptor& acceptor = acceptors_[safekeeper_id];
+  acceptor.generation = std::max(acceptor.generation, membership.generation);
+  see_term(safekeeper_id, term);
+  judge();
+  return is_new;
+}
+
+void Proposer::on_lost(uint64_t safekeeper_id) {
+  if (const auto found = acceptors_.find(safekeeper_id); found != acceptors_.end()) found->second.heard = false;
+}
+
+bool Proposer::is_known(uint64_t safekeeper_id) const {
+  return std::ranges::any_of(memberships_, [&](const auto& each) { return wire::is_member(each.second, safekeeper_id); });
+}
+
+bool Proposer::is_heard(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return found != acceptors_.end() && found->second.heard;
+}
+
+bool Proposer::may_vote(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return term_ != 0 && found != acceptors_.end() && !found->second.filling &&
+         counts_in(found->second.generation, vote_generation_) &&
+         wire::is_member(memberships_.at(vote_generation_), safekeeper_id);
+}
+
+void Proposer::see_term(uint64_t safekeeper_id, uint64_t term) {
+  if (!is_known(safekeeper_id)) return;
+  uint64_t& seen = acceptors_[safekeeper_id].term;
+  seen = std::max(seen, term);
+}
+
+void Proposer::see_log(uint64_t safekeeper_id, uint64_t log_term) {
+  if (has_begun() && log_term > won_ && is_known(safekeeper_id)) fenced_by_ = std::max(fenced_by_.value_or(0), log_term);
+}
+
+bool Proposer::has_left(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return found != acceptors_.end() && found->second.term > term_;
+}
+
+bool Proposer::follows_later_start(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return found != acceptors_.end() && found->second.term >= earlier_.owned.end;
+}
+
+bool Proposer::is_abandoned(const std::set<uint64_t>& reached) const {
+  bool could_go_on = false;
+  for (const auto& [generation, membership] : memberships_) {
+    std::set<uint64_t> here, following;
+    for (const uint64_t id : reached) {
+      if (!counts_in(generation_of(id), generation) || follows_later_start(id)) continue;
+      here.insert(id);
+      if (!has_left(id)) following.insert(id);
+    }
+    if (is_quorum(membership, following)) return false;
+    could_go_on = could_go_on || is_quorum(membership, here);
+  }
+  return could_go_on;
+}
+
+std::optional<wire::VoteRequest> Proposer::question(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  if (!has_begun() || found == acceptors_.end()) return std::nullopt;
+  const Acceptor& acceptor = found->second;
+  if (!acceptor.heard || acceptor.filling || acceptor.has_answered || acceptor.term <= won_) return std::nullopt;
+  if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;  // It gets a real vote request.
+  const auto membership = memberships_.find(acceptor.generation);
+  if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
+  return wire::VoteRequest{.generation = acceptor.generation, .term = wire::kQuestionTerm, .proposer = id_};
+}
+
+EarlierTerms Proposer::terms() const {
+  uint64_t highest = std::max(term_, earlier_.highest);
+  for (const auto& [id, acceptor] : acceptors_) {
+    if (!follows_later_start(id)) highest = std::max(highest, acceptor.term);
+  }
+  // A candidate that competed during our election has had its chance. One that appeared while we were committing may
+  // not have.
+  const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
+  return {.highest = highest, .settled = settled, .won = won_, .was_elected = has_begun(), .owned = earlier_.owned};
+}
+
+uint32_t Proposer::generation_of(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  return found == acceptors_.end() ? 0 : found->second.generation;
+}
+
+// -- election -----------------------------------------------------------------------------------------------------------
+
+std::set<uint64_t> Proposer::heard_in(uint32_t generation) const {
+  std::set<uint64_t> ids;
+  for (const auto& [id, acceptor] : acceptors_) {
+    if (!acceptor.heard || acceptor.filling || !counts_in(acceptor.generation, generation)) continue;
+    if (!claim(id) && !(earlier_.was_elected && question(id))) ids.insert(id);
+  }
+  return ids;
+}
+
+// Returns the members that may still follow this term in this generation. As far as is known, they have neither
+// accepted a later generation nor promised a later term.
+std::set<uint64_t> Proposer::followers(const wire::Membership& membership) const {
+  std::set<uint64_t> ids;
+  for (const wire::Member& member : wire::all_members(membership)) {
+    const uint32_t is_in = generation_of(member.id);
+    if (is_in > membership.generation && !counts_in(is_in, membership.generation)) continue;
+    if (!has_left(member.id)) ids.insert(member.id);
+  }
+  return ids;
+}
+
+// Returns the newest membership that has an available quorum, or null.
+const wire::Membership* Proposer::electable() const {
+  for (auto each = memberships_.rbegin(); each != memberships_.rend(); ++each) {
+    if (is_quorum(each->second, heard_in(each->first))) return &each->second;
+  }
+  return nullptr;
+}
+
+std::optional<uint64_t> Proposer::claim(uint64_t safekeeper_id) const {
+  const auto found = acceptors_.find(safekeeper_id);
+  if (follows_later_start(safekeeper_id)) return found->second.term;
+  if (!earlier_.was_elected || found == acceptors_.end()) return std::nullopt;
+  return found->second.term > std::max(term_, earlier_.settled) ? std::optional(found->second.term) : std::nullopt;
+}
+
+std::optional<uint64_t> Proposer::next_term() const {
+  if (electable() == nullptr) return std::nullopt;
+  uint64_t highest = std::max(term_, earlier_.highest);
+  for (const auto& [id, acceptor] : acceptors_) {
+    if (is_known(id) && !follows_later_start(id)) highest = std::max(highest, acceptor.term);
+  }
+  return std::max(highest + 1, earlier_.owned.begin);
+}
+
+wire::VoteRequest Proposer::request_votes(uint64_t term) {
+  CHECK(election_ != Election::kWon);
+  CHECK(term > std::max(term_, earlier_.highest));
+  const wire::Membership* membership = electable();
+  CHECK(membership != nullptr);
+  term_ = term;
+  vote_generation_ = membership->generation;
+  votes_.clear();
+  held_.clear();
+  election_ = Election::kWaiting;
+  return vote_request();
+}
+
+wire::VoteRequest Proposer::vote_request() const {
+  return {.generation = vote_generation_, .term = term_, .proposer = id_};
+}
+
+Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply) {
+  see_term(safekeeper_id, reply.term);
+  const auto acceptor = acceptors_.find(safekeeper_id);
+  if (!reply.granted && acceptor != acceptors_.end()) {  // A member that voted for us follows no other term.
+    acceptor->second.has_answered = true;
+    see_log(safekeeper_id, log_term_at(reply.history, reply.flush_lsn));
+    if (planted(Bug::kRefusalEnds) && earlier_.was_elected && term_ != 0) fenced_by_ = reply.term;
+  }
+  const bool is_open = term_ != 0 && election_ == Election::kWaiting;
+  // A reply with a term below term_ belongs to an earlier attempt.
+  const bool counts = is_open && (reply.granted ? reply.term == term_ : reply.term >= term_) &&
+                      counts_in(reply.generation, vote_generation_) &&
+                      wire::is_member(memberships_.at(vote_generation_), safekeeper_id);
+  if (counts) votes_.try_emplace(safekeeper_id, reply);
+  judge();
+  return is_open ? election_ : Election::kWaiting;
+}
+
+// Re-evaluates the election. Until the start is committed, a term without a quorum of followers is a lost election.
+// Afterwards, promises of later terms are ignored, because their candidate may never have been elected.
+void Proposer::judge() {
+  judge_starts();
+  if (!commit_lsn_.is_valid()) return judge_votes();
+  if (!planted(Bug::kPromiseEnds)) return;
+  for (const auto& [id, acceptor] : acceptors_) {
+    if (acceptor.term > term_) fenced_by_ = std::max(fenced_by_.value_or(0), acceptor.term);
+  }
+}
+
+void Proposer::judge_starts() {
+  if (newest() == nullptr || std::ranges::none_of(acceptors_, [&](const auto& each) { return follows_later_start(each.first); }))
+    return;
+  std::set<uint64_t> left;
+  uint64_t latest = fenced_by_.value_or(0);
+  for (const wire::Member& member : wire::all_members(*newest())) {
+    if (follows_later_start(member.id)) latest = std::max(latest, acceptors_.at(member.id).term);
+    else left.insert(member.id);
+  }
+  if (!is_quorum(*newest(), left)) fenced_by_ = latest;
+}
+
+// Decides whether the election is won, lost or still open. Members that refused or follow a later term cannot help to
+// win it.
+void Proposer::judge_votes() {
+  if (term_ == 0 || election_ == Election::kLost) return;
+  const wire::Membership& membership = memberships_.at(vote_generation_);
+  const std::set<uint64_t> still_here = followers(membership);
+  std::set<uint64_t> granted, possible;
+  for (const wire::Member& member : wire::all_members(membership)) {
+    const auto vote = votes_.find(member.id);
+    if (vote != votes_.end() && vote->second.granted) granted.insert(member.id);
+    if (vote != votes_.end() ? vote->second.granted : still_here.contains(member.id)) possible.insert(member.id);
+  }
+  if (election_ == Election::kWaiting && is_quorum(membership, granted)) {
+    win();
+  } else if (election_ == Election::kWaiting &&
+             (!is_quorum(membership, possible) || !is_quorum(membership, still_here))) {
+    election_ = Election::kLost;
+  }
+  // The start can be committed only in this generation, because members of a later one may never have voted.
+  if (election_ == Election::kWon && !is_quorum(membership, still_here)) election_ = Election::kLost;
+  if (election_ == Election::kLost) {
+    for (auto& [id, acceptor] : acceptors_) acceptor.heard = false;
+  }
+}
+
+void Proposer::win() {
+  const wire::VoteReply* best = nullptr;
+  for (const auto& [id, vote] : votes_) {
+    if (!vote.granted) continue;
+    // Rule 1: compare the log term first, and then flush_lsn.
+    const auto rank = [](const wire::VoteReply& v) {
+      return std::tuple(log_term_at(v.history, v.flush_lsn), v.flush_lsn);
+    };
+    if (best != nullptr && rank(vote) <= rank(*best)) continue;
+    best = &vote;
+    donor_ = id;
+  }
+  start_lsn_ = best->flush_lsn;
+  history_ = cut_history(best->history, start_lsn_);
+  history_.push_back({term_, start_lsn_});
+  election_ = Election::kWon;
+  won_ = term_;
+  if (planted(Bug::kStartCommittedByVote)) commit_lsn_ = start_lsn_;
+}
+
+wire::Elected Proposer::elected_message(uint64_t safekeeper_id) const {
+  CHECK(election_ == Election::kWon);
+  return {.generation = generation_of(safekeeper_id), .term = term_, .proposer = id_, .history = history_};
+}
+
+// -- commit -------------------------------------------------------------------------------------------------------------
+
+bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
+  see_term(safekeeper_id, ack.term);
+  see_log(safekeeper_id, ack.log_term);
+  judge();
+  // Rule 5: a reply from before this term's vote, or after a later vote, is void. Rule 2: a member counts once its log
+  // term is this term. Rule 8: a filling member does not count.
+  if (election_ != Election::kWon || ack.term != term_ || ack.log_term != term_ || ack.filling) return false;
+  // Rule 9: an acknowledgement counts only in the generation in which it was sent.
+  const uint32_t generation = counts_in(ack.generation, vote_generation_) ? vote_generation_ : ack.generation;
+  const auto membership = memberships_.find(generation);
+  if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return false;
+  if (!commit_lsn_.is_valid() && generation != vote_generation_) return false;
+  Held& held = held_[safekeeper_id];
+  if (generation < held.generation) return false;
+  held.lsn = generation > held.generation ? ack.flush_lsn : std::max(held.lsn, ack.flush_lsn);
+  held.generation = generation;
+
+  std::map<uint64_t, Lsn> reached;
+  for (const auto& [id, each] : held_) {
+    if (each.generation == generation) reached.emplace(id, each.lsn);
+  }
+  const Lsn counted = quorum_lsn(membership->second, reached);
+  if (counted <= commit_lsn_) return false;
+  commit_lsn_ = counted;
+  memberships_.erase(memberships_.begin(), membership);
+  return true;
+}
+
+std::vector<uint64_t> Proposer::members_with(Lsn upto) const {
+  std::vector<uint64_t> members;
+  for (const auto& [id, held] : held_) {
+    if (held.lsn >= upto) members.push_back(id);
+  }
+  // The donor's log matches this term's up to X even before it adopts the history.
+  if (upto <= start_lsn_ && std::ranges::find(members, donor_) == members.end()) members.push_back(donor_);
+  return members;
+}
+
+}  // namespace helium::walclient

@@ -1,0 +1,173 @@
+// Proposer makes the decisions of a compute in the WAL commit protocol.
+//
+// It does no I/O and uses no clock or threads. Its host sends, receives and waits. The host is WalProposer
+// (wal_proposer.h), or the simulation (src/safekeeper/sim), which loses, duplicates and reorders messages.
+//
+// A quorum of acceptors first responds to greetings. The host then calls request_votes(). A quorum of votes elects the
+// proposer and determines X, the LSN at which its term starts. Every acceptor that connects or reconnects gets
+// elected_message(), followed by WAL from the flush_lsn in its reply. Acknowledgements advance commit_lsn.
+//
+// The acceptors own the membership. Each reports the one that it has, and the proposer remembers all of them and
+// addresses each acceptor in that acceptor's generation. Votes and acknowledgements count only in the generation in
+// which they were given, by that generation's quorum (a majority of both lists if it is joint). A membership change
+// therefore needs no new term, and an unfinished one blocks nothing. Until its start is committed, a term depends on
+// the generation of its votes. If that generation ends, the election is kLost and the host tries a later term.
+// docs/protocols/wal_commit.md and membership.md have the protocol, invariants and proof sketch.
+
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/wire/membership.h"
+#include "common/wire/term_range.h"
+#include "common/wire/wal_commit.h"
+
+namespace helium::walclient {
+
+// The terms used by earlier proposers of the same compute. Acceptors still hold the votes that those proposers
+// requested.
+struct EarlierTerms {
+  uint64_t highest = 0;      // The highest term requested or seen. The next term is higher.
+  uint64_t settled = 0;  // Terms up to here are its own or were never won, so it does not wait for their candidates.
+  uint64_t won = 0;          // The last term that it won. WAL of a later term is another compute's.
+  bool was_elected = false;  // It was elected before, so it yields to any compute that has written since.
+  // The terms that its token allows. It requests no others, so it never outbids a later start.
+  wire::TermRange owned{};
+  friend bool operator==(const EarlierTerms&, const EarlierTerms&) = default;
+};
+
+class Proposer {
+ public:
+  explicit Proposer(ProposerId id, EarlierTerms earlier = {}) : id_(id), earlier_(earlier), won_(earlier.won) {}
+
+  // -- acceptor state, from a greeting reply, MembershipTold or a refusal ----------------------------------------------
+  struct Greeted {
+    uint64_t term = 0;
+    bool filling = false;
+    wire::Membership membership;
+  };
+  // Records an acceptor's state. Returns true if its membership is new. The host then connects to all_members(newest())
+  // and sends that membership to lagging acceptors.
+  bool on_greeting(uint64_t safekeeper_id, const Greeted& greeted);
+  // Like on_greeting(), but for a refusal. The acceptor's state is recorded, but it does not count as available.
+  bool on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership);
+  // Records that the connection is lost, so that the acceptor no longer counts as available.
+  void on_lost(uint64_t safekeeper_id);
+
+  // Returns a probe for an acceptor that has promised a later term, or nullopt if none is needed. A promise does not
+  // show that the term was won, but WAL of that term does. The probe is a vote request for term 1, which is over and so
+  // raises no promise. Pass the reply, which reveals the log term, to on_vote(). A compute that was elected before does
+  // not count such an acceptor until it has replied.
+  std::optional<wire::VoteRequest> question(uint64_t safekeeper_id) const;
+
+  // Returns the membership with the highest reported generation, or null if none was reported.
+  const wire::Membership* newest() const { return memberships_.empty() ? nullptr : &memberships_.rbegin()->second; }
+  // Returns the lowest generation in which WAL can still be committed.
+  uint32_t oldest_generation() const { return memberships_.empty() ? 0 : memberships_.begin()->first; }
+  // Returns the generation that the acceptor last reported, or 0.
+  uint32_t generation_of(uint64_t safekeeper_id) const;
+  bool lags(uint64_t safekeeper_id) const { return newest() && generation_of(safekeeper_id) < newest()->generation; }
+  // Returns true if it is a member of a generation in which WAL can still be committed.
+  bool is_known(uint64_t safekeeper_id) const;
+  // Returns true if it has replied to a greeting since the last election attempt and is still connected.
+  bool is_heard(uint64_t safekeeper_id) const;
+  // Returns true if it is eligible to vote in the current attempt.
+  bool may_vote(uint64_t safekeeper_id) const;
+
+  // -- election --------------------------------------------------------------------------------------------------------
+  // Returns a term above all that were seen or requested. Returns nullopt until a quorum of one generation has replied
+  // to greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. Filling
+  // members and members with a claim() do not count.
+  std::optional<uint64_t> next_term() const;
+  // Returns the term that this member has promised to a competing compute, if this proposer must respect that promise.
+  // There are two cases:
+  // - The term belongs to a later start.
+  // - This compute was elected before, and the term is above the settled ones. Its candidate may win it for as long as
+  //   this proposer exists. If this proposer is not elected, the compute's next proposer ignores the promise.
+  std::optional<uint64_t> claim(uint64_t safekeeper_id) const;
+
+  // Starts an election for `term`, which comes from next_term(), and discards earlier votes. Send the request only to
+  // acceptors of its generation.
+  wire::VoteRequest request_votes(uint64_t term);
+  wire::VoteRequest vote_request() const;  // Returns that request again, for an acceptor that (re)connects.
+
+  enum class Election { kWaiting, kWon, kLost };
+  // Records a vote. Returns kWon exactly once, when the quorum is complete. kLost means that this term can no longer be
+  // won, so the host must greet again and try a later one. After the election, it only records the acceptor's state.
+  Election on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply);
+  Election election() const { return election_; }  // kWon can turn into kLost until the start is committed.
+
+  // -- valid after kWon ------------------------------------------------------------------------------------------------
+  uint64_t term() const { return term_; }
+  Lsn start_lsn() const { return start_lsn_; }       // X, the start of this term.
+  uint64_t donor() const { return donor_; }          // A member that has WAL up to X.
+  const TermHistory& history() const { return history_; }
+  wire::Elected elected_message(uint64_t safekeeper_id) const;
+
+  // Records an acknowledgement. Returns true if commit_lsn advanced, which it first does to X.
+  bool on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack);
+  Lsn commit_lsn() const { return commit_lsn_; }
+  // Returns the members known to hold this term's log durably up to `upto`.
+  std::vector<uint64_t> members_with(Lsn upto) const;
+
+  // Returns the term of another compute that has taken over the timeline. That is the case if this compute was elected
+  // and a member has WAL of a later term. Promises alone do not fence it, unless they are to a later start and the
+  // remaining members are no quorum, because such promises cannot be outbid.
+  std::optional<uint64_t> fenced_by() const { return fenced_by_; }
+  // Returns true if the acceptor has promised a later term, and so accepts no more WAL of this one.
+  bool has_left(uint64_t safekeeper_id) const;
+  // Returns true if the `reached` acceptors that follow this term are no quorum, but would be one together with those
+  // that has_left(). Unless another compute wins a later term, this compute must restart and win one.
+  bool is_abandoned(const std::set<uint64_t>& reached) const;
+
+  // Returns the terms to pass to the same compute's next proposer.
+  EarlierTerms terms() const;
+
+ private:
+  struct Acceptor {
+    uint64_t term = 0;
+    uint32_t generation = 0;
+    bool filling = false;
+    bool heard = false;      // Greeted since the last attempt, and still connected.
+    bool has_answered = false;  // Has replied to question() since its greeting.
+  };
+  struct Held {  // A member's durable position in this term's log, at least X, as reported in `generation`.
+    uint32_t generation = 0;
+    Lsn lsn;
+  };
+  bool has_begun() const { return earlier_.was_elected || commit_lsn_.is_valid(); }
+  bool follows_later_start(uint64_t safekeeper_id) const;
+  void judge_starts();
+  void see_term(uint64_t safekeeper_id, uint64_t term);
+  void see_log(uint64_t safekeeper_id, uint64_t log_term);
+  std::set<uint64_t> heard_in(uint32_t generation) const;
+  std::set<uint64_t> followers(const wire::Membership& membership) const;
+  const wire::Membership* electable() const;
+  void judge();
+  void judge_votes();
+  void win();
+
+  const ProposerId id_;
+  const EarlierTerms earlier_;
+  std::map<uint32_t, wire::Membership> memberships_;  // By generation, starting at the one that last committed.
+  std::map<uint64_t, Acceptor> acceptors_;
+  uint64_t term_ = 0;
+  uint64_t won_ = 0;                           // The last term won, possibly by an earlier proposer.
+  uint32_t vote_generation_ = 0;               // The generation in which votes for term_ are requested.
+  std::map<uint64_t, wire::VoteReply> votes_;  // Granted and refused votes for term_ in vote_generation_.
+  Election election_ = Election::kWaiting;
+  uint64_t donor_ = 0;
+  Lsn start_lsn_;
+  TermHistory history_;
+  std::map<uint64_t, Held> held_;
+  Lsn commit_lsn_;
+  std::optional<uint64_t> fenced_by_;
+};
+
+}  // namespace helium::walclient

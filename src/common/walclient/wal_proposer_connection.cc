@@ -1,0 +1,118 @@
+// Manages the connection to one safekeeper: sets it up, hands it to the event loop, and reconnects when it is lost.
+
+#include <fmt/format.h>
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/walclient/wal_proposer_impl.h"
+
+namespace helium::walclient {
+namespace {
+
+constexpr Timeout kBackoffMin{20}, kBackoffMax{1000};
+// For a member that promised a later term. It is only polled for a winner of that term.
+constexpr Timeout kLeftBackoffMax{5000};
+
+}  // namespace
+
+void WalProposer::Impl::run_peer(Peer& peer) {
+  Timeout backoff = kBackoffMin;
+  while (true) {
+    const auto began = Clock::now();
+    const Status ended = serve_connection(peer);
+    std::unique_lock lock(mutex_);
+    peer.socket.reset();
+    const bool was_streaming = std::exchange(peer.streaming, false);
+    if (stopping) return;  // We closed the connection, so this is not a safekeeper failure.
+    core.on_lost(peer.safekeeper.id);
+    const bool has_greeted = !peer.last_error;
+    peer.left = has_greeted && core.election() == Proposer::Election::kWon && core.has_left(peer.safekeeper.id);
+    const bool news = !peer.left && (has_greeted || peer.last_error->message != ended.error().message);
+    peer.last_error = ended.error();
+    changed.notify_all();
+    if (fenced || peer.removed) return;
+    if (std::exchange(peer.retry_now, false)) continue;  // Happens once per generation, so no backoff is needed.
+    if (news || was_streaming) {
+      log::info("safekeeper lost; trying again", {{"safekeeper", peer.safekeeper.id},
+                                                  {"address", to_string(peer.safekeeper.address)},
+                                                  {"timeline", to_string(options.timeline)},
+                                                  {"error", ended.error()}});
+    }
+    if (was_streaming && Clock::now() - began > kBackoffMax) backoff = kBackoffMin;
+    if (peer.left && backoff >= kBackoffMax && std::exchange(peer.warned_of, peer.promised) != peer.promised) {
+      log::warn("a safekeeper takes no WAL before the compute's next start: it has promised a later term, which nobody won",
+                {{"timeline", to_string(options.timeline)}, {"safekeeper", peer.safekeeper.id}, {"term", core.term()},
+                 {"promised", peer.promised}});
+    }
+    changed.wait_for(lock, backoff, [&] { return stopping || fenced || peer.removed; });
+    if (stopping || fenced || peer.removed) return;
+    backoff = std::min(backoff * 2, peer.left ? kLeftBackoffMax : kBackoffMax);
+  }
+}
+
+// Runs one connection until it ends. Always returns an error.
+Status WalProposer::Impl::serve_connection(Peer& peer) {
+  HELIUM_ASSIGN(PgSocket connected, connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout,
+                                                        "proposer"));
+  const auto socket = std::make_shared<PgSocket>(std::move(connected));
+  {
+    const std::lock_guard lock(mutex_);
+    if (stopping) return fail(ErrorCode::kCanceled, "stopping");
+    peer.socket = socket;
+  }
+  HELIUM_TRY(start_copy(*socket, "START_WAL_PUSH", kConnectTimeout));
+  HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, *socket));
+  if (greeting.safekeeper_id != peer.safekeeper.id) {
+    return fail(ErrorCode::kInvalid, fmt::format("{} is safekeeper {}, not {}", to_string(peer.safekeeper.address),
+                                                 greeting.safekeeper_id, peer.safekeeper.id));
+  }
+  {
+    const std::lock_guard lock(mutex_);
+    if (system_id == 0) system_id = greeting.system_id;
+    if (greeting.system_id != system_id) {
+      return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} has system identifier {}, another one {}",
+                                                   peer.safekeeper.id, greeting.system_id, system_id));
+    }
+    timeline_start = greeting.timeline_start_lsn;
+    peer.promised = greeting.term;
+    peer.last_error.reset();
+    core.on_greeting(peer.safekeeper.id,
+                     {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
+    follow_membership();
+    check_fenced();
+    changed.notify_all();
+  }
+  HELIUM_TRY(tell_membership(peer, *socket));
+  HELIUM_TRY(ask_for_log(peer, *socket));
+  HELIUM_TRY(vote(peer, *socket));
+  set_send_timeout(socket->fd(), kAnswerTimeout);
+  HELIUM_TRY(announce(peer, *socket));
+  return fail(stream(peer, *socket));
+}
+
+Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
+  std::unique_lock lock(mutex_);
+  enter_loop(peer);
+  while (peer.in_loop) {
+    if (stopping || fenced) {
+      leave_loop(peer, {ErrorCode::kCanceled, "stopping"});
+    } else if (core.election() != Proposer::Election::kWon || core.term() != peer.term) {
+      leave_loop(peer, {ErrorCode::kUnavailable, "the term was given up"});
+    } else if (peer.relaying) {
+      const Result<Lsn> reached = relay(peer, socket, peer.next, lock);
+      if (reached) {
+        peer.next = *reached;
+      } else {
+        take_answers(peer);  // The safekeeper may have sent the reason.
+        leave_loop(peer, reached.error());
+      }
+      peer.relaying = false;
+      wake_loop();
+    } else {
+      for_threads.wait(lock);
+    }
+  }
+  return peer.why_left_loop;
+}
+
+}  // namespace helium::walclient

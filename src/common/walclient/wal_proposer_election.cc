@@ -1,0 +1,300 @@
+// Implements the election. elect() waits and decides, while each safekeeper's thread sends the greeting, the vote
+// request and the Elected message.
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+#include "common/base/log.h"
+#include "common/walclient/wal_proposer_impl.h"
+#include "common/wire/quorum.h"
+#include "common/wire/term_limits.h"
+
+namespace helium::walclient {
+namespace {
+
+constexpr int kElectionAttempts = 20;
+// How long to wait for the remaining safekeepers' terms once a quorum has responded. They may hold votes for a killed
+// compute, and could not follow a lower term that was won without them.
+constexpr Timeout kOthersPatience{100};
+
+}  // namespace
+
+void WalProposer::Impl::start_peers() {
+  CHECK(!started);
+  started = true;
+  system_id = options.system_id;
+  start_loop();
+  for (const auto& peer : peers) {
+    peer->thread = std::thread([this, &peer = *peer] { run_peer(peer); });
+  }
+}
+
+void WalProposer::Impl::ask_for_votes() {
+  core.request_votes(*core.next_term());
+  votes_wanted = true;
+  changed.notify_all();
+}
+
+bool WalProposer::Impl::all_have_spoken() const {
+  return std::ranges::all_of(peers, [&](const auto& peer) {
+    return peer->removed || peer->last_error || core.is_heard(peer->safekeeper.id);
+  });
+}
+
+Error WalProposer::Impl::fenced_error() const {
+  return {ErrorCode::kFenced, fmt::format("another compute took timeline {} over: term {} is not ours",
+                                          to_string(options.timeline), *core.fenced_by())};
+}
+
+Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
+  const auto deadline = Clock::now() + timeout;
+  std::unique_lock lock(mutex_);
+  start_peers();
+  const auto is_over = [&] { return stopping || core.fenced_by(); };
+  for (int attempt = 1;;) {
+    const bool heard = changed.wait_until(
+        lock, deadline, [&] { return is_over() || core.next_term().has_value() || hopeless().has_value(); });
+    if (core.next_term()) {
+      changed.wait_until(lock, std::min(deadline, Clock::now() + kOthersPatience),
+                         [&] { return is_over() || all_have_spoken(); });
+    }
+    if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
+    if (core.fenced_by()) return fail(fenced_error());
+    if (!core.next_term()) {
+      if (!heard) return fail(timed_out());
+      if (const auto why = hopeless()) return fail(*why);
+      continue;  // The quorum was lost again during the wait.
+    }
+    ask_for_votes();
+    changed.wait_until(lock, deadline,
+                       [&] { return is_over() || core.election() != Proposer::Election::kWaiting || hopeless(); });
+    if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
+    if (core.election() == Proposer::Election::kWon) {
+      if (auto finished = finish_election(lock, deadline)) return std::move(*finished);
+    }
+    if (core.fenced_by()) return fail(fenced_error());
+    if (core.election() == Proposer::Election::kWaiting) {
+      const auto why = hopeless();
+      return fail(why ? *why : timed_out());
+    }
+    votes_wanted = false;
+    wake_all();  // Every peer thread sends a new greeting.
+    if (attempt++ == kElectionAttempts) {
+      // A compute that was elected before is fenced only by WAL of a later term.
+      return fail(options.earlier.was_elected ? ErrorCode::kUnavailable : ErrorCode::kFenced,
+                  fmt::format("another compute of timeline {} wins the elections", to_string(options.timeline)));
+    }
+    // Another compute interfered, so back off for a random time.
+    const auto pause = std::chrono::milliseconds(5 + random_u64() % 50);
+    changed.wait_until(lock, std::min(deadline, Clock::now() + pause), [&] { return stopping; });
+  }
+}
+
+std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(std::unique_lock<std::mutex>& lock,
+                                                                                Clock::time_point deadline) {
+  const auto is_lost = [&] { return core.election() == Proposer::Election::kLost; };
+  const bool ended = changed.wait_until(lock, deadline, [&] {
+    return stopping || fenced || core.fenced_by() || is_lost() || core.commit_lsn() >= core.start_lsn();
+  });
+  if (stopping) return fail(ErrorCode::kCanceled, "the proposer was stopped");
+  if (core.fenced_by()) return fail(fenced_error());
+  if (is_lost()) {
+    for (const auto& peer : peers) {
+      if (!peer->streaming) continue;
+      peer->retry_now = true;
+      if (peer->socket) peer->socket->shutdown();
+    }
+    return std::nullopt;
+  }
+  if (!ended) return fail(timed_out());
+  const uint64_t donor = core.members_with(core.start_lsn()).front();
+  WalProposer::Elected elected{.term = core.term(),
+                               .start_lsn = core.start_lsn(),
+                               .donor = {},
+                               .system_id = system_id,
+                               .timeline_start = timeline_start};
+  for (const auto& peer : peers) {
+    if (peer->safekeeper.id == donor) elected.donor = peer->safekeeper.address;
+  }
+  log::info("proposer elected", {{"timeline", to_string(options.timeline)},
+                                 {"term", elected.term},
+                                 {"start_lsn", elected.start_lsn},
+                                 {"donor", to_string(elected.donor)}});
+  return elected;
+}
+
+// Returns an error if so many safekeepers have permanent errors that no quorum is left.
+std::optional<Error> WalProposer::Impl::hopeless() const {
+  std::set<uint64_t> left;
+  size_t against = 0;
+  const Error* error = nullptr;
+  for (const auto& peer : peers) {
+    const ErrorCode code = peer->last_error ? peer->last_error->code : ErrorCode::kUnavailable;
+    if (code != ErrorCode::kNotFound && code != ErrorCode::kInvalid && code != ErrorCode::kTooNew &&
+        code != ErrorCode::kCorrupt) {
+      left.insert(peer->safekeeper.id);
+      continue;
+    }
+    ++against;
+    error = &*peer->last_error;
+  }
+  const bool is_left = core.newest() ? is_quorum(*core.newest(), left) : left.size() >= majority(peers.size());
+  if (against == 0 || is_left) return std::nullopt;
+  return *error;
+}
+
+Error WalProposer::Impl::timed_out() const {
+  std::string text = "no majority of safekeepers in time:";
+  for (const auto& peer : peers) {
+    const std::string trouble = trouble_with(*peer);
+    if (trouble.empty()) continue;
+    text += fmt::format(" safekeeper {} at {}: {};", peer->safekeeper.id, to_string(peer->safekeeper.address), trouble);
+  }
+  text.pop_back();
+  return {ErrorCode::kTimeout, std::move(text)};
+}
+
+std::string WalProposer::Impl::trouble_with(const Peer& peer) const {
+  if (peer.last_error) return peer.last_error->message;
+  if (const auto claim = core.claim(peer.safekeeper.id)) return fmt::format("it has promised term {} to another compute", *claim);
+  return core.is_heard(peer.safekeeper.id) ? "" : "no answer yet";
+}
+
+// -- with one safekeeper ------------------------------------------------------------------------------------------------
+
+Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socket) {
+  uint64_t known_system_id;
+  uint32_t known_generation;
+  {
+    const std::lock_guard lock(mutex_);
+    known_system_id = system_id;
+    known_generation = core.newest() ? core.newest()->generation : 0;
+  }
+  const wire::ProposerMessage greeting = wire::Greeting{.version = wire::kWalCommitVersion,
+                                                        .generation = known_generation,
+                                                        .proposer = id,
+                                                        .timeline = options.timeline,
+                                                        .pg_version = static_cast<uint32_t>(options.pg_version),
+                                                        .system_id = known_system_id};
+  HELIUM_TRY(socket.send_copy_data({wire::encode(greeting)}));
+  return receive<wire::GreetingReply>(peer, socket, kConnectTimeout);
+}
+
+// Queries the log term of a safekeeper that has promised a later term, to learn whether that term was won.
+Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
+  std::optional<wire::VoteRequest> question;
+  {
+    const std::lock_guard lock(mutex_);
+    question = core.question(peer.safekeeper.id);
+  }
+  if (!question) return {};
+  HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(*question))}));
+  HELIUM_ASSIGN(const auto reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+  const std::lock_guard lock(mutex_);
+  peer.promised = reply.term;
+  core.on_vote(peer.safekeeper.id, reply);
+  check_fenced();
+  changed.notify_all();
+  return {};
+}
+
+// Raises a safekeeper's term in steps, with votes that are not counted. An acceptor refuses a term far above its own,
+// which happens after it was offline for very long.
+Status WalProposer::Impl::lead_up(Peer& peer, PgSocket& socket, wire::VoteRequest step) {
+  if (!options.earlier.owned.is_all()) return {};  // With a token, any step is allowed.
+  const uint64_t target = step.term;
+  while (peer.promised < target && target - peer.promised > wire::kTermStep) {
+    step.term = peer.promised + wire::kTermStep;
+    HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(step))}));
+    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+    if (reply.term < step.term) return fail(ErrorCode::kCorrupt, "the safekeeper neither votes nor says why");
+    peer.promised = reply.term;
+  }
+  return {};
+}
+
+// Requests this safekeeper's vote in each attempted term until one is won. After a lost election it greets again first,
+// because a proposer that no longer reaches a quorum must not raise terms.
+Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
+  const uint64_t safekeeper = peer.safekeeper.id;
+  uint64_t voted = 0;
+  while (true) {
+    wire::ProposerMessage request;
+    bool greets = false;
+    {
+      std::unique_lock lock(mutex_);
+      const auto is_won = [&] { return core.election() == Proposer::Election::kWon; };
+      changed.wait(lock, [&] {
+        return stopping || fenced || is_won() || !core.is_heard(safekeeper) ||
+               (votes_wanted && core.vote_request().term > voted && core.may_vote(safekeeper));
+      });
+      if (stopping || fenced) return fail(ErrorCode::kCanceled, "stopping");
+      if (is_won()) return {};
+      greets = !core.is_heard(safekeeper);
+      if (!greets) {
+        request = core.vote_request();
+        voted = core.vote_request().term;
+      }
+    }
+    if (greets) {
+      HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, socket));
+      {
+        const std::lock_guard lock(mutex_);
+        core.on_greeting(safekeeper,
+                         {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
+        follow_membership();
+        changed.notify_all();
+        if (!core.is_heard(safekeeper)) return fail(ErrorCode::kUnavailable, "it answered with a membership of before");
+      }
+      HELIUM_TRY(ask_for_log(peer, socket));
+      continue;
+    }
+    HELIUM_TRY(lead_up(peer, socket, std::get<wire::VoteRequest>(request)));
+    HELIUM_TRY(socket.send_copy_data({wire::encode(request)}));
+    HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
+    const std::lock_guard lock(mutex_);
+    peer.promised = reply.term;
+    const bool was_won = core.election() == Proposer::Election::kWon;
+    core.on_vote(safekeeper, reply);
+    // Position the buffer together with the deciding vote, because senders may read it before elect() wakes up.
+    if (!was_won && core.election() == Proposer::Election::kWon) buffer.reset(core.start_lsn());
+    peer.flush_lsn = reply.flush_lsn;
+    check_fenced();
+    changed.notify_all();
+  }
+}
+
+// Makes the safekeeper adopt the term's history, and prepares to send WAL from the flush_lsn in its reply.
+Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
+  wire::ProposerMessage message;
+  {
+    const std::lock_guard lock(mutex_);
+    if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the term was given up");
+    if (core.has_left(peer.safekeeper.id)) {
+      return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which nobody won, and takes no WAL of term {}: the "
+                                                       "compute's next start gets it back", peer.promised, core.term()));
+    }
+    peer.generation = core.generation_of(peer.safekeeper.id);
+    message = core.elected_message(peer.safekeeper.id);
+  }
+  const auto& elected = std::get<wire::Elected>(message);
+  HELIUM_TRY(lead_up(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
+  HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
+  HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kAnswerTimeout));
+  const std::lock_guard lock(mutex_);
+  peer.pace = {};
+  HELIUM_TRY(on_ack(peer, reply));
+  peer.streaming = true;
+  peer.relaying = false;
+  peer.term = elected.term;
+  peer.next = reply.flush_lsn;
+  peer.commit_sent = Lsn();
+  peer.unsent.clear();
+  peer.sent_at = {};
+  peer.heartbeat_due = Clock::now() + kHeartbeatInterval;
+  return {};
+}
+
+}  // namespace helium::walclient

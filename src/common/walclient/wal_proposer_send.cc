@@ -1,0 +1,161 @@
+// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (pace.h), along with
+// commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
+// thread.
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/walclient/wal_proposer_impl.h"
+#include "common/wire/quorum.h"
+
+namespace helium::walclient {
+namespace {
+
+constexpr Timeout kDonorRetry{100};
+constexpr size_t kSendBytes = 512 * 1024;
+constexpr size_t kPieceBytes = 256 * 1024;  // A batch this large is sent at once, even if no commit waits for it.
+constexpr int kPiecesPerTurn = 4;           // Keeps a member that is catching up from delaying commits for long.
+static_assert(kSendBytes <= wire::kMaxAppendBytes);
+
+Status send_append(PgSocket& socket, const wire::Append& append) {
+  return socket.send_copy_data({wire::encode_append_header(append), append.wal});
+}
+
+}  // namespace
+
+// Returns true if the event loop may send to this peer. Nothing is sent in a term that was given up.
+bool WalProposer::Impl::may_send(const Peer& peer) const {
+  return peer.in_loop && !peer.relaying && peer.unsent.empty() && !stopping && !fenced &&
+         core.election() == Proposer::Election::kWon && core.term() == peer.term;
+}
+
+// Returns true if this peer gets WAL at once. It does unless a majority of other members is faster or has already been
+// sent everything. During a membership change all peers are prompt, because a quorum is then not a simple count.
+bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
+  const wire::Membership& membership = *core.newest();
+  if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
+  const auto rank = [&](const Peer& each) { return std::pair(each.pace.latency(now), each.safekeeper.id); };
+  const auto before = std::ranges::count_if(peers, [&](const auto& other) {
+    return other->counts && may_send(*other) && (other->next == buffer.end() || rank(*other) < rank(peer));
+  });
+  return static_cast<size_t>(before) < majority(membership.members.size());
+}
+
+WalProposer::Impl::Clock::time_point WalProposer::Impl::due_at(const Peer& peer, Clock::time_point now) const {
+  const bool has_wal = peer.next < buffer.end();
+  const bool is_awaited = has_wal && core.commit_lsn() < buffer.end() && is_prompt(peer, now);
+  if (is_awaited || (has_wal && buffer.end() - peer.next >= kPieceBytes)) return now;
+  if (!has_wal && core.commit_lsn() <= peer.commit_sent) return peer.heartbeat_due;
+  // A starting compute waits for the first commit_lsn, so send that at once.
+  return peer.commit_sent.is_valid() ? peer.sent_at + kSendInterval : now;
+}
+
+WalProposer::Impl::Clock::time_point WalProposer::Impl::send_due(Clock::time_point now) {
+  auto next = now + kHeartbeatInterval;
+  // Decide for all peers before sending. Otherwise a peer served because its interval elapsed would displace a prompt
+  // one.
+  for (const auto& peer : peers) peer->is_due = may_send(*peer) && due_at(*peer, now) <= now;
+  for (const auto& peer : peers) {
+    for (int pieces = 0; peer->is_due && pieces < kPiecesPerTurn; ++pieces) {
+      send_next(*peer, now);
+      peer->is_due = may_send(*peer) && peer->next < buffer.end();
+    }
+  }
+  for (const auto& peer : peers) {
+    if (may_send(*peer)) next = std::min(next, due_at(*peer, now));
+  }
+  return next;
+}
+
+void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
+  if (peer.next < buffer.start()) {
+    peer.relaying = true;
+    if (!peer.asked_at) peer.asked_at = now;
+    return for_threads.notify_all();
+  }
+  const ByteView wal = buffer.piece(peer.next, kSendBytes);
+  const wire::Append append{.generation = peer.generation,
+                            .term = peer.term,
+                            .wants_reply = !wal.empty() || now >= peer.heartbeat_due,
+                            .start_lsn = peer.next,
+                            .commit_lsn = core.commit_lsn(),
+                            .wal = wal};
+  Result<Bytes> unsent = peer.socket->send_copy_data_now(wire::encode_append_header(append), wal);
+  peer.sent_at = now;
+  peer.next = peer.next + wal.size();
+  peer.commit_sent = append.commit_lsn;
+  if (append.wants_reply && !peer.asked_at) peer.asked_at = now;
+  if (append.wants_reply) peer.heartbeat_due = now + kHeartbeatInterval;
+  if (!wal.empty()) peer.pace.on_sent(peer.next, now);
+  if (!unsent) return peer.socket->shutdown();  // The event loop then reads the reason.
+  peer.unsent = std::move(*unsent);
+  if (!peer.unsent.empty()) watch_for_room(peer);
+}
+
+void WalProposer::Impl::send_rest(Peer& peer) {
+  if (!peer.in_loop || peer.unsent.empty()) return;
+  const Result<size_t> sent = send_now(peer.socket->fd(), {peer.unsent});
+  if (!sent) return peer.socket->shutdown();
+  peer.unsent.erase(peer.unsent.begin(), peer.unsent.begin() + static_cast<ptrdiff_t>(*sent));
+  if (peer.unsent.empty()) watch_for_room(peer);
+}
+
+// Picks another safekeeper that has WAL up to `upto`, round robin and preferring connected ones. Returns null if there
+// is none.
+const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
+  std::vector<const Peer*> donors;
+  for (const uint64_t id : core.members_with(upto)) {
+    const auto other = std::ranges::find(peers, id, [](const auto& p) { return p->safekeeper.id; });
+    if (other != peers.end() && other->get() != &peer) donors.push_back(other->get());
+  }
+  if (donors.empty()) return nullptr;
+  if (std::ranges::any_of(donors, &Peer::streaming)) {
+    std::erase_if(donors, [](const Peer* donor) { return !donor->streaming; });
+  }
+  return &donors[donor_turn++ % donors.size()]->safekeeper;
+}
+
+// Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
+Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock) {
+  const Lsn upto = buffer.start();
+  const uint64_t term = core.term();
+  const uint32_t generation = peer.generation;
+  const Safekeeper* donor = choose_donor(peer, upto);
+  if (donor == nullptr) {
+    changed.wait_for(lock, kDonorRetry, [&] { return stopping || fenced; });
+    return from;
+  }
+  lock.unlock();
+  log::info("feeding a lagging safekeeper", {{"safekeeper", peer.safekeeper.id},
+                                             {"from", from},
+                                             {"upto", upto},
+                                             {"donor", donor->id}});
+  Status sent;
+  Lsn reached = from;
+  const Status got = read_wal(donor->address, options.timeline, term, from, upto, kAnswerTimeout, [&](Lsn start, ByteView wal) {
+    while (sent && !wal.empty()) {
+      const ByteView part = wal.first(std::min(wal.size(), wire::kMaxAppendBytes));
+      sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true,
+                                  .start_lsn = start, .commit_lsn = Lsn(), .wal = part});
+      start = start + part.size();
+      wal = wal.subspan(part.size());
+      reached = start;
+    }
+    return sent;
+  });
+  // The WAL may have expired. An append with a gap makes the safekeeper check that, skip the expired WAL and end the
+  // connection.
+  if (sent && !got && got.error().code == ErrorCode::kLsnTooOld) {
+    sent = send_append(socket, {.generation = generation, .term = term, .wants_reply = true, .start_lsn = upto,
+                                .commit_lsn = Lsn(), .wal = {}});
+  }
+  lock.lock();
+  if (!sent) return fail(sent.error());
+  if (!got) {
+    log::info("a donor failed; trying another", {{"donor", donor->id}, {"error", got.error()}});
+    changed.wait_for(lock, kDonorRetry, [&] { return stopping || fenced; });
+  }
+  return reached;
+}
+
+}  // namespace helium::walclient

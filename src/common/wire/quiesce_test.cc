@@ -1,0 +1,146 @@
+// Simulates an agent, three proxies and their clients under seeded schedules. Any of them may pause for any length of
+// time, and proxies may crash.
+
+#include "common/wire/quiesce.h"
+
+#include <gtest/gtest.h>
+
+#include <array>
+#include <deque>
+#include <random>
+
+namespace helium::wire {
+namespace {
+
+enum class SleepBug { kNone, kOldVoteCounts, kAgreesWhileBusy, kKnockOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees };
+
+class SleepModel {
+ public:
+  SleepModel(uint32_t seed, SleepBug bug) : random_(seed), bug_(bug) {}
+
+  // Returns false if PostgreSQL stops while a connected client is waiting for a response.
+  bool run() {
+    for (int step = 0, after = 0; step < 600 && after < 50; ++step, after += stopped_) {
+      const int number = static_cast<int>(random_() % proxies_.size());
+      Proxy& proxy = proxies_[number];
+      const auto dice = random_() % 100;
+      if (dice < 20) client_sends(proxy);
+      else if (dice < 35) proxy.unanswered = false;
+      else if (dice < 60) proxy_reads(proxy);
+      else if (dice < 62) replace(number);
+      else if (dice < 80 && !stopped_) agent_reads(number);
+      else if (step > 20 && !stopped_) agent_acts();
+      for (const Proxy& each : proxies_) {
+        if (stopped_ && each.unanswered) return false;
+      }
+    }
+    return true;
+  }
+  // Returns whether the endpoint is suspended, or all gates are open once all messages are delivered.
+  bool settles() {
+    if (stopped_) return true;
+    quiesce_.end();
+    open_to_all();
+    for (Proxy& proxy : proxies_) {
+      while (!proxy.inbox.empty()) proxy_reads(proxy);
+      if (!proxy.gate.is_open()) return false;
+    }
+    return true;
+  }
+  bool stopped() const { return stopped_; }
+
+ private:
+  struct Proxy {
+    Gate gate;
+    bool unanswered = false;
+    bool opened = false;  // The agent has sent LinkOpen to this proxy.
+    std::deque<LinkMessage> inbox;
+    std::deque<LinkVote> outbox;
+  };
+
+  void client_sends(Proxy& proxy) {
+    if (proxy.gate.is_open()) {
+      proxy.unanswered = true;
+    } else if (const auto vote = proxy.gate.on_knock()) {
+      proxy.outbox.push_back(*vote);
+      if (bug_ == SleepBug::kKnockOpens) proxy.gate.on_open();
+    }
+  }
+  void proxy_reads(Proxy& proxy) {
+    if (stopped_ && bug_ == SleepBug::kEndOfLinkOpens) proxy.gate.on_open();
+    if (proxy.inbox.empty()) return;
+    if (const auto* quiesce = std::get_if<LinkQuiesce>(&proxy.inbox.front())) {
+      proxy.outbox.push_back(proxy.gate.on_quiesce(*quiesce, proxy.unanswered && bug_ != SleepBug::kAgreesWhileBusy));
+    } else {
+      proxy.gate.on_open();
+    }
+    proxy.inbox.pop_front();
+  }
+  void replace(int number) {
+    proxies_[number] = Proxy();
+    quiesce_.on_gone(number);
+    if (bug_ == SleepBug::kOpensToNewcomer && !stopped_) proxies_[number].inbox.emplace_back(LinkOpen());
+  }
+  void agent_reads(int number) {
+    std::deque<LinkVote>& votes = proxies_[number].outbox;
+    if (votes.empty()) return;
+    if (bug_ == SleepBug::kOldVoteCounts) votes.front().epoch = asked_.epoch;
+    quiesce_.on_vote(number, votes.front());
+    votes.pop_front();
+  }
+  void open_to_all() {
+    for (Proxy& proxy : proxies_) {
+      if (!std::exchange(proxy.opened, true)) proxy.inbox.emplace_back(LinkOpen());
+    }
+  }
+  void ask_all() {
+    std::set<int> asked;
+    for (int number = 0; number < std::ssize(proxies_); ++number) {
+      if (std::exchange(proxies_[number].opened, false)) asked.insert(number);
+    }
+    asked_ = quiesce_.begin(asked);
+    for (const int number : asked) proxies_[number].inbox.emplace_back(asked_);
+  }
+  void agent_acts() {
+    using enum Quiesce::State;
+    const Quiesce::State state = quiesce_.state();
+    if (state == kOff) {
+      open_to_all();
+      if (random_() % 8 == 0) ask_all();
+    } else if (state != kAsking || random_() % 16 == 0) {  // The random case models the agent's timeout.
+      stopped_ = state == kAgreed || (state == kAsking && bug_ == SleepBug::kSilenceAgrees);
+      quiesce_.end();
+    }
+  }
+
+  std::minstd_rand random_;
+  const SleepBug bug_;
+  std::array<Proxy, 3> proxies_;
+  Quiesce quiesce_;
+  LinkQuiesce asked_;
+  bool stopped_ = false;
+};
+
+constexpr uint32_t kSleepSchedules = 10'000;
+
+TEST(Quiesce, LeavesNoClientInDoubtOrWaiting) {
+  uint32_t sleeps = 0;
+  for (uint32_t seed = 1; seed <= kSleepSchedules; ++seed) {
+    SleepModel model(seed, SleepBug::kNone);
+    ASSERT_TRUE(model.run() && model.settles()) << "seed " << seed;
+    sleeps += model.stopped();
+  }
+  EXPECT_GT(sleeps, kSleepSchedules / 20);
+}
+
+TEST(Quiesce, TheModelFindsEachPlantedBug) {
+  using enum SleepBug;
+  for (const SleepBug bug : {kOldVoteCounts, kAgreesWhileBusy, kKnockOpens, kEndOfLinkOpens, kOpensToNewcomer, kSilenceAgrees}) {
+    uint32_t seed = 1;
+    while (seed < kSleepSchedules && SleepModel(seed, bug).run()) ++seed;
+    EXPECT_LT(seed, kSleepSchedules) << "bug " << static_cast<int>(bug);
+  }
+}
+
+}  // namespace
+}  // namespace helium::wire

@@ -1,0 +1,64 @@
+// Pure functions that compute majorities and the quorums of a membership.
+
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <functional>
+#include <map>
+#include <set>
+#include <vector>
+
+#include "common/base/lsn.h"
+#include "common/base/testing/planted_bugs.h"
+#include "common/wire/membership.h"
+
+namespace helium {
+
+// Returns the smallest size at which any two subsets of `members` members overlap.
+constexpr size_t majority(size_t members) { return members / 2 + 1; }
+
+// Returns the highest LSN that at least `quorum` entries have reached, or an invalid LSN if there are too few entries.
+inline Lsn quorum_lsn(std::vector<Lsn> reached, size_t quorum) {
+  if (quorum == 0 || reached.size() < quorum) return Lsn();
+  std::sort(reached.begin(), reached.end(), std::greater<>());
+  reached.resize(quorum);
+  return reached.back();
+}
+
+// Returns whether `ids` contains a majority of `list`.
+inline bool has_majority(const std::vector<wire::Member>& list, const std::set<uint64_t>& ids) {
+  const auto in = std::ranges::count_if(list, [&](const wire::Member& member) { return ids.contains(member.id); });
+  return static_cast<size_t>(in) >= majority(list.size());
+}
+
+// Returns whether `ids` contains a majority of the members and, for a joint membership, also a majority of the new
+// members. Other ids are ignored.
+inline bool is_quorum(const wire::Membership& membership, const std::set<uint64_t>& ids) {
+  const bool both = membership.is_joint() && !planted(Bug::kJointNeedsOneHalf);
+  return has_majority(membership.members, ids) && (!both || has_majority(membership.new_members, ids));
+}
+
+// Returns whether a member's reported log counts when the members compute the commit LSN without a proposer (rule 7).
+// As with a proposer, it counts only if the member has promised no term later than its log term. A log can still grow
+// after a promise, because a later winner's log contains WAL of the older term. An election in between may have been
+// decided on the shorter log.
+inline bool counts_without_proposer(uint64_t term, uint64_t log_term) {
+  return log_term == term || planted(Bug::kPromisedCounts);
+}
+
+// Returns the highest LSN that a quorum has reached, or an invalid LSN if `reached` has too few members.
+inline Lsn quorum_lsn(const wire::Membership& membership, const std::map<uint64_t, Lsn>& reached) {
+  const auto of = [&](const std::vector<wire::Member>& list) {
+    std::vector<Lsn> lsns;
+    for (const wire::Member& member : list) {
+      if (const auto found = reached.find(member.id); found != reached.end()) lsns.push_back(found->second);
+    }
+    return quorum_lsn(std::move(lsns), majority(list.size()));
+  };
+  const Lsn old_half = of(membership.members);
+  const bool both = membership.is_joint() && !planted(Bug::kJointNeedsOneHalf);
+  return both ? std::min(old_half, of(membership.new_members)) : old_half;
+}
+
+}  // namespace helium

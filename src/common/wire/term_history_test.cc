@@ -1,0 +1,173 @@
+#include "common/wire/term_history.h"
+
+#include <gtest/gtest.h>
+
+#include "common/wire/primary_history.h"
+#include "common/wire/quorum.h"
+
+namespace helium {
+namespace {
+
+TEST(TermHistoryWitness, ProvesThatALogHasCommittedWal) {
+  const Lsn at(500);
+  EXPECT_EQ(witness_term(TermHistory{{1, Lsn(100)}, {3, at}, {5, Lsn(900)}}, at), 3u);
+  EXPECT_EQ(witness_term(TermHistory{{5, Lsn(900)}}, at), 5u);
+  EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}}, at, 3));
+  EXPECT_TRUE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {5, Lsn(900)}}, at, 5));
+  EXPECT_TRUE(passes_through(TermHistory{{5, Lsn(900)}}, at, 3)) << "it has forgotten the witness";
+  EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {2, Lsn(300)}}, at, 3));
+  EXPECT_FALSE(passes_through(TermHistory{{1, Lsn(100)}, {3, at}, {4, at}}, at, 3));
+  EXPECT_FALSE(passes_through(TermHistory{}, at, 3));
+}
+
+TEST(TermHistory, TheOwnerOfAnEndIsTheLastEntryAtOrBeforeIt) {
+  const TermHistory history{{1, Lsn(100)}, {3, Lsn(200)}, {4, Lsn(200)}, {6, Lsn(300)}};
+  EXPECT_EQ(log_term_at(history, Lsn(99)), 0u);
+  EXPECT_EQ(log_term_at(history, Lsn(100)), 1u);
+  EXPECT_EQ(log_term_at(history, Lsn(200)), 4u);
+  EXPECT_EQ(log_term_at(history, Lsn(299)), 4u);
+  EXPECT_EQ(log_term_at(history, Lsn(5000)), 6u);
+  EXPECT_EQ(cut_history(history, Lsn(200)).size(), 3u);
+}
+
+TEST(TermHistory, OnlyRisingTermsAtPositionsThatDoNotFallAreValid) {
+  EXPECT_TRUE(is_valid_history(TermHistory{}));
+  EXPECT_TRUE(is_valid_history(TermHistory{{1, Lsn(8)}, {2, Lsn(8)}}));
+  EXPECT_FALSE(is_valid_history(TermHistory{{0, Lsn(8)}}));
+  EXPECT_FALSE(is_valid_history(TermHistory{{1, Lsn(0)}}));
+  EXPECT_FALSE(is_valid_history(TermHistory{{2, Lsn(8)}, {2, Lsn(16)}}));
+  EXPECT_FALSE(is_valid_history(TermHistory{{1, Lsn(8)}, {2, Lsn(7)}}));
+}
+
+TEST(TermHistory, LogsForkWhereTheirTermsPart) {
+  const TermHistory base{{1, Lsn(100)}};
+  EXPECT_EQ(fork_point(base, Lsn(500), base), Lsn(500));
+  EXPECT_EQ(fork_point({}, Lsn(50), base), Lsn(50));
+  EXPECT_EQ(fork_point(base, Lsn(500), TermHistory{{1, Lsn(100)}, {2, Lsn(400)}}), Lsn(400));
+  EXPECT_EQ(fork_point(TermHistory{{1, Lsn(100)}, {2, Lsn(300)}}, Lsn(500), TermHistory{{1, Lsn(100)}, {3, Lsn(400)}}),
+            Lsn(300));
+  EXPECT_EQ(fork_point(TermHistory{{1, Lsn(100)}, {2, Lsn(500)}}, Lsn(500), TermHistory{{1, Lsn(100)}, {3, Lsn(500)}}),
+            Lsn(500));
+}
+
+TEST(TermHistory, AReaderAgreesIfEveryByteItHasIsOfTheSameTerm) {
+  const TermHistory mine{{1, Lsn(100)}, {2, Lsn(300)}};
+  EXPECT_TRUE(histories_agree(mine, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(300)));
+  EXPECT_FALSE(histories_agree(mine, TermHistory{{1, Lsn(100)}, {3, Lsn(300)}}, Lsn(301)));
+  EXPECT_TRUE(histories_agree(mine, TermHistory{{1, Lsn(100)}}, Lsn(300)));
+  EXPECT_FALSE(histories_agree(mine, TermHistory{{1, Lsn(100)}}, Lsn(400)));
+  EXPECT_TRUE(histories_agree({}, mine, Lsn(100)));
+}
+
+// The reader's history has terms 1, 2 and 4. Term 3 was elected at 300 and committed nothing.
+TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
+  const TermHistory ours{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
+  const auto fit = [&](uint64_t have, const TermHistory& theirs, uint64_t commit) {
+    return fit_history(ours, Lsn(have), theirs, Lsn(commit));
+  };
+  const TermHistory two{{1, Lsn(100)}, {2, Lsn(200)}};
+  const auto then = [](TermHistory history, uint64_t term, uint64_t lsn) {
+    history.push_back({term, Lsn(lsn)});
+    return history;
+  };
+  EXPECT_EQ(fit(400, ours, 350), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(400, then(ours, 7, 400), 500), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(300, two, 250), HistoryFit::kAgrees);
+  EXPECT_EQ(fit(301, two, 300), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, {{1, Lsn(100)}}, 200), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 300), HistoryFit::kLags);
+  EXPECT_EQ(fit(400, then(two, 5, 300), 301), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(400, then(ours, 5, 350), 351), HistoryFit::kDisagrees);
+  // Conflicting committed WAL is a disagreement even if the safekeeper's last term is older.
+  EXPECT_EQ(fit(301, two, 301), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryFit::kDisagrees);
+  // A later last term does not conflict as long as it has committed nothing.
+  EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryFit::kLags);
+  EXPECT_EQ(fit_history({}, Lsn(50), ours, Lsn(400)), HistoryFit::kAgrees);
+}
+
+// A complete history. from_term() returns it with its beginning pruned.
+const TermHistory kWhole{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}};
+TermHistory from_term(uint64_t term) {
+  TermHistory rest = kWhole;
+  std::erase_if(rest, [&](const TermSwitch& entry) { return entry.term < term; });
+  return rest;
+}
+
+TEST(TermHistory, ForgettingABeginningChangesNoForkPointThatCanBeProven) {
+  const TermHistory logs[] = {{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {6, Lsn(350)}},
+                              {{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}, {5, Lsn(400)}, {7, Lsn(450)}},
+                              kWhole};
+  int proven = 0;
+  for (const TermHistory& other : logs) {
+    for (size_t i = 0; i < kWhole.size(); ++i) {
+      for (size_t j = 0; j < other.size(); ++j) {
+        const TermHistory mine(kWhole.begin() + static_cast<ptrdiff_t>(i), kWhole.end());
+        const TermHistory theirs(other.begin() + static_cast<ptrdiff_t>(j), other.end());
+        for (uint64_t flush = 100; flush <= 500; flush += 25) {
+          // Only final entries are pruned, so skip the cases in which a history would begin after the fork.
+          const Lsn fork = *fork_point(kWhole, Lsn(flush), other);
+          if (theirs.front().lsn > *fork_point(kWhole, Lsn(500), other) || mine.front().lsn > *fork_point(kWhole, Lsn(500), other)) continue;
+          const auto found = fork_point(mine, Lsn(flush), theirs);
+          if (!found) continue;
+          ++proven;
+          EXPECT_EQ(*found, fork) << to_string(mine) << " up to " << flush << " beside " << to_string(theirs);
+        }
+      }
+    }
+  }
+  EXPECT_GT(proven, 400);
+}
+
+TEST(TermHistory, WhatNothingProvesIsNotClaimed) {
+  EXPECT_EQ(fork_point(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, Lsn(250), from_term(4)), std::nullopt);
+  EXPECT_EQ(fork_point(from_term(4), Lsn(350), TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}), std::nullopt);
+  EXPECT_EQ(fork_point({}, Lsn(250), kWhole), std::nullopt);
+  EXPECT_EQ(fork_point(from_term(2), Lsn(450), from_term(4)), Lsn(450));
+  EXPECT_EQ(fork_point(from_term(5), Lsn(250), from_term(4)), Lsn(250)) << "it holds what all share";
+  EXPECT_FALSE(histories_agree(TermHistory{{1, Lsn(100)}, {2, Lsn(200)}}, from_term(4), Lsn(250)));
+
+  const TermHistory early{{1, Lsn(100)}, {2, Lsn(200)}};
+  EXPECT_EQ(fit_history(early, Lsn(250), from_term(4), Lsn(500)), HistoryFit::kAgrees) << "a reader that was set back to an earlier state";
+  EXPECT_EQ(fit_history(early, Lsn(350), from_term(4), Lsn(500)), HistoryFit::kForgotten);
+  EXPECT_EQ(fit_history(early, Lsn(250), from_term(2), Lsn(500)), HistoryFit::kAgrees);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(300)), HistoryFit::kLags);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), early, Lsn(301)), HistoryFit::kDisagrees);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(350), {}, Lsn(100)), HistoryFit::kLags);
+  EXPECT_EQ(fit_history(from_term(4), Lsn(450), from_term(5), Lsn(500)), HistoryFit::kAgrees);
+}
+
+TEST(TermHistory, AHistoryThatIsCutKeepsItsFirstEntry) {
+  EXPECT_EQ(cut_history(from_term(4), Lsn(250)), (TermHistory{{4, Lsn(300)}})) << "it says from where on it tells";
+  EXPECT_EQ(log_term_at(from_term(4), Lsn(250)), 0u);
+}
+
+TEST(PrimaryHistory, APageserverConflictsIfItHoldsWalOutsideThePrimarysLog) {
+  using wire::PrimaryFit;
+  const TermHistory elected{{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(300)}};
+  const auto fit = [&](const TermHistory& ours, uint64_t have) { return wire::fit_primary(ours, Lsn(have), elected); };
+  EXPECT_EQ(fit({}, 100), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}}, 150), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {3, Lsn(300)}}, 300), PrimaryFit::kNotYet) << "term 3 committed nothing";
+  EXPECT_EQ(fit(elected, 300), PrimaryFit::kNotYet);
+  EXPECT_EQ(fit(elected, 301), PrimaryFit::kSame);
+  EXPECT_EQ(fit({{5, Lsn(300)}, {6, Lsn(400)}}, 500), PrimaryFit::kSame) << "it was replaced, which the fence handles";
+  EXPECT_EQ(fit({{6, Lsn(400)}}, 500), PrimaryFit::kNotYet) << "likewise";
+
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}}, 301), PrimaryFit::kConflicts) << "an earlier term went on";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {6, Lsn(300)}}, 400), PrimaryFit::kConflicts);
+  EXPECT_EQ(fit({{1, Lsn(100)}, {2, Lsn(200)}, {5, Lsn(350)}}, 400), PrimaryFit::kConflicts) << "a term was used twice";
+  EXPECT_EQ(fit({{1, Lsn(100)}, {3, Lsn(200)}}, 300), PrimaryFit::kConflicts) << "other WAL of the same length";
+}
+
+TEST(Quorum, TheHighestPositionThatSoManyHaveReached) {
+  EXPECT_EQ(majority(1), 1u);
+  EXPECT_EQ(majority(2), 2u);
+  EXPECT_EQ(majority(3), 2u);
+  EXPECT_EQ(majority(4), 3u);
+  EXPECT_EQ(quorum_lsn({Lsn(5), Lsn(9), Lsn(7)}, 2), Lsn(7));
+  EXPECT_EQ(quorum_lsn({Lsn(5)}, 2), Lsn());
+}
+
+}  // namespace
+}  // namespace helium

@@ -1,5 +1,0 @@
-find_package(prometheus-cpp REQUIRED)
-add_component(compute DEPS base io auth pg wire http redo vfs walclient
-              LIBS prometheus-cpp::core nlohmann_json::nlohmann_json fmt::fmt WAITS
-              FUZZED open_transactions.cc)
-add_daemon(compute_ctl main.cc DEPS compute)

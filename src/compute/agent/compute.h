@@ -1,0 +1,147 @@
+// Compute supervises one endpoint. It performs one run (ComputeLife) after another until the endpoint stops.
+//
+//   prepare (own thread) → postgres starting → running ─┬─ stop requested: fast (SIGINT), immediate (SIGQUIT) → exit 0
+//        ▲                                              ├─ fenced by a later term: everything killed → exit 3
+//        └────────────── backoff ◄─── new run ◄─────────┴─ postgres died: start again
+//
+// If the first start fails, the program reports the reason and exits with status 1. Later starts are retried
+// indefinitely.
+// Ownership: it owns the current run. Errors: reported through the exit status and the log.
+// Threads: run() must be called on the main thread, which spawns postgres, because the parent-death signal is tied to
+// the spawning thread. The other methods may be called from any thread.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+
+#include "common/base/result.h"
+#include "compute/agent/compute_life.h"
+#include "compute/agent/endpoint_spec.h"
+#include "compute/agent/postgres/fast_stop.h"
+#include "common/io/fd.h"
+
+namespace helium::compute {
+
+inline constexpr int kExitStopped = 0;
+inline constexpr int kExitFailed = 1;
+inline constexpr int kExitFenced = 3;
+inline constexpr int kExitUnclean = 4;  // a fast stop was requested, and unlogged tables were lost
+
+// After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. This counts as
+// progress for this long.
+inline constexpr std::chrono::minutes kSaveTimeout{10};
+
+enum class StopMode : uint8_t { kNone, kFast, kImmediate };
+enum class ComputeStatus : uint8_t { kStarting, kRunning, kStopping, kFailed };
+std::string_view to_string(ComputeStatus status);
+
+class Compute {
+ public:
+  struct Options {
+    EndpointSpec spec;
+    Fd library;  // libhelium_vfs.so
+    Fd log;      // postgres.log, for appending
+    std::chrono::steady_clock::time_point started;
+  };
+
+  explicit Compute(Options options);
+  ~Compute();
+
+  // Runs until the compute ends; returns the exit status.
+  int run();
+
+  void request_stop(StopMode mode);
+  // Replaces the pageserver addresses of the spec, for the current run and later ones.
+  void set_pageservers(std::vector<HostPort> pageservers);
+  // Waits until run() is about to return.
+  bool wait_ended(std::chrono::milliseconds timeout);
+
+  struct State {
+    ComputeStatus status = ComputeStatus::kStarting;
+    pid_t postgres_pid = 0;
+    uint64_t restarts = 0;
+    double start_milliseconds = 0;  // Time that the current run took until PostgreSQL accepted connections.
+    std::string error;              // Why the last run ended or failed to start.
+    std::vector<std::string> notices;  // Warnings for the user about a successful start, one line each.
+    std::chrono::steady_clock::time_point stop_progress_at;  // when a stop last made progress
+    std::string unclean_stop;  // why the stop was not clean; empty if it was
+  };
+  State state() const;
+  // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
+  bool was_elected() const;
+  std::shared_ptr<ComputeLife> life() const;
+  // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
+  uint64_t main_loop_turns() const { return main_loop_turns_.load(); }
+  // Returns true once PostgreSQL has stopped for the last time and the main thread is saving what the next start needs.
+  bool is_saving() const { return is_saving_.load(); }
+  Peers& peers() { return peers_; }
+  const EndpointSpec& spec() const { return options_.spec; }
+
+ private:
+  enum class Outcome : uint8_t { kStopped, kFenced, kCrashed, kFailed };
+
+  Outcome run_life();
+  Outcome wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres);
+  PostgresCommand bare_command() const;
+  Outcome supervise(pid_t pid);
+  bool wait_for_event(std::chrono::milliseconds timeout);  // Handles signals. Returns false on timeout.
+  std::optional<int> reap(pid_t pid);                      // Returns the postmaster's wait status once it has exited.
+  void drive_stop(pid_t pid);
+  void note_stop_progress(std::chrono::steady_clock::time_point at);
+  void report_stop(Outcome outcome);
+  void look_for_readiness();
+  void set_status(ComputeStatus status);
+  void set_error(std::string error);
+  void wake();
+  void stop_cleaner();
+  void watch_storage();
+  bool wait_backoff(uint64_t crashes_in_a_row);
+  bool try_kept_settings_otherwise();
+  void bring_settings_back();
+
+  const Options options_;
+  Peers peers_{options_.spec};
+  Fd signals_;
+  Fd bell_;
+  std::atomic<StopMode> stop_{StopMode::kNone};
+  std::atomic<bool> prepare_done_{false};
+  std::atomic<uint64_t> main_loop_turns_{0};
+  std::atomic<bool> is_saving_{false};
+  std::atomic<bool> ended_elected_{false};  // The result of was_elected() after the last run has ended.
+
+  // Only the main thread uses the following fields.
+  std::chrono::steady_clock::time_point life_started_;
+  StopMode stop_sent_ = StopMode::kNone;
+  std::chrono::steady_clock::time_point stop_deadline_;  // When an immediate stop escalates to SIGKILL.
+  std::optional<FastStop> fast_stop_;
+  std::string stall_reason_;  // Why the agent turned a fast stop into an immediate one.
+  bool ready_ = false;
+  bool was_ready_ = false;  // PostgreSQL accepted connections in this or an earlier run.
+  bool refused_ = false;    // In this run, PostgreSQL exited by itself before it was ready.
+  // The next three fields track failed starts with the ALTER SYSTEM settings since PostgreSQL was last ready.
+  int refusals_ = 0;        // Number of failed starts with these settings.
+  bool set_aside_ = false;  // The current attempt runs without these settings.
+  bool blameless_ = false;  // PostgreSQL also failed to start without these settings.
+  Heritage heritage_;  // State from the previous run, since the safekeeper membership can change at any time.
+  StorageWatch storage_watch_;
+  std::chrono::steady_clock::time_point storage_looked_at_;
+  std::thread cleaner_;  // Removes the files of earlier runs.
+  std::atomic<bool> cleaner_stop_{false};
+
+  mutable std::mutex mutex_;
+  std::condition_variable ended_changed_;
+  // Guarded by mutex_.
+  State state_;
+  std::vector<HostPort> pageservers_ = options_.spec.pageservers;
+  std::shared_ptr<ComputeLife> life_;
+  bool ended_ = false;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,192 @@
+#include "compute/agent/endpoint_spec.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cctype>
+#include <nlohmann/json.hpp>
+#include <set>
+
+#include "common/base/pg_version.h"
+
+namespace helium::compute {
+namespace {
+
+using nlohmann::json;
+
+
+std::unexpected<Error> bad(std::string_view field, std::string_view problem) {
+  return fail(ErrorCode::kInvalid, fmt::format("endpoint.json: \"{}\" {}", field, problem));
+}
+
+Result<std::string> text_field(const json& object, const char* field) {
+  const auto it = object.find(field);
+  if (it == object.end()) return bad(field, "is missing");
+  if (!it->is_string()) return bad(field, "must be a string");
+  return it->get<std::string>();
+}
+
+std::string text_field_or(const json& object, const char* field, std::string fallback) {
+  const auto it = object.find(field);
+  return it != object.end() && it->is_string() ? it->get<std::string>() : fallback;
+}
+
+Result<uint64_t> number_field(const json& object, const char* field, uint64_t min, uint64_t max) {
+  const auto it = object.find(field);
+  if (it == object.end()) return bad(field, "is missing");
+  if (!it->is_number_unsigned()) return bad(field, "must be a number that is not negative");
+  const uint64_t value = it->get<uint64_t>();
+  if (value < min || value > max) return bad(field, fmt::format("must lie between {} and {}", min, max));
+  return value;
+}
+
+Result<uint16_t> port_field(const json& object, const char* field) {
+  HELIUM_ASSIGN(const uint64_t port, number_field(object, field, 1, 65535));
+  return static_cast<uint16_t>(port);
+}
+
+Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
+  const auto it = object.find("safekeepers");
+  if (it == object.end() || !it->is_array() || it->empty()) return bad("safekeepers", "must be a list of at least one");
+  std::vector<SafekeeperAddress> list;
+  std::set<uint64_t> ids;
+  for (const json& member : *it) {
+    if (!member.is_object()) return bad("safekeepers", "must be a list of objects");
+    SafekeeperAddress one;
+    HELIUM_ASSIGN(one.id, number_field(member, "id", 1, UINT64_MAX));
+    const std::string host = text_field_or(member, "host", "127.0.0.1");
+    HELIUM_ASSIGN(const uint16_t pg_port, port_field(member, "pg_port"));
+    one.wal = HostPort{host, pg_port};
+    if (member.contains("http_port")) {
+      HELIUM_ASSIGN(const uint16_t http_port, port_field(member, "http_port"));
+      one.http = HostPort{host, http_port};
+    }
+    if (!ids.insert(one.id).second) return bad("safekeepers", fmt::format("names safekeeper {} twice", one.id));
+    list.push_back(std::move(one));
+  }
+  return list;
+}
+
+// Values may be written as JSON numbers and booleans too: {"fsync": true, "work_mem": 4096}.
+Result<std::map<std::string, std::string>> parse_settings(const json& object) {
+  std::map<std::string, std::string> settings;
+  const auto it = object.find("settings");
+  if (it == object.end() || it->is_null()) return settings;
+  if (!it->is_object()) return bad("settings", "must be an object of names and values");
+  for (const auto& [name, value] : it->items()) {
+    std::string lower = name;
+    std::ranges::transform(lower, lower.begin(), [](unsigned char c) { return std::tolower(c); });
+    if (value.is_string()) {
+      settings[lower] = value.get<std::string>();
+    } else if (value.is_boolean()) {
+      settings[lower] = value.get<bool>() ? "on" : "off";
+    } else if (value.is_number()) {
+      settings[lower] = value.dump();
+    } else {
+      return bad("settings", fmt::format("has a value for {} that is neither text, number nor boolean", name));
+    }
+  }
+  return settings;
+}
+
+Result<std::vector<HostPort>> pageserver_fields(const json& object) {
+  std::vector<HostPort> pageservers;
+  for (const char* field : {"pageserver", "next_pageserver"}) {
+    if (!pageservers.empty() && !object.contains(field)) break;
+    HELIUM_ASSIGN(const std::string address, text_field(object, field));
+    HELIUM_ASSIGN(pageservers.emplace_back(), parse_host_port(address));
+  }
+  return pageservers;
+}
+
+Result<std::vector<HostPort>> address_list(const json& object, const char* field) {
+  const json list = object.is_object() ? object.value(field, json::array()) : json();
+  if (!list.is_array()) return bad(field, "must be a list of host:port");
+  std::vector<HostPort> addresses;
+  for (const json& each : list) {
+    if (!each.is_string()) return bad(field, "must be a list of host:port");
+    HELIUM_ASSIGN(addresses.emplace_back(), parse_host_port(each.get<std::string>()));
+  }
+  return addresses;
+}
+
+Status read_mode(const json& object, EndpointSpec& spec) {
+  HELIUM_ASSIGN(spec.standby_apis, address_list(object, "standby_apis"));
+  if (!object.contains("mode")) return {};
+  HELIUM_ASSIGN(const std::string mode, text_field(object, "mode"));
+  HELIUM_ASSIGN(spec.mode, parse_endpoint_mode(mode));
+  if (spec.mode == EndpointMode::kPrimary) return {};
+  HELIUM_ASSIGN(spec.pageserver_apis, address_list(object, "pageserver_apis"));
+  if (spec.pageserver_apis.empty()) return bad("pageserver_apis", "is missing");
+  HELIUM_ASSIGN(spec.primary_apis, address_list(object, "primary_apis"));
+  if (spec.mode == EndpointMode::kStandby) return {};
+  HELIUM_ASSIGN(const std::string lsn, text_field(object, "lsn"));
+  HELIUM_ASSIGN(spec.lsn, parse_lsn(lsn));
+  return {};
+}
+
+Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
+  const json given = object.value("backpressure", json::object());
+  if (!given.is_object()) return bad("backpressure", "must be an object of lags and their limits");
+  for (const auto& [name, value] : given.items())
+    HELIUM_TRY(set_lag_limit(limits, name, value.is_string() ? value.get<std::string>() : value.dump()));
+  return {};
+}
+
+Result<double> seconds_field(const json& object, const char* field) {
+  const auto it = object.find(field);
+  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return bad(field, "must be a number that is not negative");
+  return it->get<double>();
+}
+
+}  // namespace
+
+Result<double> parse_suspend_timeout(std::string_view text) { return seconds_field(json::parse(text, nullptr, false), "seconds"); }
+
+Result<std::vector<HostPort>> parse_pageservers(std::string_view text) { return pageserver_fields(json::parse(text, nullptr, false)); }
+
+Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char* field) {
+  return address_list(json::parse(text, nullptr, false), field);
+}
+
+Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
+  const json object = json::parse(text, nullptr, false);
+  if (!object.is_object()) return fail(ErrorCode::kInvalid, "endpoint.json: not a JSON object");
+
+  EndpointSpec spec;
+  spec.cluster = {text_field_or(object, "cluster_id", ""), text_field_or(object, "cluster_folder", "")};
+  HELIUM_ASSIGN(spec.name, text_field(object, "name"));
+  HELIUM_ASSIGN(const std::string tenant, text_field(object, "tenant_id"));
+  HELIUM_ASSIGN(const std::string timeline, text_field(object, "timeline_id"));
+  HELIUM_ASSIGN(spec.timeline.tenant, parse_tenant_id(tenant));
+  HELIUM_ASSIGN(spec.timeline.timeline, parse_timeline_id(timeline));
+  spec.branch_name = text_field_or(object, "branch_name", "");
+  HELIUM_TRY(read_mode(object, spec));
+  HELIUM_ASSIGN(const uint64_t version, number_field(object, "pg_version", kOldestPgVersion, kNewestPgVersion));
+  spec.pg_version = static_cast<int>(version);
+  const std::string host = text_field_or(object, "host", "127.0.0.1");
+  HELIUM_ASSIGN(const uint16_t pg_port, port_field(object, "pg_port"));
+  HELIUM_ASSIGN(const uint16_t http_port, port_field(object, "http_port"));
+  spec.pg_address = HostPort{host, pg_port};
+  spec.http_address = HostPort{host, http_port};
+  HELIUM_ASSIGN(spec.pageservers, pageserver_fields(object));
+  HELIUM_TRY(read_lag_limits(object, spec.lag_limits));
+  if (object.contains("cache_bytes")) {
+    HELIUM_ASSIGN(spec.cache_bytes, number_field(object, "cache_bytes", 1 << 20, INT64_MAX));
+  }
+  if (object.contains("suspend_timeout_seconds")) {
+    HELIUM_ASSIGN(spec.suspend_timeout_seconds, seconds_field(object, "suspend_timeout_seconds"));
+  }
+  spec.trusts_proxy = spec.mode == EndpointMode::kStatic && object.value("trusts_proxy", json()) == true;
+  HELIUM_ASSIGN(spec.safekeepers, parse_safekeepers(object));
+  if (object.contains("generation")) {
+    HELIUM_ASSIGN(const uint64_t generation, number_field(object, "generation", 0, UINT32_MAX));
+    spec.generation = static_cast<uint32_t>(generation);
+  }
+  HELIUM_ASSIGN(spec.pg_bin_dir, text_field(object, "pg_bin_dir"));
+  if (spec.pg_bin_dir.empty() || spec.pg_bin_dir[0] != '/') return bad("pg_bin_dir", "must be an absolute path");
+  HELIUM_ASSIGN(spec.settings, parse_settings(object));
+  return spec;
+}
+
+}  // namespace helium::compute

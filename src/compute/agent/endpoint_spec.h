@@ -1,0 +1,84 @@
+// EndpointSpec is the configuration of a compute. The control plane writes it as endpoint.json into the endpoint's
+// directory.
+//
+// The fields are documented in docs/protocols/compute_spec.md. Unknown fields are ignored, so that an older compute_ctl
+// can read a newer file.
+// Errors: the parsers return kInvalid and name the bad field. Threads: any.
+
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "common/base/cluster_identity.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "compute/agent/wal/backpressure.h"
+#include "common/io/net.h"
+#include "common/wire/endpoint_mode.h"
+
+namespace helium::compute {
+
+struct SafekeeperAddress {
+  uint64_t id = 0;
+  HostPort wal;   // Address of the WAL service.
+  HostPort http;  // Address of the management API.
+  friend bool operator==(const SafekeeperAddress&, const SafekeeperAddress&) = default;
+};
+
+// Warm start options of one compute_ctl process. They come from its arguments and environment, not from the file.
+struct Warmth {
+  bool starts_cold = false;  // Ignore a saved cache, and prewarm only if `prewarms` is set.
+  bool prewarms = false;     // Always prewarm.
+  bool keeps = true;         // Save the list of hot blocks, and the cache at a clean stop.
+};
+
+// These come from the agent's command line. See vfs::CacheOptions.
+struct DiskLimits {
+  uint64_t temporary_limit_bytes = 0;
+  uint64_t disk_reserve_bytes = 0;
+  friend bool operator==(const DiskLimits&, const DiskLimits&) = default;
+};
+
+struct EndpointSpec {
+  ClusterIdentity cluster;  // The cluster that owns the storage. Unknown in files from an earlier release.
+  std::string name;
+  TenantTimelineId timeline;
+  std::string branch_name;
+  EndpointMode mode = EndpointMode::kPrimary;
+  Lsn lsn;                                // Static endpoints only: the LSN to read at.
+  std::vector<HostPort> pageserver_apis;  // Read-only endpoints only: the pageserver APIs that grant leases.
+  std::vector<HostPort> primary_apis;     // Standbys only: the agents that may be the timeline's primary.
+  std::vector<HostPort> standby_apis;     // Primaries only: the agents of the timeline's standbys, running or not.
+  int pg_version = 0;      // Major version.
+  HostPort pg_address;     // where PostgreSQL listens
+  HostPort http_address;   // where compute_ctl listens
+  std::vector<HostPort> pageservers;  // The tenant's pageserver, then the one that the tenant is moving to, if any.
+  ByLag<LagLimit> lag_limits = kDefaultLagLimits;
+  uint64_t cache_bytes = 0;  // The cache budget. 0 derives it from the free disk space.
+  Warmth warmth;
+  DiskLimits disk_limits{};
+  // See primary_lock.h. Opened from a command line argument, and kept open until compute_ctl exits.
+  int primary_lock_fd = -1;
+  double suspend_timeout_seconds = 0;  // Idle time after which the endpoint suspends. 0 means never.
+  // Static endpoints only: rely on the proxy for authentication, because the endpoint's own passwords are outdated.
+  bool trusts_proxy = false;
+  std::vector<SafekeeperAddress> safekeepers;
+  uint32_t generation = 1;  // Generation of the timeline's safekeeper membership.
+  std::string pg_bin_dir;   // Directory that contains the postgres binary.
+  std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
+};
+
+Result<EndpointSpec> parse_endpoint_spec(std::string_view json);
+// Parses {"seconds": n}.
+Result<double> parse_suspend_timeout(std::string_view json);
+// Parses the fields "pageserver" and "next_pageserver" of a JSON object.
+Result<std::vector<HostPort>> parse_pageservers(std::string_view json);
+// Parses a field of a JSON object as a list of "host:port". Returns an empty list if the field is missing.
+Result<std::vector<HostPort>> parse_addresses(std::string_view json, const char* field);
+
+}  // namespace helium::compute

@@ -1,0 +1,293 @@
+// compute_ctl: runs one endpoint. See src/compute/agent/README.md.
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <cstdio>
+#include <filesystem>
+#include <iostream>
+#include <iterator>
+#include <optional>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "common/auth/identity.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/daemon.h"
+#include "common/base/log.h"
+#include "common/base/log_file.h"
+#include "common/base/readiness.h"
+#include "compute/agent/compute.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/server/heartbeat.h"
+#include "compute/agent/server/http_api.h"
+#include "compute/agent/saved_state/kept_settings.h"
+#include "compute/agent/postgres/postgres_process.h"
+#include "compute/agent/postgres/settings.h"
+#include "compute/agent/postgres/settings_trial.h"
+#include "compute/agent/postgres/shared_memory_folder.h"
+#include "common/io/durable_file.h"
+#include "common/io/privileges.h"
+#include "common/io/untrusted_file.h"
+
+namespace helium::compute {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr std::chrono::seconds kDiscardPatience{3};
+constexpr const char* kPostgresLog = "postgres.log";
+constexpr size_t kSpecBytesMax = 1 << 20;
+
+Result<fs::path> own_folder() {
+  std::error_code error;
+  const fs::path self = fs::read_symlink("/proc/self/exe", error);
+  if (error) return fail(ErrorCode::kIo, fmt::format("find our own program: {}", error.message()));
+  return self.parent_path();
+}
+
+// Opens the file layer library. This happens before root privileges are dropped, because PostgreSQL's user may have no
+// access to the library's parent directories.
+Result<Fd> open_library() {
+  HELIUM_ASSIGN(const fs::path folder, own_folder());
+  const fs::path path = folder / "libhelium_vfs.so";
+  Result<Fd> library = open_file(path, O_RDONLY);
+  if (!library) return fail(std::move(library).error().context("the file layer must lie beside compute_ctl"));
+  struct stat status {};
+  if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::geteuid() == 0 && (status.st_mode & S_IROTH) == 0) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{0}' must be readable for PostgreSQL's user: chmod a+r {0}", path.string()));
+  }
+  return library;
+}
+
+// Ensures that only one compute_ctl runs in the directory. The lock is held until the process exits.
+Result<Fd> lock_folder() {
+  HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
+  if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+    return fail(ErrorCode::kExists, "another compute_ctl runs in this folder: stop the endpoint first");
+  }
+  return lock;
+}
+
+// Marker files for the control plane. "fenced" explains why this endpoint is not running. "elected" shows that this
+// endpoint won a take-over, so the previous primary is being stopped.
+constexpr const char* kFencedFile = "fenced";
+constexpr const char* kElectedFile = "elected";
+
+void leave_word(const char* name, std::string_view text) {
+  const Result<Fd> file = open_file(name, O_CREAT | O_TRUNC | O_WRONLY, 0600);
+  const Status written = file ? pwrite_all(*file, as_bytes(text), 0) : Status(fail(file.error()));
+  if (!written) log::warn("cannot leave word", {{"file", name}, {"error", written.error()}});
+}
+
+Result<EndpointSpec> read_spec(const std::string& text) {
+  HELIUM_ASSIGN(EndpointSpec spec, parse_endpoint_spec(text));
+  for (const auto& [name, value] : spec.settings) HELIUM_TRY(check_user_setting(name, value));
+  return spec;
+}
+
+SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSetting> kept) {
+  return {.user = spec.settings, .kept = std::move(kept), .pg_version = spec.pg_version, .pg_address = spec.pg_address, .floors = {},
+          .mode = spec.mode};
+}
+
+// Checks that PostgreSQL can start. This runs before the election, so that a compute that cannot serve does not stop
+// the one that is serving.
+Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
+  const std::string program = spec.pg_bin_dir + "/postgres";
+  if (::access(program.c_str(), X_OK) != 0) return fail_errno(fmt::format("run '{}'", program), errno);
+  if (Result<Fd> listener = tcp_listen(spec.pg_address); !listener) {
+    return fail(std::move(listener).error().context(
+        fmt::format("PostgreSQL's port {} (choose another at 'endpoint create')", spec.pg_address.port)));
+  }
+  if (!takes_over) return {};  // A failed start stops no other compute, and a trial takes as long as the start itself.
+  HELIUM_TRY(make_empty_folders("."));  // If an earlier run filled the disk, there is no space for a trial either.
+  // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
+  // with a notice.
+  HELIUM_ASSIGN(KeptSettings kept, load_kept_settings("."));
+  if (!kept.settings.empty() && try_settings(program, trial_input(spec, std::move(kept.settings)))) return {};
+  return try_settings(program, trial_input(spec, {}));
+}
+
+// Stops the compute if its directory is deleted, because its files would be lost and it could no longer be stopped in
+// the normal way.
+void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, Compute& compute) {
+  constexpr std::chrono::milliseconds kInterval{1000}, kPatience{10'000};
+  while (!stop.stop_requested()) {
+    if (folder.is_gone()) {
+      log::error("the endpoint's folder was deleted or replaced: the endpoint ends", {{"folder", folder.folder()}});
+      compute.request_stop(StopMode::kImmediate);
+      if (!compute.wait_ended(kPatience)) std::_Exit(kExitFailed);
+      return;
+    }
+    if (compute.wait_ended(kInterval)) return;
+  }
+}
+
+// Cancels a take-over if the process that requested it has exited or given up, so that it does not happen unexpectedly
+// later. Once this compute is elected, the other one is fenced, so this one keeps running. `leash` is a pipe that
+// carries no data. The requester closes it to cancel.
+void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute) {
+  constexpr int kInterval = 100;
+  constexpr std::chrono::milliseconds kEndPatience{60'000};
+  pollfd end{leash.get(), 0, 0};  // Wait only for hangup.
+  while (!stop.stop_requested() && !compute.was_elected()) {
+    if (::poll(&end, 1, kInterval) <= 0) continue;
+    if (compute.was_elected()) break;
+    log::info("the take-over is given up: whoever ordered it does not wait any more, and no election was won");
+    compute.request_stop(StopMode::kImmediate);
+    compute.wait_ended(kEndPatience);  // The election may still succeed.
+    break;
+  }
+  if (compute.was_elected()) leave_word(kElectedFile, "the timeline was taken over\n");
+}
+
+// Moves the pipe on stdin to a close-on-exec descriptor, so that no child inherits it.
+Result<Fd> take_leash() {
+  Fd leash(::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
+  if (!leash) return fail_errno("keep stdin", errno);
+  HELIUM_ASSIGN(const Fd nothing, open_file("/dev/null", O_RDONLY));
+  if (::dup2(nothing.get(), STDIN_FILENO) < 0) return fail_errno("close stdin", errno);
+  return leash;
+}
+
+// Implements --check-spec for the control plane. Reads an endpoint.json from stdin and checks that PostgreSQL accepts
+// its settings.
+Result<int> check_spec() {
+  const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
+  HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
+  std::string folder = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
+  if (::mkdtemp(folder.data()) == nullptr || ::chdir(folder.c_str()) != 0) return fail_errno(fmt::format("make '{}'", folder), errno);
+  become_subreaper();
+  const Status tried = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
+  std::error_code ignored;
+  fs::remove_all(folder, ignored);
+  HELIUM_TRY(tried);
+  return 0;
+}
+
+// Rotates postgres.log in place, because PostgreSQL's processes keep it open and cannot be made to reopen it.
+void keep_postgres_log_small(const std::stop_token& stop, Compute& compute) {
+  constexpr std::chrono::milliseconds kInterval{1000};
+  while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
+}
+
+Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
+                bool takes_over, Warmth warmth, DiskLimits disk_limits) {
+  const auto started = std::chrono::steady_clock::now();
+  ::umask(0077);
+  Fd leash;
+  if (takes_over) {
+    HELIUM_ASSIGN(leash, take_leash());
+  }
+  HELIUM_TRY(auth::adopt_credentials(credentials));
+  HELIUM_ASSIGN(Fd library, open_library());
+  if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("enter the endpoint's folder '{}'", endpoint_dir), errno);
+  const FolderWatch folder(endpoint_dir);
+  HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
+  HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
+  spec.warmth = warmth;
+  spec.disk_limits = disk_limits;
+  Fd primary_lock;  // Opened before root privileges are dropped, because PostgreSQL's user has no access to it.
+  if (!primary_lock_path.empty()) {
+    HELIUM_ASSIGN(primary_lock, open_file(primary_lock_path, O_RDONLY));
+    spec.primary_lock_fd = primary_lock.get();
+  }
+  set_own_cluster(spec.cluster);
+  HELIUM_ASSIGN(const Fd lock, lock_folder());
+  ::unlink(kFencedFile);
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
+  if (user) {
+    HELIUM_TRY(give_folder(".", *user, "endpoint.json"));
+    HELIUM_TRY(step_down(*user));
+  }
+  become_subreaper();
+  SharedMemoryFolder::make_room();
+  HELIUM_TRY(bring_kept_back("."));
+  HELIUM_TRY(check_can_serve(spec, takes_over));
+  HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
+
+  Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
+  const Heartbeat heartbeat(compute);
+  Doorman doorman(compute);
+  HELIUM_TRY(doorman.start());
+  http::Server server(make_metrics(compute));
+  add_routes(server, compute, doorman);
+  HELIUM_TRY(server.start(spec.http_address));
+  log::info("compute_ctl started", {{"endpoint", spec.name},
+                                    {"timeline", spec.timeline.timeline},
+                                    {"http_port", spec.http_address.port},
+                                    {"user", user ? user->name : std::string("unchanged")}});
+
+  const std::jthread watch([&](const std::stop_token& stop) { end_without_folder(stop, folder, compute); });
+  std::jthread leash_watch;
+  if (leash) leash_watch = std::jthread([&](const std::stop_token& stop) { give_up_with(stop, leash, compute); });
+  const std::jthread log_keeper([&](const std::stop_token& asked) { keep_postgres_log_small(asked, compute); });
+  const int status = compute.run();
+  const Compute::State state = compute.state();
+  server.stop();
+  if (status == kExitFenced) leave_word(kFencedFile, "another compute took the timeline over\n");
+  discard_local_files(".", kDiscardPatience);
+  if (status == kExitFailed) {
+    return fail(ErrorCode::kInternal, fmt::format("endpoint {} cannot start: {}", spec.name, state.error));
+  }
+  log::info("compute_ctl ended", {{"status", status}});
+  return status;
+}
+
+}  // namespace
+}  // namespace helium::compute
+
+constexpr int kExitUsage = 2;
+
+int main(int argc, char** argv) {
+  helium::block_stop_signals();
+  helium::take_ready_pipe();
+  CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
+  std::string endpoint_dir, credentials, primary_lock;
+  bool only_check = false, takes_over = false;
+  CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "the endpoint's folder; endpoint.json in it says what to run");
+  app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
+  app.add_option("--primary-lock", primary_lock,
+                 "absolute path of an empty file that all primaries of the timeline on this machine share; a new primary "
+                 "kills the PostgreSQL of older ones");
+  app.add_flag("--check-spec", only_check, "only say whether PostgreSQL takes the settings of the endpoint.json on stdin")
+      ->excludes(folder);
+  app.add_flag("--take-over", takes_over, "another compute serves the timeline now: try PostgreSQL out before it is ended, and give up if stdin "
+                                          "ends before an election is won");
+  helium::compute::Warmth warmth;
+  app.add_flag("--cold", warmth.starts_cold, "drop what the last stop has kept, and prewarm only if asked");
+  app.add_flag("--prewarm", warmth.prewarms, "fetch the timeline's hot blocks in the background");
+  helium::compute::DiskLimits disk_limits;
+  app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,
+                 "for all temporary files together; 0: by the disk");
+  app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
+                 "the cache and temporary files leave this much free");
+  try {
+    app.parse(argc, argv);
+    if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? 0 : kExitUsage;
+  }
+
+  if (const char* cold = std::getenv("HELIUM_COLD"); cold != nullptr && std::string_view(cold) == "1") {
+    warmth.starts_cold = true;
+    warmth.keeps = false;
+  }
+  const helium::Result<int> status =
+      only_check ? helium::compute::check_spec()
+                 : helium::compute::run(endpoint_dir, credentials, primary_lock, takes_over, warmth, disk_limits);
+  if (!status) {
+    std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
+    return helium::compute::kExitFailed;
+  }
+  return *status;
+}

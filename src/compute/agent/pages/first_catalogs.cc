@@ -1,0 +1,51 @@
+#include "compute/agent/pages/first_catalogs.h"
+
+#include <cstdlib>
+#include <set>
+
+#include "common/pg/constants.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr uint32_t kFirstSharedCatalogs[] = {
+    1260, 2676, 2677,  // pg_authid
+    1261, 2695,        // pg_auth_members
+    1262, 2671, 2672,  // pg_database
+    2964, 2965,        // pg_db_role_setting
+    1213, 2697,        // pg_tablespace
+};
+constexpr uint32_t kFirstCatalogs[] = {
+    1259, 2662, 2663,  // pg_class
+    1249, 2659,        // pg_attribute
+    2610, 2678, 2679,  // pg_index
+    2601,              // pg_am
+    2616, 2686, 2687,  // pg_opclass
+    2603, 2655,        // pg_amproc
+    2615, 2684, 2685,  // pg_namespace
+    1247, 2703, 2704,  // pg_type
+    2617, 2688, 2689,  // pg_operator
+    2602, 2653, 2654,  // pg_amop
+    2605, 2661,        // pg_cast
+    2690, 2696, 3379,  // indexes of pg_proc, pg_statistic and pg_statistic_ext
+};
+
+}  // namespace
+
+std::vector<vfs::RelationId> first_catalogs(const wire::BootstrapReply& bootstrap) {
+  constexpr std::string_view kBase = "base/";
+  std::set<uint32_t> databases;
+  for (const std::string& folder : bootstrap.folders)
+    if (folder.starts_with(kBase)) databases.insert(static_cast<uint32_t>(std::strtoul(folder.c_str() + kBase.size(), nullptr, 10)));
+  std::vector<vfs::RelationId> catalogs;
+  for (const uint32_t relnode : kFirstSharedCatalogs) catalogs.push_back({0, pg::kGlobalTablespace, relnode});
+  const auto add = [&](uint32_t database) {
+    for (const uint32_t relnode : kFirstCatalogs) catalogs.push_back({database, pg::kDefaultTablespace, relnode});
+  };
+  const auto of_a_user = databases.lower_bound(pg::kFirstNormalObjectId);
+  if (of_a_user != databases.begin()) add(*std::prev(of_a_user));  // initdb creates "postgres" last.
+  if (of_a_user != databases.end()) add(*of_a_user);
+  return catalogs;
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,393 @@
+#include "compute/agent/pages/page_client.h"
+
+#include <fmt/format.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "common/auth/identity.h"
+#include "common/base/log.h"
+
+namespace helium::compute {
+namespace {
+
+using std::chrono::milliseconds;
+
+constexpr milliseconds kBackoffMin{5};
+constexpr milliseconds kBackoffMax{500};
+constexpr milliseconds kConnectTimeout{2000};
+constexpr milliseconds kGreetingTimeout{2000};
+constexpr milliseconds kRetryDelayMin{20};
+constexpr milliseconds kRetryDelayMax{1000};
+constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
+constexpr uint16_t kVersionWithoutProgress = 2;
+constexpr uint16_t kVersionWithoutHistory = 3;
+// Only one progress request is outstanding, and no read uses this id.
+constexpr uint64_t kProgressRequestId = UINT64_MAX;
+
+bool time_may_cure(ErrorCode code) {
+  return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kCanceled;
+}
+
+bool is_definite_refusal(ErrorCode code) {
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew || code == ErrorCode::kCorrupt;
+}
+
+Result<wire::ServerMessage> receive_message(const Fd& socket, Bytes& payload) {
+  std::array<std::byte, wire::kFrameHeaderSize> head;
+  HELIUM_TRY(recv_exact(socket, head));
+  HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
+  payload.resize(header.payload_size);
+  HELIUM_TRY(recv_exact(socket, payload));
+  return wire::decode_server_message(header.type, payload);
+}
+
+}  // namespace
+
+PageClient::PageClient(Options options) : options_(std::move(options)) {
+  reader_ = std::thread([this] { run_reader(); });
+  sender_ = std::thread([this] { run_sender(); });
+}
+
+PageClient::~PageClient() { stop(); }
+
+void PageClient::stop() {
+  {
+    const std::lock_guard lock(mutex_);
+    stopping_ = true;
+    if (socket_) shutdown_socket(*socket_);
+    changed_.notify_all();
+  }
+  if (reader_.joinable()) reader_.join();
+  if (sender_.joinable()) sender_.join();
+  fail_all(Error{ErrorCode::kCanceled, "the compute is stopping"});
+}
+
+PageClient::Metrics PageClient::metrics() const {
+  const std::lock_guard lock(mutex_);
+  return Metrics{next_id_.load() - 1, answers_.load(), connects_.load(), retries_.load(), pending_.size()};
+}
+
+std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
+  const std::lock_guard lock(mutex_);
+  if (pending_.empty()) return std::nullopt;
+  const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
+  if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "it does not answer" : oldest.why};
+  return Unanswered{oldest.first_id, why_not_connected_.empty() ? "no connection" : "no connection: " + why_not_connected_};
+}
+
+void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
+  const std::lock_guard lock(mutex_);
+  pageservers_ = std::move(pageservers);
+  leave_if_unwanted();
+}
+
+void PageClient::leave_if_unwanted() {
+  if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(*socket_);
+}
+
+HostPort PageClient::pageserver() const {
+  const std::lock_guard lock(mutex_);
+  return socket_ ? connected_to_ : pageservers_.front();
+}
+
+wire::ProgressReply PageClient::progress() const {
+  const std::lock_guard lock(mutex_);
+  return socket_ && Clock::now() - progress_at_ < kProgressLife ? progress_ : wire::ProgressReply();
+}
+
+// ---- Sending
+
+void PageClient::ask_progress(wire::ProgressRequest request) {
+  request.request_id = kProgressRequestId;
+  const std::lock_guard lock(mutex_);
+  if (socket_ && std::exchange(may_ask_progress_, false)) send_now_or_later(wire::encode(request));
+}
+
+void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retry) {
+  std::optional<Error> refused;
+  {
+    const std::lock_guard lock(mutex_);
+    if (final_error_) {
+      refused = final_error_;
+    } else {
+      Pending& pending = pending_[id];
+      pending.done = std::move(done);
+      pending.frame = std::move(frame);
+      pending.first_id = retry.first_id != 0 ? retry.first_id : id;
+      pending.why = retry.why;
+      if (retry.delay.count() > 0) {
+        pending.retry_at = Clock::now() + retry.delay;
+        pending.waits_for_retry = true;
+        changed_.notify_all();
+      } else if (socket_) {
+        send_now_or_later(pending.frame);
+      }
+    }
+  }
+  if (refused) done(fail(std::move(*refused)));
+}
+
+// Sends from the caller's thread if that does not block, which saves one thread switch per page.
+void PageClient::send_now_or_later(ByteView frame) {
+  if (!sender_busy_ && unsent_.empty()) {
+    const ssize_t sent = ::send(socket_->get(), frame.data(), frame.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (sent > 0) frame = frame.subspan(static_cast<size_t>(sent));
+    if (sent < 0 && errno != EAGAIN && errno != EINTR) {
+      shutdown_socket(*socket_);  // The reader thread reconnects, and the frame is resent from pending_.
+      return;
+    }
+  }
+  if (frame.empty()) return;
+  unsent_.insert(unsent_.end(), frame.begin(), frame.end());
+  changed_.notify_all();
+}
+
+void PageClient::queue_due_retries() {
+  const Clock::time_point now = Clock::now();
+  for (auto& [id, pending] : pending_) {
+    if (!pending.waits_for_retry || pending.retry_at > now) continue;
+    pending.waits_for_retry = false;
+    retries_.fetch_add(1, std::memory_order_relaxed);
+    unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
+  }
+}
+
+void PageClient::run_sender() {
+  std::unique_lock lock(mutex_);
+  while (!stopping_) {
+    std::optional<Clock::time_point> next_retry;
+    if (socket_) {
+      queue_due_retries();
+      for (const auto& [id, pending] : pending_) {
+        if (pending.waits_for_retry) next_retry = std::min(next_retry.value_or(pending.retry_at), pending.retry_at);
+      }
+    }
+    if (!socket_ || unsent_.empty()) {
+      if (next_retry) {
+        changed_.wait_until(lock, *next_retry);
+      } else {
+        changed_.wait(lock);
+      }
+      continue;
+    }
+    const std::shared_ptr<Fd> socket = socket_;
+    const Bytes batch = std::exchange(unsent_, {});
+    sender_busy_ = true;
+    lock.unlock();
+    if (Status sent = send_all(*socket, batch); !sent) shutdown_socket(*socket);
+    lock.lock();
+    sender_busy_ = false;
+  }
+}
+
+// ---- Receiving
+
+// Tries each pageserver in turn. The returned error is a definite refusal only if every pageserver refused.
+Result<PageClient::Link> PageClient::connect_any() {
+  std::unique_lock lock(mutex_);
+  const std::vector<HostPort> pageservers = pageservers_;
+  lock.unlock();
+  std::optional<Error> why;
+  for (const HostPort& pageserver : pageservers) {
+    Result<Link> link = connect(pageserver, wire::kPageServiceVersion);
+    for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
+      if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
+    if (link || is_final(link.error())) return link;
+    if (!why || is_definite_refusal(why->code)) why = std::move(link).error().context("pageserver at " + to_string(pageserver));
+  }
+  return fail(std::move(*why));
+}
+
+Result<PageClient::Link> PageClient::connect(const HostPort& pageserver, uint16_t version) {
+  HELIUM_ASSIGN(Fd socket, auth::connect_to_daemon(pageserver, auth::own_pass(), kConnectTimeout));
+  notice_dead_peers(socket);
+  HELIUM_TRY(greet(socket, version));
+  return Link{std::make_shared<Fd>(std::move(socket)), pageserver, version};
+}
+
+Status PageClient::greet(const Fd& socket, uint16_t version) {
+  set_recv_timeout(socket, kGreetingTimeout);
+  Bytes greeting;
+  if (own_cluster().is_known() || auth::is_on()) greeting = wire::encode(wire::ClusterName{own_cluster(), auth::own_pass().token});
+  const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
+  const Bytes hello = wire::encode(
+      wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
+  greeting.insert(greeting.end(), hello.begin(), hello.end());
+  HELIUM_TRY(send_all(socket, greeting));
+  Bytes payload;
+  HELIUM_ASSIGN(const wire::ServerMessage answer, receive_message(socket, payload));
+  if (const auto* error = std::get_if<wire::ErrorReply>(&answer)) return fail(error->error);
+  const auto* ack = std::get_if<wire::HelloAck>(&answer);
+  if (ack == nullptr) return fail(ErrorCode::kCorrupt, "the greeting was answered with another message");
+  if (ack->pg_version != static_cast<uint32_t>(options_.pg_version)) {
+    return fail(ErrorCode::kInvalid, fmt::format("the timeline is of PostgreSQL {}, the endpoint of {}",
+                                                 ack->pg_version, options_.pg_version));
+  }
+  set_recv_timeout(socket, milliseconds(0));
+  return {};
+}
+
+void PageClient::adopt(const Link& link) {
+  const std::lock_guard lock(mutex_);
+  socket_ = link.socket;
+  connected_to_ = link.pageserver;
+  may_ask_progress_ = link.version > kVersionWithoutProgress;
+  progress_ = {};
+  unsent_.clear();
+  for (auto& [id, pending] : pending_) {
+    pending.waits_for_retry = false;
+    unsent_.insert(unsent_.end(), pending.frame.begin(), pending.frame.end());
+  }
+  leave_if_unwanted();
+  was_connected_ = true;
+  changed_.notify_all();
+}
+
+bool PageClient::wait_unless_stopping(milliseconds time) {
+  std::unique_lock lock(mutex_);
+  return !changed_.wait_for(lock, time, [&] { return stopping_; });
+}
+
+void PageClient::run_reader() {
+  milliseconds backoff = kBackoffMin;
+  bool complained = false;
+  do {
+    const Result<Link> connection = connect_any();
+    if (connection) {
+      complained = false;
+      backoff = kBackoffMin;
+      connects_.fetch_add(1);
+      const std::shared_ptr<Fd>& socket = connection->socket;
+      adopt(*connection);
+      connected_ = true;
+      const Status ended = read_answers(*socket);
+      connected_ = false;
+      {
+        // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
+        // not closed.
+        shutdown_socket(*socket);
+        std::unique_lock lock(mutex_);
+        socket_.reset();
+        why_not_connected_ = ended.error().message;
+        changed_.notify_all();
+      }
+      if (is_final(ended.error())) return report_fenced(ended.error());
+      log::info("pageserver connection lost", {{"pageserver", to_string(connection->pageserver)}, {"error", ended.error()}});
+    } else {
+      const Error& error = connection.error();
+      if (is_final(error)) return report_fenced(error);
+      bool first = false;
+      {
+        const std::lock_guard lock(mutex_);
+        first = !was_connected_;
+        why_not_connected_ = error.message;
+      }
+      if (first && is_definite_refusal(error.code)) fail_all(error);
+      if (!complained) {
+        log::info("cannot reach the pageserver, trying again", {{"error", error}});
+        complained = true;
+      }
+    }
+    backoff = std::min(backoff * 2, kBackoffMax);
+  } while (wait_unless_stopping(backoff));
+}
+
+// Reads and dispatches responses until the connection ends, and returns the reason as an error.
+Status PageClient::read_answers(const Fd& socket) {
+  Bytes buffer(kReceiveBuffer);
+  wire::ReplyAssembler assembler;
+  size_t begin = 0;
+  size_t end = 0;
+  while (true) {
+    while (end - begin >= wire::kFrameHeaderSize) {
+      const std::span<const std::byte, wire::kFrameHeaderSize> head(buffer.data() + begin, wire::kFrameHeaderSize);
+      HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
+      const size_t frame = wire::kFrameHeaderSize + header.payload_size;
+      if (end - begin < frame) {
+        if (frame > buffer.size()) buffer.resize(frame + kReceiveBuffer);
+        break;
+      }
+      const ByteView payload(buffer.data() + begin + wire::kFrameHeaderSize, header.payload_size);
+      HELIUM_ASSIGN(wire::ServerMessage received, wire::decode_server_message(header.type, payload));
+      HELIUM_ASSIGN(const std::optional<wire::ServerMessage> message, assembler.add(std::move(received)));
+      begin += frame;
+      if (!message) continue;
+      if (const auto* error = std::get_if<wire::ErrorReply>(&*message)) {
+        if (is_final(error->error)) return fail(error->error);
+        if (error->request_id == 0) return fail(error->error);
+      }
+      dispatch(*message);
+    }
+    std::memmove(buffer.data(), buffer.data() + begin, end - begin);
+    end -= begin;
+    begin = 0;
+    HELIUM_ASSIGN(const size_t got, recv_some(socket, MutableByteView(buffer).subspan(end)));
+    if (got == 0) return fail(ErrorCode::kClosed, "the pageserver closed the connection");
+    end += got;
+  }
+}
+
+void PageClient::retry_later(std::map<uint64_t, Pending>::iterator it) {
+  Pending& pending = it->second;
+  pending.retry_delay = std::clamp(pending.retry_delay * 2, kRetryDelayMin, kRetryDelayMax);
+  pending.retry_at = Clock::now() + pending.retry_delay;
+  pending.waits_for_retry = true;
+  changed_.notify_all();
+}
+
+void PageClient::dispatch(const wire::ServerMessage& message) {
+  Done done;
+  const auto* error = std::get_if<wire::ErrorReply>(&message);
+  {
+    const std::lock_guard lock(mutex_);
+    if (wire::request_id_of(message) == kProgressRequestId) {
+      const auto* progress = std::get_if<wire::ProgressReply>(&message);
+      progress_ = progress != nullptr ? *progress : wire::ProgressReply();
+      progress_at_ = Clock::now();
+      may_ask_progress_ = true;
+      return;
+    }
+    const auto it = pending_.find(wire::request_id_of(message));
+    if (it == pending_.end()) return;  // A duplicate response to a request that was sent twice.
+    if (error != nullptr && time_may_cure(error->error.code)) {
+      it->second.why = error->error.message;
+      return retry_later(it);
+    }
+    done = std::move(it->second.done);
+    pending_.erase(it);
+  }
+  answers_.fetch_add(1, std::memory_order_relaxed);
+  if (error != nullptr) {
+    done(fail(error->error));
+  } else {
+    done(&message);
+  }
+}
+
+bool PageClient::is_final(const Error& error) const {
+  return error.code == ErrorCode::kFenced || (error.code == ErrorCode::kExists && options_.primary);
+}
+
+void PageClient::report_fenced(const Error& error) {
+  {
+    const std::lock_guard lock(mutex_);
+    final_error_ = error;
+  }
+  if (error.code == ErrorCode::kFenced && options_.on_fenced) options_.on_fenced();
+  if (error.code == ErrorCode::kExists && options_.on_history_conflict) options_.on_history_conflict(error);
+  fail_all(error);
+}
+
+void PageClient::fail_all(const Error& error) {
+  std::map<uint64_t, Pending> failed;
+  {
+    const std::lock_guard lock(mutex_);
+    if (stopping_ && !final_error_) final_error_ = error;
+    failed.swap(pending_);
+  }
+  for (auto& [id, pending] : failed) pending.done(fail(error));
+}
+
+}  // namespace helium::compute

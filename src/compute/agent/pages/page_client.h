@@ -1,0 +1,219 @@
+// PageClient maintains one multiplexed connection to the pageserver, and reconnects indefinitely.
+//
+// Responses may arrive in any order. When the connection is lost, the client reconnects with a bounded backoff and
+// resends every outstanding request. This is safe because all requests are reads. Retryable errors from the pageserver
+// (kUnavailable, kTimeout, kCanceled) are retried here and never reach the caller. While the tenant is moving, there
+// are two pageservers to choose from. Both return the same data, because each read names its LSN.
+//
+// Ownership: the client keeps each callback until it calls it, exactly once. stop() completes outstanding requests with
+// kCanceled.
+// Errors that callers see:
+// - kFenced if a later term exists.
+// - kCanceled after stop().
+// - Before the first successful handshake, the error that it was refused with, such as kNotFound for an unknown
+//   timeline.
+// - Otherwise the pageserver's error (kRedo, kCorrupt, …).
+// Threads: the client runs a reader and a sender thread. Any thread may send. Callbacks run on the reader thread, must
+// not block, and may send.
+// Protocol: common/wire/page_service.h.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/result.h"
+#include "common/io/fd.h"
+#include "common/io/net.h"
+#include "common/wire/page_service.h"
+
+namespace helium::compute {
+
+// Describes a request that retries a failed one.
+struct PageRetry {
+  std::chrono::milliseconds delay{0};
+  uint64_t first_id = 0;
+  std::string why;
+};
+
+class PageClient {
+ public:
+  struct Options {
+    std::vector<HostPort> pageservers;  // Not empty. The first one that accepts the handshake is used.
+    TenantTimelineId timeline;
+    uint64_t term = 0;
+    int pg_version = 15;
+    std::function<void()> on_fenced;  // Called once, on the reader thread, before any callback sees kFenced.
+    // False for other clients, such as tools. Their reads are served at exactly the requested LSN, or fail.
+    bool primary = true;
+    TermHistory history{};            // The term history with which the primary was elected.
+    // Called instead of on_fenced if the pageserver holds WAL of another history. All requests then fail with kExists.
+    std::function<void(const Error&)> on_history_conflict{};
+  };
+  // Receives the response to a request. Views in the message are valid only during the call.
+  using Done = std::function<void(Result<const wire::ServerMessage*>)>;
+
+  struct Metrics {
+    uint64_t requests = 0;
+    uint64_t answers = 0;
+    uint64_t connects = 0;   // Successful handshakes.
+    uint64_t retries = 0;    // Requests resent after a retryable error.
+    uint64_t in_flight = 0;
+  };
+
+  explicit PageClient(Options options);
+  ~PageClient();
+  PageClient(const PageClient&) = delete;
+  PageClient& operator=(const PageClient&) = delete;
+
+  // These methods assign the request id and send the request. A PageRetry with a delay postpones the sending.
+  void send(wire::RelInfoRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::ListRelsRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::GetPagesRequest request, Done done, const PageRetry& retry = {}) {
+    enqueue(std::move(request), std::move(done), retry);
+  }
+  void send(wire::ListSlruRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::BootstrapRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+  void send(wire::BootstrapFilesRequest request, Done done) { enqueue(std::move(request), std::move(done)); }
+
+  // Extracts a reply of the given type from the argument of a `Done` callback.
+  template <typename Reply>
+  static Result<Reply> reply_of(const Result<const wire::ServerMessage*>& message) {
+    if (!message) return fail(message.error());
+    if (const Reply* reply = std::get_if<Reply>(*message)) return *reply;
+    return fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type");
+  }
+
+  // Sends a request and waits for a reply of the given type.
+  template <typename Reply, typename Request>
+  Result<Reply> call(Request request) {
+    return wait_for<Reply>([&](Done done) { send(std::move(request), std::move(done)); });
+  }
+
+  // Replaces the pageserver addresses. If the current connection is not to one of them, the client reconnects and
+  // resends the outstanding requests.
+  void set_pageservers(std::vector<HostPort> pageservers);
+  HostPort pageserver() const;  // Returns the connected pageserver, or the first one if there is no connection.
+
+  // Requests the pageserver's progress. Does nothing if the previous request is outstanding, if there is no connection,
+  // or if the pageserver is too old to support it.
+  void ask_progress(wire::ProgressRequest request);
+  // Returns the last progress response on the current connection. All fields are 0 if there is none or if it is older
+  // than kProgressLife.
+  wire::ProgressReply progress() const;
+  static constexpr std::chrono::seconds kProgressLife{10};
+
+  // The oldest outstanding request, and the reason that it has no response yet.
+  struct Unanswered {
+    uint64_t id = 0;
+    std::string why;
+  };
+  std::optional<Unanswered> oldest_unanswered() const;
+
+  void stop();
+  bool connected() const { return connected_.load(); }
+  Metrics metrics() const;
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Pending {
+    Bytes frame;
+    Done done;
+    Clock::time_point retry_at{};  // The request is not sent before this time.
+    std::chrono::milliseconds retry_delay{0};
+    bool waits_for_retry = false;
+    uint64_t first_id = 0;
+    std::string why;  // Why the request is being retried.
+  };
+
+  template <typename Reply, typename Send>
+  static Result<Reply> wait_for(Send send);
+
+  template <typename Request>
+  void enqueue(Request request, Done done, const PageRetry& retry = {}) {
+    request.request_id = next_id_.fetch_add(1);
+    post(request.request_id, wire::encode(request), std::move(done), retry);
+  }
+  void post(uint64_t id, Bytes frame, Done done, const PageRetry& retry);
+  void send_now_or_later(ByteView frame);  // Requires mutex_.
+
+  void run_reader();
+  struct Link {
+    std::shared_ptr<Fd> socket;
+    HostPort pageserver;
+    uint16_t version = 0;
+  };
+  Result<Link> connect_any();
+  Result<Link> connect(const HostPort& pageserver, uint16_t version);
+  Status greet(const Fd& socket, uint16_t version);
+  Status read_answers(const Fd& socket);
+  void adopt(const Link& link);
+  void leave_if_unwanted();  // Requires mutex_.
+  void dispatch(const wire::ServerMessage& message);
+  void retry_later(std::map<uint64_t, Pending>::iterator pending);  // Requires mutex_.
+  bool is_final(const Error& error) const;
+  void report_fenced(const Error& error);
+  void fail_all(const Error& error);
+  bool wait_unless_stopping(std::chrono::milliseconds time);
+
+  void run_sender();
+  void queue_due_retries();  // Requires mutex_.
+
+  const Options options_;
+  std::atomic<uint64_t> next_id_{1};
+  std::atomic<bool> connected_{false};
+  std::atomic<uint64_t> answers_{0};
+  std::atomic<uint64_t> connects_{0};
+  std::atomic<uint64_t> retries_{0};
+
+  mutable std::mutex mutex_;
+  std::condition_variable changed_;
+  // Guarded by mutex_.
+  bool stopping_ = false;
+  std::optional<Error> final_error_;  // Set once fenced or stopped. Later requests fail at once.
+  std::map<uint64_t, Pending> pending_;
+  Bytes unsent_;              // Bytes queued for the current connection.
+  bool sender_busy_ = false;  // The sender thread is writing to the socket, so no other thread may.
+  std::shared_ptr<Fd> socket_;
+  std::vector<HostPort> pageservers_ = options_.pageservers;
+  HostPort connected_to_;  // This field and the next three are valid while socket_ is set.
+  bool may_ask_progress_ = false;
+  wire::ProgressReply progress_;
+  Clock::time_point progress_at_;
+  bool was_connected_ = false;
+  std::string why_not_connected_;
+
+  std::thread reader_;
+  std::thread sender_;
+};
+
+template <typename Reply, typename Send>
+Result<Reply> PageClient::wait_for(Send send) {
+  struct Answer {
+    std::mutex mutex;
+    std::condition_variable there;
+    std::optional<Result<Reply>> value;
+  };
+  auto answer = std::make_shared<Answer>();
+  send([answer](Result<const wire::ServerMessage*> message) {
+    const std::lock_guard lock(answer->mutex);
+    answer->value = reply_of<Reply>(message);
+    answer->there.notify_all();
+  });
+  std::unique_lock lock(answer->mutex);
+  answer->there.wait(lock, [&] { return answer->value.has_value(); });
+  return std::move(*answer->value);
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,378 @@
+// Goal: requests complete whatever happens to the connection, and a fenced compute is notified at once.
+// Method: a small fake pageserver on a free port of 127.0.0.1, whose behavior each test defines.
+
+#include "compute/agent/pages/page_client.h"
+
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <deque>
+#include <functional>
+#include <thread>
+
+#include "compute/agent/pages/pageserver_source.h"
+
+namespace helium::compute {
+namespace {
+
+using std::chrono::milliseconds;
+
+// Accepts one connection at a time, reads the Hello, and then calls `serve`.
+class FakePageserver {
+ public:
+  using Serve = std::function<void(const Fd& socket, int connection)>;
+
+  explicit FakePageserver(Serve serve, uint16_t version = wire::kPageServiceVersion) : serve_(std::move(serve)), version_(version) {
+    Result<Fd> listener = tcp_listen({"127.0.0.1", 0});
+    listener_ = std::move(*listener);
+    thread_ = std::thread([this] { run(); });
+  }
+  ~FakePageserver() {
+    stopping_ = true;
+    shutdown_socket(listener_);
+    {
+      const std::lock_guard lock(mutex_);
+      if (present_) shutdown_socket(*present_);
+    }
+    thread_.join();
+  }
+  HostPort address() const { return {"127.0.0.1", local_port(listener_)}; }
+
+  static std::optional<wire::ClientMessage> receive(const Fd& socket) {
+    std::array<std::byte, wire::kFrameHeaderSize> head;
+    if (!recv_exact(socket, head)) return {};
+    const auto header = wire::decode_frame_header(head);
+    if (!header) return {};
+    Bytes payload(header->payload_size);
+    if (!recv_exact(socket, payload)) return {};
+    auto message = wire::decode_client_message(header->type, payload);
+    if (!message) return {};
+    return *message;
+  }
+  template <typename Message>
+  static void reply(const Fd& socket, const Message& message) {
+    [[maybe_unused]] const Status sent = send_all(socket, wire::encode(message));
+  }
+
+ private:
+  void run() {
+    for (int connection = 1; !stopping_; ++connection) {
+      Result<Fd> accepted = tcp_accept(listener_);
+      if (!accepted) return;
+      auto socket = std::make_shared<Fd>(std::move(*accepted));
+      {
+        const std::lock_guard lock(mutex_);
+        present_ = socket;
+      }
+      const auto hello = receive(*socket);
+      if (!hello) continue;
+      if (std::get<wire::Hello>(*hello).version > version_) reply(*socket, wire::ErrorReply{0, {ErrorCode::kTooNew, "too new"}});
+      else serve_(*socket, connection);
+      shutdown_socket(*socket);
+    }
+  }
+
+  Serve serve_;
+  const uint16_t version_;
+  Fd listener_;
+  std::atomic<bool> stopping_{false};
+  std::mutex mutex_;
+  std::shared_ptr<Fd> present_;
+  std::thread thread_;
+};
+
+void greet(const Fd& socket) { FakePageserver::reply(socket, wire::HelloAck{15, Lsn(100)}); }
+
+// Responds with pages that are each filled with their block number.
+void answer_pages(const Fd& socket, const wire::GetPagesRequest& request) {
+  std::deque<Bytes> pages;
+  wire::GetPagesReply reply{request.request_id, {}};
+  for (const uint32_t blkno : request.blknos) {
+    pages.emplace_back(wire::kPageSize, static_cast<std::byte>(blkno));
+    reply.pages.push_back({std::nullopt, pages.back()});
+  }
+  FakePageserver::reply(socket, reply);
+}
+
+PageClient::Options options_for(const FakePageserver& server) {
+  PageClient::Options options;
+  options.pageservers = {server.address()};
+  options.term = 7;
+  return options;
+}
+
+const pg::RelTag kRel{1663, 5, 16384, pg::Fork::kMain};
+
+TEST(PageClient, RequestsSurviveLostConnections) {
+  // The first three connections close with a request outstanding.
+  FakePageserver server([](const Fd& socket, int connection) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      if (connection <= 3) return;
+      const auto& request = std::get<wire::RelInfoRequest>(*message);
+      FakePageserver::reply(socket, wire::RelInfoReply{request.request_id, {request.relnode, {}, {}, {}}});
+    }
+  });
+  PageClient client(options_for(server));
+  std::vector<std::thread> askers;
+  std::atomic<int> right{0};
+  for (uint32_t relnode = 1; relnode <= 8; ++relnode) {
+    askers.emplace_back([&, relnode] {
+      const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, relnode, {}});
+      if (reply && reply->nblocks[0] == relnode) right++;
+    });
+  }
+  for (std::thread& asker : askers) asker.join();
+  EXPECT_EQ(right, 8);
+  EXPECT_GE(client.metrics().connects, 4u);
+}
+
+// Returns a handler that reports `mark` as every relation's size and as its received LSN.
+FakePageserver::Serve answering_with(uint32_t mark) {
+  return [mark](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      if (const auto* progress = std::get_if<wire::ProgressRequest>(&*message))
+        FakePageserver::reply(socket, wire::ProgressReply{progress->request_id, Lsn(mark)});
+      else
+        FakePageserver::reply(socket, wire::RelInfoReply{std::get<wire::RelInfoRequest>(*message).request_id, {mark}});
+    }
+  };
+}
+
+uint32_t who_answers(PageClient& client) {
+  return client.call<wire::RelInfoReply>(wire::RelInfoRequest()).value_or(wire::RelInfoReply()).nblocks[0].value_or(0);
+}
+
+TEST(PageClient, ItChangesOverWhenToldAndForgetsTheOldProgress) {
+  FakePageserver one(answering_with(1)), two(answering_with(2));
+  PageClient client(options_for(one));
+  ASSERT_EQ(who_answers(client), 1u);
+  client.ask_progress({});
+  client.set_pageservers({two.address(), one.address()});
+  EXPECT_EQ(who_answers(client), 1u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn(1));
+  client.set_pageservers({two.address()});
+  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn());
+}
+
+TEST(PageClient, APageserverThatLacksTheTenantIsPassedOver) {
+  FakePageserver one([](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });
+  FakePageserver two(answering_with(2));
+  PageClient client({.pageservers = {one.address(), two.address()}});
+  EXPECT_EQ(who_answers(client), 2u);
+  EXPECT_EQ(client.pageserver(), two.address());
+}
+
+TEST(PageClient, APageserverOfVersion2ServesAndIsNotAskedForProgress) {
+  FakePageserver old(answering_with(1), 2);
+  PageClient client(options_for(old));
+  ASSERT_EQ(who_answers(client), 1u);
+  client.ask_progress({});
+  EXPECT_EQ(who_answers(client), 1u);
+  EXPECT_EQ(client.progress().received_lsn, Lsn());
+}
+
+TEST(PageClient, ErrorsThatTimeMayCureAreTriedAgain) {
+  std::atomic<int> asked{0};
+  FakePageserver server([&](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      const auto& request = std::get<wire::RelInfoRequest>(*message);
+      if (++asked < 3) {
+        FakePageserver::reply(socket, wire::ErrorReply{request.request_id, {ErrorCode::kTimeout, "not yet"}});
+      } else {
+        FakePageserver::reply(socket, wire::RelInfoReply{request.request_id, {1, {}, {}, {}}});
+      }
+    }
+  });
+  PageClient client(options_for(server));
+  const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
+  ASSERT_TRUE(reply);
+  EXPECT_EQ(asked, 3);
+}
+
+TEST(PageClient, OtherErrorsReachTheAsker) {
+  FakePageserver server([](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      FakePageserver::reply(socket, wire::ErrorReply{std::get<wire::RelInfoRequest>(*message).request_id,
+                                                     {ErrorCode::kRedo, "a bad record"}});
+    }
+  });
+  PageClient client(options_for(server));
+  const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
+  ASSERT_FALSE(reply);
+  EXPECT_EQ(reply.error().code, ErrorCode::kRedo);
+}
+
+TEST(PageClient, AReplyInPartsIsPutTogether) {
+  FakePageserver server([](const Fd& socket, int connection) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      const uint64_t id = std::get<wire::BootstrapFilesRequest>(*message).request_id;
+      wire::BootstrapFilesReply reply{id, {{"pg_twophase/000002DF", 0600, 0, 3000, Bytes(3000, std::byte{7})}}, {}};
+      Bytes frames = *wire::frames_of_reply(wire::encode(reply), id, 2, 100);
+      if (connection == 1) frames.resize(frames.size() / 2);  // The client must discard the partial reply.
+      if (!send_all(socket, frames) || connection == 1) return;
+    }
+  });
+  PageClient client(options_for(server));
+  const auto reply = client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, Lsn(8), {}});
+  ASSERT_TRUE(reply) << reply.error().message;
+  ASSERT_EQ(reply->pieces.size(), 1u);
+  EXPECT_EQ(reply->pieces[0].content, Bytes(3000, std::byte{7}));
+}
+
+TEST(PageClient, BeingFencedIsToldOnceAndFailsEverything) {
+  FakePageserver server([](const Fd& socket, int) {
+    greet(socket);
+    FakePageserver::receive(socket);
+    FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kFenced, "term 8 was seen"}});
+  });
+  std::atomic<int> told{0};
+  PageClient::Options options = options_for(server);
+  options.on_fenced = [&] { told++; };
+  PageClient client(options);
+  for (int i = 0; i < 3; ++i) {
+    const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
+    ASSERT_FALSE(reply);
+    EXPECT_EQ(reply.error().code, ErrorCode::kFenced);
+  }
+  EXPECT_EQ(told, 1);
+}
+
+TEST(PageClient, AnUnknownTimelineIsToldBeforeTheFirstGreeting) {
+  FakePageserver server([](const Fd& socket, int) {
+    FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no such timeline"}});
+  });
+  PageClient client(options_for(server));
+  const auto reply = client.call<wire::BootstrapReply>(wire::BootstrapRequest{0, Lsn(8), ""});
+  ASSERT_FALSE(reply);
+  EXPECT_EQ(reply.error().code, ErrorCode::kNotFound);
+}
+
+TEST(PageClient, StoppingAnswersWhatIsLeft) {
+  FakePageserver server([](const Fd& socket, int) {
+    greet(socket);
+    while (FakePageserver::receive(socket)) {
+    }
+  });
+  PageClient client(options_for(server));
+  std::thread stopper([&] {
+    std::this_thread::sleep_for(milliseconds(50));
+    client.stop();
+  });
+  const auto reply = client.call<wire::RelInfoReply>(wire::RelInfoRequest{0, 1663, 5, 1, {}});
+  ASSERT_FALSE(reply);
+  EXPECT_EQ(reply.error().code, ErrorCode::kCanceled);
+  stopper.join();
+}
+
+// ---- PageserverSource
+
+struct Asked {
+  std::mutex mutex;
+  std::vector<wire::GetPagesRequest> pages;
+};
+
+FakePageserver::Serve page_server(Asked& asked) {
+  return [&asked](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      if (const auto* request = std::get_if<wire::GetPagesRequest>(&*message)) {
+        {
+          const std::lock_guard lock(asked.mutex);
+          asked.pages.push_back(*request);
+        }
+        answer_pages(socket, *request);
+      } else if (const auto* info = std::get_if<wire::RelInfoRequest>(&*message)) {
+        FakePageserver::reply(socket, wire::RelInfoReply{info->request_id, {info->relnode == 1259 ? 10u : 0u}});
+      }
+    }
+  };
+}
+
+std::map<uint32_t, std::byte> fetch(PageserverSource& source, const pg::RelTag& rel, std::vector<uint32_t> blknos, Lsn since) {
+  std::mutex mutex;
+  std::condition_variable changed;
+  std::map<uint32_t, std::byte> pages;
+  const size_t wanted = blknos.size();
+  source.get_pages(rel, std::move(blknos), since, [&](uint32_t blkno, Result<ByteView> page) {
+    const std::lock_guard lock(mutex);
+    pages[blkno] = page ? (*page)[100] : std::byte{0xFF};
+    changed.notify_all();
+  });
+  std::unique_lock lock(mutex);
+  changed.wait_for(lock, std::chrono::seconds(5), [&] { return pages.size() == wanted; });
+  return pages;
+}
+
+TEST(PageserverSource, ReadsAtItsOwnHighestPositionAndNeverBelowItsStart) {
+  Asked asked;
+  FakePageserver server(page_server(asked));
+  PageClient client(options_for(server));
+  PageserverSource source({&client, Lsn(1000 * 8), [] { return Lsn(5000 * 8); }});
+  fetch(source, kRel, {1}, Lsn());
+  fetch(source, kRel, {1}, Lsn(2000 * 8));
+  fetch(source, kRel, {1}, Lsn(9000 * 8));
+  client.stop();
+  ASSERT_EQ(asked.pages.size(), 3u);
+  EXPECT_EQ(asked.pages[0].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(1000 * 8)}));
+  EXPECT_EQ(asked.pages[1].at, (wire::ReadAt{Lsn(5000 * 8), Lsn(2000 * 8)}));
+  EXPECT_EQ(asked.pages[2].at, (wire::ReadAt{Lsn(9000 * 8), Lsn(9000 * 8)}));
+}
+
+TEST(PageserverSource, WhatIsAwaitedDoesNotQueueBehindWhatIsFetchedAhead) {
+  Asked asked;
+  FakePageserver server(page_server(asked)), silent([](const Fd& socket, int) {
+    for (greet(socket); FakePageserver::receive(socket);) {
+    }
+  });
+  PageClient client(options_for(server)), ahead(options_for(silent));
+  PageserverSource source({.client = &client, .start_lsn = Lsn(8), .shipped_lsn = [] { return Lsn(8); }, .ahead_client = &ahead});
+  while (!ahead.connected()) std::this_thread::sleep_for(milliseconds(1));
+  source.ask_pages(kRel, {1, 2}, Lsn(), vfs::Priority::kAhead, [](auto) {});
+  EXPECT_EQ(fetch(source, kRel, {3}, Lsn()).size(), 1u);
+  EXPECT_FALSE(client.oldest_unanswered());
+  EXPECT_TRUE(ahead.oldest_unanswered());
+  ahead.stop();
+  client.stop();
+}
+
+TEST(PageserverSource, APageThatIsAskedForAgainAndAgainIsOneWaitWithItsReason) {
+  FakePageserver server([](const Fd& socket, int) {
+    greet(socket);
+    while (auto message = FakePageserver::receive(socket)) {
+      wire::GetPagesReply reply{std::get<wire::GetPagesRequest>(*message).request_id, {}};
+      reply.pages.push_back({Error{ErrorCode::kUnavailable, "the object store is away"}, {}});
+      FakePageserver::reply(socket, reply);
+    }
+  });
+  PageClient client(options_for(server));
+  PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
+  source.ask_pages(kRel, {1}, Lsn(), vfs::Priority::kAwaited, [](auto) {});
+  std::optional<PageClient::Unanswered> oldest;
+  while (client.metrics().answers < 2 || !(oldest = client.oldest_unanswered())) std::this_thread::sleep_for(milliseconds(1));
+  client.stop();
+  EXPECT_EQ(oldest->id, 1u);
+  EXPECT_EQ(oldest->why, "the object store is away");
+}
+
+TEST(PageserverSource, CutsLongRequestsIntoSeveral) {
+  Asked asked;
+  FakePageserver server(page_server(asked));
+  PageClient client(options_for(server));
+  PageserverSource source({&client, Lsn(8), [] { return Lsn(8); }});
+  std::vector<uint32_t> blknos(300);
+  for (uint32_t i = 0; i < 300; ++i) blknos[i] = i;
+  const auto pages = fetch(source, kRel, blknos, Lsn());
+  ASSERT_EQ(pages.size(), 300u);
+  for (const auto& [blkno, byte] : pages) EXPECT_EQ(byte, static_cast<std::byte>(blkno));
+  client.stop();
+  EXPECT_EQ(asked.pages.size(), 3u);
+}
+
+}  // namespace
+}  // namespace helium::compute

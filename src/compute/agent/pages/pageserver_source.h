@@ -1,0 +1,67 @@
+// PageserverSource implements vfs::PageSource, so that the cache can read from the pageserver.
+//
+// Every read names two LSNs. read_lsn is the highest position that this compute has shipped. It is never "the latest",
+// which could return a page written by a later compute. not_modified_since comes from the cache's knowledge of the
+// blocks, but is never below the compute's start LSN X, because a pageserver that has just restarted may lag X again.
+//
+// Ownership: the clients must outlive it. Errors: see vfs::PageSource. Threads: any.
+
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <vector>
+
+#include "common/base/lsn.h"
+#include "compute/agent/pages/page_client.h"
+#include "compute/vfs/page_source.h"
+
+namespace helium::compute {
+
+class PageserverSource : public vfs::PageSource {
+ public:
+  struct Options {
+    PageClient* client = nullptr;
+    Lsn start_lsn;                     // The start LSN X.
+    std::function<Lsn()> shipped_lsn;  // This compute's highest shipped position. It may be below X.
+    std::function<Lsn(Lsn)> in_storage = std::identity();  // For this function and the next, see WalRole.
+    std::function<bool()> writes_are_stored = [] { return true; };
+    // If connected, it carries the prefetch requests that no process is waiting for yet.
+    PageClient* ahead_client = nullptr;
+  };
+  struct Metrics {
+    uint64_t pages_fetched = 0;
+    uint64_t page_errors = 0;
+  };
+
+  explicit PageserverSource(Options options) : options_(std::move(options)) {}
+
+  void ask_rel_info(uint32_t spcnode, uint32_t dbnode, uint32_t relnode, Lsn not_modified_since, SizesDone done) override;
+  void ask_rels(uint32_t spcnode, uint32_t dbnode, RelsDone done) override;
+  void ask_pages(const vfs::BlockFile& file, std::vector<uint32_t> blknos, Lsn not_modified_since, vfs::Priority priority,
+                 PagesDone done) override;
+  bool serves(Lsn lsn) override;
+
+  Metrics metrics() const;
+  PageClient::Metrics client_metrics() const;  // Returns the sum over both connections.
+
+ private:
+  wire::ReadAt read_at(Lsn not_modified_since) const;
+  struct Fetch {
+    vfs::BlockFile file;
+    std::vector<uint32_t> blknos;
+    Lsn not_modified_since;
+    vfs::Priority priority;
+    PagesDone done;
+    PageRetry retry;
+  };
+  void fetch(const Fetch& all);
+  void on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply);
+
+  const Options options_;
+  std::atomic<uint64_t> pages_fetched_{0};
+  std::atomic<uint64_t> page_errors_{0};
+};
+
+}  // namespace helium::compute

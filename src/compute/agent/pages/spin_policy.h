@@ -1,0 +1,57 @@
+// SpinPolicy decides whether a process that waits for a commit spins before it sleeps. It does no I/O, and the caller
+// supplies the counters.
+//
+// An idle core wakes up slowly and with cold caches, especially in a virtual machine. Spinning avoids that, but takes
+// CPU time from other processes. So spinning is enabled only while commits are frequent, most of them finish within the
+// spin, and cores are idle. The policy affects only latency. Measurements are in
+// docs/decisions/0016-prompt-majority.md.
+
+#pragma once
+
+#include <algorithm>
+#include <chrono>
+#include <functional>
+#include <utility>
+
+#include "compute/agent/pages/core_times.h"
+#include "compute/vfs/cache/wal_words.h"
+
+namespace helium::compute {
+
+class SpinPolicy {
+ public:
+  static constexpr std::chrono::microseconds kSpin{500};
+  static constexpr std::chrono::milliseconds kPeriod{200};
+
+  // Returns how long to spin during the next period. Call it once per period with this run's cumulative counters.
+  // `read` is not called while the compute is idle.
+  std::chrono::microseconds decide(const vfs::WalWords::Counts& counts, const std::function<std::optional<CoreTimes>()>& read) {
+    const vfs::WalWords::Counts last = std::exchange(counts_, counts);
+    const bool was_in_vain = 2 * (counts.spins_in_vain - last.spins_in_vain) > counts.spins - last.spins;
+    rest_ = was_in_vain ? kRestPeriods : std::max(rest_ - 1, 0);
+    const bool may_pay = counts.syncs - last.syncs >= kSyncsMin && rest_ == 0;
+    const std::optional<CoreTimes> before = std::exchange(times_, may_pay ? read() : std::nullopt);
+    if (!before || !times_) credit_ = 0;
+    else credit_ = were_idle(*before, *times_) ? kCreditPeriods : std::max(credit_ - 1, 0);
+    return credit_ > 0 ? kSpin : std::chrono::microseconds(0);
+  }
+
+ private:
+  static constexpr uint64_t kSyncsMin = 20;  // Minimum number of syncs per period.
+  static constexpr int kRestPeriods = 25;    // Periods without spinning after most spins timed out.
+  // Periods that spinning continues without idle time. Spinning hides the idle time that it uses, and only a period
+  // without spinning reveals it again.
+  static constexpr int kCreditPeriods = 5;
+
+  // Returns true if the cores were idle for a quarter of their total time, or for the time of one whole core.
+  static bool were_idle(const CoreTimes& before, const CoreTimes& now) {
+    if (now.cores != before.cores || now.idle <= before.idle || now.all <= before.all) return false;
+    return (now.idle - before.idle) * std::max<uint64_t>(4, now.cores) >= now.all - before.all;
+  }
+
+  vfs::WalWords::Counts counts_;
+  std::optional<CoreTimes> times_;
+  int rest_ = 0, credit_ = 0;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,155 @@
+#include "compute/agent/peers.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+#include "common/http/client.h"
+#include "common/wire/membership_json.h"
+
+namespace helium::compute {
+namespace {
+
+using nlohmann::json;
+
+constexpr Timeout kPeerPatience{2000};
+
+// Sends a GET request. Returns an empty object if there is no valid response.
+json ask_peer(const HostPort& api, const std::string& path, const auth::Pass& pass) {
+  json answer = json::parse(http::expect_ok(http::request(pass, api, "GET", path, "", kPeerPatience)).value_or(""), nullptr, false);
+  return answer.is_object() ? answer : json::object();
+}
+
+Lsn lsn_or_none(const json& value) { return value.is_string() ? parse_lsn(value.get<std::string>()).value_or(Lsn()) : Lsn(); }
+
+}  // namespace
+
+Peers::Peers(const EndpointSpec& spec)
+    : timeline_(spec.timeline),
+      pageserver_apis_(spec.pageserver_apis),
+      primary_apis_(spec.primary_apis),
+      standby_apis_(spec.standby_apis),
+      members_(spec.safekeepers),
+      generation_(spec.generation) {}
+
+void Peers::set_pageserver_apis(std::vector<HostPort> apis) {
+  const std::lock_guard lock(mutex_);
+  pageserver_apis_ = std::move(apis);
+}
+
+std::vector<HostPort> Peers::pageserver_apis() const {
+  const std::lock_guard lock(mutex_);
+  return pageserver_apis_;
+}
+
+void Peers::set_primary_apis(std::vector<HostPort> apis) {
+  const std::lock_guard lock(mutex_);
+  primary_apis_ = std::move(apis);
+}
+
+std::optional<Peers::Primary> Peers::ask_for_primary() const {
+  std::unique_lock lock(mutex_);
+  const std::vector<HostPort> apis = primary_apis_;
+  lock.unlock();
+  std::optional<Primary> found;
+  uint64_t latest_term = 0;
+  for (const HostPort& api : apis) {
+    json status = ask_peer(api, "/v1/status", {.token = "", .server = ::geteuid()});
+    if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
+    if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() || !status["pid"].is_number_unsigned())
+      continue;
+    if (status["term"].get<uint64_t>() <= latest_term) continue;
+    latest_term = status["term"].get<uint64_t>();
+    found = Primary{{api.host, status["pg_port"].get<uint16_t>()}, lsn_or_none(status["lsn"]),
+                    status["pid"].get<pid_t>(), latest_term};
+  }
+  return found;
+}
+
+void Peers::set_standby_apis(std::vector<HostPort> apis) {
+  const std::lock_guard lock(mutex_);
+  standby_apis_ = std::move(apis);
+}
+
+std::vector<HostPort> Peers::standby_apis() const {
+  const std::lock_guard lock(mutex_);
+  return standby_apis_;
+}
+
+std::optional<Peers::Feedback> Peers::ask_for_feedback(const HostPort& api) const {
+  const Result<std::string> text =
+      http::expect_ok(http::request({.token = "", .server = ::geteuid()}, api, "GET", "/v1/status", "", kPeerPatience));
+  if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
+  json status = json::parse(text.value_or(""), nullptr, false);
+  if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {
+    return Feedback();
+  }
+  const auto number = [](const json& value) { return value.is_number_unsigned() ? value.get<uint64_t>() : 0; };
+  return Feedback{number(status["standby"]["feedback_xmin"]), number(status["standby"]["feedback_term"])};
+}
+
+void Peers::ask_safekeepers() {
+  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
+  std::vector<Safekeeper> answering;
+  std::unique_lock lock(mutex_);
+  for (const SafekeeperAddress& asked : std::vector(members_)) {
+    lock.unlock();
+    json status = ask_peer(asked.http, path, auth::own_pass());
+    if (status["filling"] != true)
+      note_history(status["term_history"], lsn_or_none(status["commit_lsn"]), fmt::format("safekeeper {}", asked.id));
+    lock.lock();
+    const Lsn start_lsn = lsn_or_none(status["start_lsn"]), commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
+    if (!start_lsn.is_valid()) continue;
+    answering.push_back({asked.id, asked.wal, commit_lsn});
+    wal_service_.start_lsn = start_lsn;
+    wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
+    const Result<wire::Membership> told = wire::decode_membership_json(status["membership"].dump());
+    if (!told || told->generation <= generation_) continue;
+    generation_ = told->generation;
+    members_.clear();
+    for (const wire::Member& each : told->members) members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
+  }
+  std::ranges::sort(answering, std::greater(), &Safekeeper::commit_lsn);
+  wal_service_.answering = std::move(answering);
+}
+
+void Peers::note_commit(Lsn commit_lsn) {
+  const std::lock_guard lock(mutex_);
+  wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
+}
+
+void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string& source) {
+  if (!entries.is_array() || entries.empty()) return;
+  TermHistory history;
+  for (json entry : entries) {
+    if (!entry.is_object() || !entry["term"].is_number_unsigned()) return;
+    history.push_back({entry["term"].get<uint64_t>(), lsn_or_none(entry["lsn"])});
+  }
+  if (!is_valid_history(history)) return;
+  history = cut_history(history, commit_lsn);
+  const std::lock_guard lock(mutex_);
+  if (!history_conflict_) return;
+  if (!history_.empty() && fit_history(history_, history_end_lsn_, history, commit_lsn) == HistoryFit::kDisagrees) {
+    history_conflict_ =
+        fail(ErrorCode::kExists,
+             fmt::format("parts of storage were put back to an earlier state: {} has the term history {}, but this "
+                         "replica has seen {}. Stop the endpoint, run 'helium doctor', and start it again",
+                         source, to_string(history), to_string(history_)));
+  } else if (commit_lsn > history_end_lsn_) {
+    history_ = std::move(history);
+    history_end_lsn_ = commit_lsn;
+  }
+}
+
+Status Peers::check_histories_agree() const {
+  const std::lock_guard lock(mutex_);
+  return history_conflict_;
+}
+
+Peers::WalService Peers::wal_service() const {
+  const std::lock_guard lock(mutex_);
+  return wal_service_;
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,81 @@
+// Peers holds the addresses of the servers that a read-only compute talks to, and what they have reported about the
+// timeline's WAL. It outlives individual runs, because safekeepers can be replaced and tenants and primaries can move
+// while a compute is running.
+//
+// The safekeepers report their own membership. The control plane provides the addresses of pageservers and primaries.
+// Errors: none. A peer that does not respond is skipped.
+// Threads: thread-safe. The ask_* methods block for up to two seconds per peer.
+
+#pragma once
+
+#include <mutex>
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+#include <vector>
+
+#include "common/base/lsn.h"
+#include "compute/agent/endpoint_spec.h"
+#include "common/wire/term_history.h"
+
+namespace helium::compute {
+
+class Peers {
+ public:
+  explicit Peers(const EndpointSpec& spec);
+
+  void set_pageserver_apis(std::vector<HostPort> apis);
+  std::vector<HostPort> pageserver_apis() const;
+
+  struct Primary {
+    HostPort pg_address;
+    Lsn commit_lsn;
+    pid_t agent = 0;
+    uint64_t term = 0;
+  };
+  void set_primary_apis(std::vector<HostPort> apis);
+  // Returns the running primary of this timeline that has the highest term.
+  std::optional<Primary> ask_for_primary() const;
+
+  // A primary uses the next three methods to request hot standby feedback from its standbys.
+  struct Feedback {
+    uint64_t xmin = 0;  // epoch << 32 | xid; 0 if the standby does not run or sends no feedback
+    uint64_t term = 0;  // The term of the primary that last confirmed the feedback.
+  };
+  void set_standby_apis(std::vector<HostPort> apis);
+  std::vector<HostPort> standby_apis() const;
+  std::optional<Feedback> ask_for_feedback(const HostPort& api) const;  // returns nothing after a timeout
+
+  struct Safekeeper {
+    uint64_t id = 0;
+    HostPort wal;
+    Lsn commit_lsn;
+  };
+  struct WalService {
+    std::vector<Safekeeper> answering;  // Those that responded to the last poll, highest commit_lsn first.
+    Lsn start_lsn;                      // where the timeline's own WAL begins
+    Lsn commit_lsn;                     // The highest value reported so far.
+  };
+  void ask_safekeepers();
+  void note_commit(Lsn commit_lsn);
+  WalService wal_service() const;
+
+  // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
+  // with the longest history seen so far. `source` names that server in the error.
+  void note_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
+  // Returns kExists, permanently, once two responses have shown different committed WAL (docs/concepts/restored-state.md).
+  Status check_histories_agree() const;
+
+ private:
+  const TenantTimelineId timeline_;
+
+  mutable std::mutex mutex_;  // Guards the following fields. It is never held during a request.
+  std::vector<HostPort> pageserver_apis_, primary_apis_, standby_apis_;
+  std::vector<SafekeeperAddress> members_;
+  uint32_t generation_;
+  WalService wal_service_;
+  TermHistory history_;  // committed up to history_end_lsn_
+  Lsn history_end_lsn_;
+  Status history_conflict_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,306 @@
+#include "compute/agent/postgres/data_directory.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <set>
+
+#include "common/base/ids.h"
+#include "common/base/log.h"
+#include "compute/agent/saved_state/auxiliary_files.h"
+#include "common/io/durable_file.h"
+#include "common/pg/files/blank_control_file.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/origin_file.h"
+#include "compute/vfs/eviction/disk_room.h"
+#include "compute/vfs/shared/path_map.h"
+
+namespace helium::compute {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kTrash = "trash";
+constexpr size_t kLocationMax = 1024;  // MAXPGPATH
+
+// The directories that initdb creates, except base/1, which the pageserver lists like every other database.
+constexpr const char* kDataFolders[] = {
+    "base",         "global",        "pg_commit_ts",         "pg_dynshmem",         "pg_logical",  "pg_logical/mappings",
+    "pg_logical/snapshots", "pg_multixact", "pg_multixact/members", "pg_multixact/offsets", "pg_notify",   "pg_replslot",
+    "pg_serial",    "pg_snapshots",  "pg_stat",              "pg_stat_tmp",         "pg_subtrans", "pg_tblspc",
+    "pg_twophase",  "pg_wal",        "pg_wal/archive_status", "pg_xact",
+};
+
+Status make_folder(const fs::path& path) {
+  if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) {
+    return fail_errno(fmt::format("create folder '{}'", path.string()), errno);
+  }
+  return {};
+}
+
+Status write_plain(const fs::path& path, ByteView content, int mode = 0600) {
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY, mode));
+  if (Status written = pwrite_all(file, content, 0); !written) {
+    return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
+  }
+  return {};
+}
+
+Status put_aside(const fs::path& endpoint_dir, const char* name) {
+  const fs::path folder = endpoint_dir / name, trash = endpoint_dir / kTrash;
+  if (::access(folder.c_str(), F_OK) != 0) return {};  // This is the endpoint's first run.
+  HELIUM_TRY(make_folder(trash));
+  const fs::path target = trash / fmt::format("{}-{:016x}", name, random_u64());
+  if (::rename(folder.c_str(), target.c_str()) != 0) return fail_errno(fmt::format("move '{}' aside", folder.string()), errno);
+  return {};
+}
+
+// Removes a directory file by file, for as long as `go_on` returns true.
+template <typename GoOn>
+void remove_while(const fs::path& folder, GoOn go_on) {
+  std::error_code error;
+  for (fs::recursive_directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+    if (!go_on()) return;
+    if (!it->is_directory(error)) ::unlink(it->path().c_str());
+  }
+  fs::remove_all(folder, error);
+  if (error) log::info("cannot remove what earlier lives left", {{"folder", folder.string()}, {"error", error.message()}});
+}
+
+// Deletes the files of earlier runs in place, because a full disk has no space even for a trash directory.
+template <typename GoOn>
+void remove_earlier_lives(const fs::path& endpoint_dir, GoOn go_on) {
+  for (const char* name : {kTrash, kPgdata, kCache}) remove_while(endpoint_dir / name, go_on);
+}
+
+Status begin_anew(const fs::path& endpoint_dir) {
+  for (const char* name : {kPgdata, kCache}) {
+    HELIUM_TRY(put_aside(endpoint_dir, name));
+    HELIUM_TRY(make_folder(endpoint_dir / name));
+  }
+  return {};
+}
+
+Result<vfs::FreeRoom> free_room(const fs::path& folder) {
+  struct statvfs disk {};
+  if (::statvfs(folder.c_str(), &disk) != 0) return fail_errno(fmt::format("look at the disk of '{}'", folder.string()), errno);
+  vfs::FreeRoom free{.bytes = uint64_t{disk.f_bavail} * disk.f_frsize};
+  if (disk.f_files != 0) free.files = disk.f_favail;
+  return free;
+}
+
+// Truncates the saved cache from its end until there is enough space to start. Unlogged tables are dropped last, and
+// only if that frees enough space.
+Status shrink_kept_cache(const fs::path& endpoint_dir) {
+  constexpr uint32_t kStepSlots = 1024;
+  Result<vfs::KeptFolder> kept = vfs::KeptFolder::open(endpoint_dir / kKeptCache);
+  while (kept) {
+    HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
+    const uint32_t end = kept->end();
+    if (vfs::may_start(free) || !vfs::may_start({free.bytes + uint64_t{end} * vfs::kBlockSize, free.files})) return {};
+    if (kept->cut(end - std::min(end, kStepSlots)) && kept->end() < end) continue;
+    log::warn("the disk is full: the kept cache goes, and unlogged tables start empty", {{"free_bytes", free.bytes}});
+    break;
+  }
+  discard_kept_cache(endpoint_dir);
+  return {};
+}
+
+// Returns kNoSpace unless the disk has enough free bytes and inodes for a start.
+Status check_room(const fs::path& endpoint_dir) {
+  HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
+  if (vfs::may_start(free)) return {};
+  // canonical() is not used, because PostgreSQL's user may have no access to the parent directories.
+  std::error_code unknown;
+  const fs::path absolute = fs::absolute(endpoint_dir / "", unknown).lexically_normal().parent_path();
+  const std::string shown = (unknown ? endpoint_dir : absolute).string();
+  if (free.bytes < vfs::room_to_start()) {
+    return fail(ErrorCode::kNoSpace, fmt::format("a start needs {} MB of room in '{}', and {} MB are free: make room on that disk",
+                                                 vfs::room_to_start() >> 20, shown, free.bytes >> 20));
+  }
+  return fail(ErrorCode::kNoSpace, fmt::format("a start makes up to {} files in '{}', and that disk takes only {} more (inodes): "
+                                               "remove some there", vfs::kFilesToStart, shown, free.files));
+}
+
+Status write_bootstrap_files(const fs::path& pgdata, const wire::BootstrapReply& bootstrap) {
+  std::set<std::string> made;
+  const auto make_parents = [&](std::string_view path) -> Status {
+    for (size_t slash = path.find('/'); slash != std::string_view::npos; slash = path.find('/', slash + 1)) {
+      if (const std::string folder(path.substr(0, slash)); made.insert(folder).second) {
+        HELIUM_TRY(make_folder(pgdata / folder));
+      }
+    }
+    return {};
+  };
+  for (const std::string& folder : bootstrap.folders) {
+    if (!is_safe_relative_path(folder)) {
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a folder '{}'", folder));
+    }
+    HELIUM_TRY(make_parents(folder + "/"));
+  }
+  for (const wire::BootstrapFile& file : bootstrap.files) {
+    if (S_ISLNK(file.mode)) continue;  // This is a tablespace link, which already exists.
+    if (!is_safe_relative_path(file.path)) {
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", file.path));
+    }
+    HELIUM_TRY(check_auxiliary_path(file.path, file.content.size()));
+    HELIUM_TRY(make_parents(file.path));
+    HELIUM_TRY(write_plain(pgdata / file.path, file.content, static_cast<int>(file.mode & 0700)));
+  }
+  return {};
+}
+
+Status write_configuration(const fs::path& pgdata, const PgSettings& settings) {
+  HELIUM_TRY(write_plain(pgdata / "postgresql.conf", as_bytes(settings.postgresql_conf)));
+  HELIUM_TRY(write_plain(pgdata / "postgresql.auto.conf", as_bytes(settings.auto_conf)));
+  HELIUM_TRY(write_plain(pgdata / "pg_hba.conf", as_bytes(make_backup_pg_hba())));
+  return write_plain(pgdata / "pg_ident.conf", {});
+}
+
+}  // namespace
+
+bool is_safe_relative_path(std::string_view path) {
+  if (path.empty() || path.size() > 1000 || path.find('\0') != std::string_view::npos) return false;
+  while (true) {
+    const size_t slash = path.find('/');
+    const std::string_view part = path.substr(0, slash);
+    if (part.empty() || part == "." || part == "..") return false;
+    if (slash == std::string_view::npos) return true;
+    path.remove_prefix(slash + 1);
+  }
+}
+
+Status make_empty_folders(const fs::path& endpoint_dir) {
+  HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(endpoint_dir));
+  if (!vfs::trash_goes_first(free)) {
+    Status made = begin_anew(endpoint_dir);
+    // A quota can cause kNoSpace although the disk has free space.
+    if (made || made.error().code != ErrorCode::kNoSpace) return made;
+  }
+  remove_earlier_lives(endpoint_dir, [] { return true; });
+  HELIUM_TRY(shrink_kept_cache(endpoint_dir));
+  HELIUM_TRY(check_room(endpoint_dir));
+  if (Status made = begin_anew(endpoint_dir); made || made.error().code != ErrorCode::kNoSpace) return made;
+  remove_while(endpoint_dir / kKeptCache, [] { return true; });
+  return begin_anew(endpoint_dir);
+}
+
+void discard_kept_cache(const fs::path& endpoint_dir) {
+  const Result<vfs::FreeRoom> free = free_room(endpoint_dir);
+  if (!free || vfs::trash_goes_first(*free) || !put_aside(endpoint_dir, kKeptCache))
+    remove_while(endpoint_dir / kKeptCache, [] { return true; });
+}
+
+Result<uint64_t> free_disk_bytes(const fs::path& folder) {
+  HELIUM_ASSIGN(const vfs::FreeRoom free, free_room(folder));
+  return free.bytes;
+}
+
+void discard_local_files(const fs::path& endpoint_dir, std::chrono::milliseconds patience) {
+  const auto deadline = std::chrono::steady_clock::now() + patience;
+  remove_earlier_lives(endpoint_dir, [deadline] { return std::chrono::steady_clock::now() < deadline; });
+}
+
+void remove_trash(const fs::path& endpoint_dir, const std::atomic<bool>& stop) {
+  remove_while(endpoint_dir / kTrash, [&stop] { return !stop; });
+}
+
+pg::SyntheticCheckpoint make_start_checkpoint(const wire::BootstrapReply& bootstrap, const PgSettings& settings,
+                                              int64_t now_seconds) {
+  pg::Checkpoint checkpoint = bootstrap.checkpoint;
+  checkpoint.this_tli = 1;
+  checkpoint.prev_tli = 1;
+  checkpoint.full_page_writes = settings.full_page_writes;
+  checkpoint.wal_level = settings.wal_level;  // Part of the WAL record since PostgreSQL 17.
+  checkpoint.time = now_seconds;
+  checkpoint.oldest_active_xid = 0;  // No transaction is running at a shutdown checkpoint.
+  return pg::build_shutdown_checkpoint(bootstrap.lsn, bootstrap.prev_record_start, checkpoint,
+                                       bootstrap.system_identifier, static_cast<int>(bootstrap.pg_version));
+}
+
+Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap) {
+  const auto file = std::ranges::find(bootstrap.files, std::string_view(pg::kOriginFile), &wire::BootstrapFile::path);
+  if (file == bootstrap.files.end()) return 0;
+  HELIUM_ASSIGN(const auto origins, pg::decode_origin_file(file->content));
+  return static_cast<int32_t>(origins.size());
+}
+
+bool is_tablespace_location(std::string_view text) {
+  return text.starts_with('/') && text.size() < kLocationMax && !text.contains('\0');
+}
+
+Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& bootstrap) {
+  std::vector<Tablespace> tablespaces;
+  for (const wire::BootstrapFile& file : bootstrap.files) {
+    if (!S_ISLNK(file.mode)) continue;
+    const vfs::MappedPath path = vfs::map_path(file.path.c_str());
+    const std::string location(reinterpret_cast<const char*>(file.content.data()), file.content.size());
+    if (path.kind != vfs::PathKind::kTablespaceLink || !is_tablespace_location(location)) {
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a link '{}' to '{}'", file.path, location));
+    }
+    tablespaces.push_back({path.spcnode, location});
+  }
+  return tablespaces;
+}
+
+Status write_wal_segments(const fs::path& pg_wal, const std::vector<pg::WalPiece>& pieces) {
+  Fd file;
+  uint64_t segno = UINT64_MAX;
+  for (const pg::WalPiece& piece : pieces) {
+    if (pg::wal_segment_number(piece.at) != segno) {
+      segno = pg::wal_segment_number(piece.at);
+      const fs::path path = pg_wal / pg::wal_segment_name(1, segno);
+      HELIUM_ASSIGN(file, open_file(path, O_CREAT | O_TRUNC | O_WRONLY, 0600));
+      if (::ftruncate(file.get(), pg::kWalSegmentSize) != 0) {
+        return fail_errno(fmt::format("set the size of '{}'", path.string()), errno);
+      }
+    }
+    HELIUM_TRY(pwrite_all(file, piece.bytes, pg::wal_segment_offset(piece.at)));
+  }
+  return {};
+}
+
+Status make_data_folders(const fs::path& pgdata, int pg_version) {
+  for (const char* folder : kDataFolders) HELIUM_TRY(make_folder(pgdata / folder));
+  return pg_version >= 17 ? make_folder(pgdata / "pg_wal" / "summaries") : Status();
+}
+
+Status write_data_directory(const fs::path& pgdata, const DataDirectoryInput& input) {
+  HELIUM_TRY(make_data_folders(pgdata, static_cast<int>(input.bootstrap.pg_version)));
+  HELIUM_TRY(write_bootstrap_files(pgdata, input.bootstrap));
+
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(input.bootstrap.control_file,
+                                                                static_cast<int>(input.bootstrap.pg_version)));
+  control.set_system_identifier(input.bootstrap.system_identifier);
+  control.set_shutdown_checkpoint(input.checkpoint.record_start, input.checkpoint.checkpoint, input.now_seconds);
+  HELIUM_TRY(write_plain(pgdata / "global" / "pg_control", control.encode()));
+
+  HELIUM_TRY(write_wal_segments(pgdata / "pg_wal",
+                                pg::build_sparse_pieces(input.bootstrap.lsn, input.checkpoint.wal,
+                                                        input.bootstrap.system_identifier,
+                                                        static_cast<int>(input.bootstrap.pg_version))));
+
+  return write_configuration(pgdata, input.settings);
+}
+
+Status write_trial_directory(const fs::path& pgdata, const PgSettings& settings, int pg_version) {
+  HELIUM_TRY(make_folder(pgdata));
+  for (const char* folder : kDataFolders) HELIUM_TRY(make_folder(pgdata / folder));
+  HELIUM_ASSIGN(const Bytes control_file, pg::blank_control_file(pg_version));
+  HELIUM_TRY(write_plain(pgdata / "global" / "pg_control", control_file));
+  HELIUM_TRY(write_plain(pgdata / "PG_VERSION", as_bytes(fmt::format("{}\n", pg_version))));
+  return write_configuration(pgdata, settings);
+}
+
+Result<Fd> write_endpoint_hba(const fs::path& endpoint_dir, bool trusts_proxy) {
+  const fs::path path = endpoint_dir / "pg_hba.conf";
+  HELIUM_TRY(write_plain(path, as_bytes((trusts_proxy ? "" : make_pg_hba()) + make_socket_hba(trusts_proxy))));
+  return open_file(path, O_RDONLY);
+}
+
+}  // namespace helium::compute

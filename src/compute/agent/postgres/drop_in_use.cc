@@ -1,0 +1,188 @@
+#include "compute/agent/postgres/drop_in_use.h"
+
+#include <fmt/format.h>
+
+#include "compute/agent/server/catalog.h"
+
+namespace helium::compute {
+namespace {
+
+// DROP OWNED revokes only what an object's owner has granted. This query writes statements for the grants to or by the
+// role {0} that have another grantor. Only the grantor can revoke those, and it needs USAGE on the schema to name the
+// object. Grants that depend on others come first, so that each grantor still has its grant option at its turn.
+constexpr const char* kRevokeOtherGrants = R"(
+  WITH acls (classid, objid, objsubid, kind, owner, acl) AS (
+    SELECT tableoid, oid, 0, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, relowner, relacl FROM pg_class
+    UNION ALL SELECT c.tableoid, c.oid, attnum, 'TABLE', relowner, attacl
+              FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attacl IS NOT NULL AND NOT attisdropped
+    UNION ALL SELECT tableoid, oid, 0, 'ROUTINE', proowner, proacl FROM pg_proc
+    UNION ALL SELECT tableoid, oid, 0, 'SCHEMA', nspowner, nspacl FROM pg_namespace
+    UNION ALL SELECT tableoid, oid, 0, 'TYPE', typowner, typacl FROM pg_type
+    UNION ALL SELECT tableoid, oid, 0, 'LANGUAGE', lanowner, lanacl FROM pg_language
+    UNION ALL SELECT 'pg_largeobject'::regclass::oid, oid, 0, 'LARGE OBJECT', lomowner, lomacl
+              FROM pg_largeobject_metadata
+    UNION ALL SELECT tableoid, oid, 0, 'FOREIGN DATA WRAPPER', fdwowner, fdwacl FROM pg_foreign_data_wrapper
+    UNION ALL SELECT tableoid, oid, 0, 'FOREIGN SERVER', srvowner, srvacl FROM pg_foreign_server
+    UNION ALL SELECT tableoid, oid, 0, 'DATABASE', datdba, datacl FROM pg_database
+    UNION ALL SELECT tableoid, oid, 0, 'TABLESPACE', spcowner, spcacl FROM pg_tablespace),
+  grants AS MATERIALIZED (
+    SELECT acls.*, g.* FROM acls, aclexplode(acl) g WHERE {0} IN (grantee, grantor) AND grantor <> owner
+    ORDER BY grantor <> {0}, objsubid = 0, is_grantable LIMIT 1000)
+  SELECT concat(
+    CASE WHEN lacks_usage THEN format('GRANT USAGE ON SCHEMA %s TO %s; ', o.schema, grantor::regrole) END,
+    format('SET ROLE %s; REVOKE %s %s ON %s %s FROM %s CASCADE; SET ROLE NONE; ', grantor::regrole, privilege_type,
+           (SELECT format('(%I)', attname) FROM pg_attribute WHERE attrelid = objid AND attnum = nullif(objsubid, 0)),
+           kind, o.identity, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END),
+    CASE WHEN lacks_usage THEN format('REVOKE USAGE ON SCHEMA %s FROM %s', o.schema, grantor::regrole) END)
+  FROM grants, pg_identify_object(classid, objid, 0) o,
+       LATERAL (SELECT NOT has_schema_privilege(grantor, o.schema::regnamespace::oid, 'USAGE') AS lacks_usage) u)";
+
+// A function with SECURITY DEFINER, a view or an index expression runs with its owner's rights. So the objects of a
+// tenant's role must never be reassigned to a superuser, or to a role that can use the server's files or programs. Up
+// to PostgreSQL 15, a role with CREATEROLE can grant those rights. {0} is the role, {1} is kIsSuperuser.
+constexpr const char* kReassignOwned = R"(
+  WITH dangerous AS (SELECT oid FROM pg_authid
+                     WHERE rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')
+                           OR (rolcreaterole AND current_setting('server_version_num')::int < 160000)),
+  heir AS (SELECT CASE WHEN {1} OR EXISTS (SELECT FROM dangerous WHERE pg_has_role(r.oid, dangerous.oid, 'MEMBER'))
+                       THEN 'helium_orphans' ELSE rolname END AS name
+           FROM pg_database d JOIN pg_authid r ON r.oid = datdba WHERE datname = current_database())
+  SELECT concat(CASE WHEN NOT EXISTS (SELECT FROM pg_authid WHERE rolname = name)
+                     THEN format('CREATE ROLE %I; ', name) END,
+                format('REASSIGN OWNED BY %s TO %I', {0}::regrole, name))
+  FROM heir
+  WHERE EXISTS (SELECT FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = {0} AND deptype = 'o'
+                AND dbid IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))))";
+
+std::string oid_literal(std::string_view oid) { return fmt::format("'{}'::oid", oid); }
+
+// Runs `query` and then executes each row that it returns as a statement. Names stay in the server's encoding, and the
+// server quotes them.
+Status run_generated(PgConnection& connection, const std::string& query) {
+  HELIUM_ASSIGN(const auto statements, run_for_caller(connection, query));
+  for (const auto& row : statements) HELIUM_TRY(run_for_caller(connection, row[0]));
+  return {};
+}
+
+// Updates the row, because ALTER DATABASE ends the session for a database that an interrupted DROP has left invalid.
+Status set_database_flags(PgConnection& main, const std::string& database, std::string_view flags) {
+  HELIUM_TRY(run_for_caller(main, fmt::format("UPDATE pg_database SET {} WHERE oid = {}", flags, database)));
+  return {};
+}
+
+// Also connects to a database whose owner has set ALLOW_CONNECTIONS to false.
+Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
+  HELIUM_ASSIGN(const auto rows,
+                run_for_caller(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
+  if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped at the same time");
+  const bool is_closed = rows[0][1] == "f";
+  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = true"));
+  Result<PgConnection> connection = connect_quietly(postgres, rows[0][0]);
+  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = false"));
+  return connection;
+}
+
+// Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
+// event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
+// After an error the caller must close the connection.
+Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
+  HELIUM_ASSIGN(const auto triggers, run_for_caller(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
+  if (!triggers.empty()) HELIUM_TRY(run_for_caller(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
+  HELIUM_TRY(work());
+  for (const auto& row : triggers) {
+    HELIUM_TRY(run_for_caller(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
+                                                      row[1], oid_literal(row[0]))));
+  }
+  HELIUM_TRY(run_for_caller(connection, "COMMIT"));
+  return {};
+}
+
+Status release_role(PgConnection& connection, const std::string& role) {
+  return without_event_triggers(connection, [&]() -> Status {
+    HELIUM_TRY(run_generated(connection, fmt::format(kReassignOwned, role, kIsSuperuser)));
+    for (PgConnection::Rows before;;) {
+      HELIUM_ASSIGN(const auto revokes, run_for_caller(connection, fmt::format(kRevokeOtherGrants, role)));
+      if (revokes.empty() || revokes == before) break;  // DROP ROLE will report the grants that cannot be revoked.
+      for (const auto& row : revokes) HELIUM_TRY(run_for_caller(connection, row[0]));
+      before = revokes;
+    }
+    return run_generated(connection, fmt::format("SELECT 'DROP OWNED BY ' || {}::regrole", role));
+  });
+}
+
+// Terminates the processes that the query `pids` returns, and waits for them. All are signaled first, so that they exit
+// concurrently.
+Status end_processes(PgConnection& main, const std::string& pids) {
+  HELIUM_TRY(run_for_caller(main, fmt::format("SELECT pg_terminate_backend(pid) FROM ({0}) p (pid); "
+                                              "SELECT pg_terminate_backend(pid, 5000) FROM ({0}) p (pid)", pids)));
+  return {};
+}
+
+Status release_and_drop_role(const HostPort& postgres, PgConnection& main, const std::string& role) {
+  const std::string sessions = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE usesysid = " + role;
+  HELIUM_TRY(end_processes(main, sessions));
+  HELIUM_ASSIGN(const auto databases,
+                run_for_caller(main, "SELECT DISTINCT dbid FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass "
+                                     "AND dbid <> 0 AND refobjid = " + role));
+  for (const auto& row : databases) {
+    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
+    HELIUM_TRY(release_role(connection, role));
+  }
+  HELIUM_TRY(release_role(main, role));  // This handles shared objects: databases, tablespaces and memberships.
+  HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
+  return end_processes(main, sessions);  // The first call missed logins that were still in progress.
+}
+
+// Prepared transactions and subscriptions can be removed only from inside their database.
+Status release_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
+  const std::string rollbacks =
+      "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xact() WHERE dbid = " + database;
+  const std::string drops =
+      "SELECT format('ALTER SUBSCRIPTION %1$I DISABLE; ALTER SUBSCRIPTION %1$I SET (slot_name = NONE); "
+      "DROP SUBSCRIPTION %1$I', subname) FROM pg_subscription WHERE subdbid = " + database;
+  HELIUM_ASSIGN(const auto needed, run_for_caller(main, fmt::format("{} UNION ALL {} LIMIT 1", rollbacks, drops)));
+  if (needed.empty()) return {};
+  HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, database));
+  HELIUM_TRY(run_generated(connection, rollbacks));
+  return without_event_triggers(connection, [&] { return run_generated(connection, drops); });
+}
+
+}  // namespace
+
+Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
+  const std::string role = oid_literal(std::to_string(role_oid));
+  HELIUM_ASSIGN(PgConnection main, connect_quietly(postgres));
+  HELIUM_ASSIGN(const auto owned,
+                run_for_caller(main, "SELECT datname FROM pg_database WHERE datdba = " + role + " LIMIT 1"));
+  if (!owned.empty()) {
+    return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role: give the database "
+                                                "another owner, or delete it, first", owned[0][0]));
+  }
+  // A connection pool would log in again at once, and lock or create objects.
+  const auto set_login = [&](std::string_view to) {
+    return run_for_caller(main, fmt::format("UPDATE pg_authid SET rolcanlogin = {0} WHERE oid = {1} "
+                                            "AND rolcanlogin <> {0} RETURNING oid", to, role));
+  };
+  HELIUM_ASSIGN(const auto could_log_in, set_login("false"));
+  const Status done = release_and_drop_role(postgres, main, role);
+  if (!done && !could_log_in.empty()) (void)set_login("true");
+  return done;
+}
+
+Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid) {
+  const std::string database = oid_literal(std::to_string(database_oid));
+  const std::string row = " FROM pg_database WHERE oid = " + database;
+  HELIUM_ASSIGN(PgConnection main, connect_quietly(postgres));
+  HELIUM_TRY(release_database(postgres, main, database));
+  const std::string flags_query = "SELECT format('datistemplate = %L, datallowconn = %L', datistemplate, datallowconn)";
+  HELIUM_ASSIGN(const auto flags, run_for_caller(main, flags_query + row));
+  if (flags.empty()) return {};
+  // DROP DATABASE drops logical slots, but refuses an active one. Its client must not be able to connect again.
+  HELIUM_TRY(set_database_flags(main, database, "datistemplate = false, datallowconn = false"));
+  Status done = end_processes(main, "SELECT active_pid FROM pg_replication_slots WHERE datoid = " + database);
+  if (done) done = run_generated(main, "SELECT format('DROP DATABASE %I WITH (FORCE)', datname)" + row);
+  if (!done) (void)set_database_flags(main, database, flags[0][0]);
+  return done;
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,71 @@
+#include "compute/agent/postgres/fast_stop.h"
+
+#include <fmt/format.h>
+#include <signal.h>
+
+#include <cstdlib>
+#include <utility>
+
+#include "common/base/log.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/postgres/postgres_process.h"
+#include "common/io/durable_file.h"
+#include "compute/vfs/preload/postgres/shutdown.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr std::chrono::seconds kClientGracePeriod{3};
+constexpr std::chrono::milliseconds kStopLookInterval{250};
+// After the shutdown checkpoint, only the archiver can still be waited for, and the next start continues its work.
+constexpr std::chrono::seconds kStallTimeoutAfterCheckpoint{5};
+
+// Tests shorten the timeout with HELIUM_STOP_STALL_SECONDS.
+std::chrono::seconds stall_timeout() {
+  const char* value = std::getenv("HELIUM_STOP_STALL_SECONDS");
+  return std::chrono::seconds(value != nullptr ? std::atoi(value) : 30);
+}
+
+uint64_t bytes_written_by(pid_t pid) {
+  constexpr std::string_view kField = "wchar: ";
+  const std::string counters = read_text_file(fmt::format("/proc/{}/io", pid)).value_or("");
+  const size_t field = counters.find(kField);
+  return field == std::string::npos ? 0 : std::strtoull(counters.c_str() + field + kField.size(), nullptr, 10);
+}
+
+}  // namespace
+
+bool has_shutdown_checkpoint(int pg_version) {
+  const Result<Bytes> file = read_file(std::filesystem::path(kPgdata) / "global" / "pg_control");
+  if (!file) return false;
+  const Result<pg::ControlFile> control = pg::ControlFile::parse(*file, pg_version);
+  return control && control->is_shut_down();
+}
+
+FastStop::FastStop(pid_t postmaster, int pg_version, Clock::time_point now)
+    : postmaster_(postmaster), pg_version_(pg_version), next_look_at_(now + kClientGracePeriod), progress_at_(now) {}
+
+bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
+  if (now < next_look_at_) return false;
+  next_look_at_ = now + kStopLookInterval;
+  bool has_progressed = std::exchange(storage_progress_, storage_progress) != storage_progress;
+  if (!std::exchange(has_disconnected_, true)) {
+    log::info("PostgreSQL is still stopping: its remaining clients are disconnected");
+    has_progressed = true;
+  }
+
+  // A process counts only from its second check on, so that a stream of refused connections is not taken for progress.
+  const std::map<pid_t, uint64_t> before = std::exchange(written_bytes_, {});
+  for (const pid_t child : children_of(postmaster_)) {
+    const uint64_t written = written_bytes_[child] = bytes_written_by(child);
+    const auto earlier = before.find(child);
+    if (earlier != before.end() && written > earlier->second) has_progressed = true;
+    ::sigqueue(child, vfs::kDisconnectSignal, sigval{.sival_int = vfs::kDisconnectValue});
+  }
+  if (has_progressed) progress_at_ = now;
+  const Clock::duration stalled = now - progress_at_;
+  return stalled >= stall_timeout() ||
+         (stalled >= kStallTimeoutAfterCheckpoint && has_shutdown_checkpoint(pg_version_));
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,38 @@
+// FreeSpaceMaps tracks which free space map pages in the cache have changed since they were last sent to storage
+// (decision 0005).
+//
+// Memory: one entry for each page that was written in this run. Errors: a page that disappears in the meantime is
+// skipped.
+// Threads: one at a time.
+
+#pragma once
+
+#include <map>
+#include <utility>
+#include <vector>
+
+#include "common/pg/page/page_message.h"
+#include "compute/vfs/cache/cache_inspector.h"
+
+namespace helium::compute {
+
+class FreeSpaceMaps {
+ public:
+  using Block = std::pair<pg::RelTag, uint32_t>;
+  struct Changes {
+    std::vector<Bytes> messages;  // The main data of the WAL records to write.
+    std::vector<std::pair<Block, uint32_t>> checksums;
+    bool is_all = true;
+  };
+
+  // Returns the changed pages, up to about `most_bytes`, starting after the last page that was sent. `copied_lsn` is
+  // stored in each pg::PageMessage.
+  Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t most_bytes);
+  void note_told(const Changes& changes);
+
+ private:
+  std::map<Block, uint32_t> told_;
+  Block last_told_;
+};
+
+}  // namespace helium::compute

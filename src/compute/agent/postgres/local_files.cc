@@ -1,0 +1,124 @@
+#include "compute/agent/postgres/local_files.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ctime>
+
+#include "compute/agent/saved_state/auxiliary_files.h"
+#include "common/io/durable_file.h"
+#include "common/pg/cache_notes.h"
+#include "compute/vfs/eviction/disk_room.h"
+#include "common/wire/proxy_link.h"
+
+namespace helium::compute {
+namespace {
+
+// Fetches the timeline's files in batches, because together they may not fit in memory. Only a primary restores
+// auxiliary files.
+Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& spec) {
+  BootstrapFiles files(kPgdata);
+  Bytes cursor;
+  do {
+    Result<wire::BootstrapFilesReply> some =
+        client.call<wire::BootstrapFilesReply>(wire::BootstrapFilesRequest{0, lsn, cursor});
+    if (!some) return fail(std::move(some).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
+    for (const wire::BootstrapPiece& piece : some->pieces) {
+      if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
+        if (!spec.warmth.prewarms) return files.finish();  // The two-phase files come first, so all have been received.
+        if (piece.path != pg::kHotBlocksFile) continue;
+      }
+      HELIUM_TRY(files.add(piece));
+    }
+    if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
+      return fail(ErrorCode::kCorrupt, "the pageserver does not get on with the timeline's files");
+    cursor = std::move(some->next);
+  } while (!cursor.empty());
+  return files.finish();
+}
+
+// Must run before the data directory is written, because database directories are created through these links.
+Status make_tablespaces(const wire::BootstrapReply& bootstrap, vfs::CacheServer& cache) {
+  HELIUM_ASSIGN(const auto tablespaces, tablespaces_of(bootstrap));
+  for (const Tablespace& tablespace : tablespaces) {
+    HELIUM_TRY(cache.add_tablespace(tablespace.oid, tablespace.location));
+  }
+  for (const std::string& folder : bootstrap.folders) HELIUM_TRY(cache.add_folder(folder));
+  return {};
+}
+
+}  // namespace
+
+SettingsInput LocalFiles::own_settings() const {
+  SettingsInput input;
+  input.mode = spec_.mode;
+  input.user = spec_.settings;
+  input.kept = kept_.settings;
+  input.pg_version = spec_.pg_version;
+  input.pg_address = spec_.pg_address;
+  input.suspend_timeout_seconds = spec_.suspend_timeout_seconds;
+  return input;
+}
+
+Status LocalFiles::begin() {
+  HELIUM_ASSIGN(kept_, load_kept_settings("."));
+  HELIUM_ASSIGN(const PgSettings foreseen, make_settings(own_settings()));
+  foreseen_arguments_ = foreseen.command_line;
+  HELIUM_ASSIGN(pgdata_, open_file(kPgdata, O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(hba_, write_endpoint_hba(".", spec_.trusts_proxy));
+  return {};
+}
+
+Result<SettingsInput> LocalFiles::settings_input(const wire::BootstrapReply& bootstrap) const {
+  SettingsInput input = own_settings();
+  HELIUM_ASSIGN(const uint64_t free_bytes, free_disk_bytes("."));
+  input.max_wal_bytes = vfs::max_wal_size_for(free_bytes);
+  HELIUM_ASSIGN(input.floors.replication_origins, count_replication_origins(bootstrap));
+  input.floors.prepared_transactions = needs_.prepared_transactions;
+  input.floors.replication_slots = needs_.slots;
+  input.floors.logical_decoding = needs_.logical;
+  return input;
+}
+
+Status LocalFiles::write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
+                         vfs::CacheServer& cache) {
+  const int64_t now = static_cast<int64_t>(::time(nullptr));
+  HELIUM_ASSIGN(needs_, fetch_files(client, bootstrap.lsn, spec_));
+  HELIUM_ASSIGN(SettingsInput input, settings_input(bootstrap));
+  if (recovery) input.floors.of_primary = recovery->limits;
+  HELIUM_ASSIGN(settings_, make_settings(input));
+  checkpoint_ = make_start_checkpoint(bootstrap, settings_, now);
+  HELIUM_TRY(make_tablespaces(bootstrap, cache));
+  HELIUM_TRY(write_data_directory(kPgdata, {bootstrap, checkpoint_, settings_, now}));
+  if (recovery) HELIUM_TRY(write_recovery_files(kPgdata, bootstrap, *recovery));
+  for (const wire::SlruSize& slru : bootstrap.slru_segments) HELIUM_TRY(cache.add_slru_segment(slru.segment, slru.npages));
+  HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, spec_.pg_version));
+  is_branch_ = bootstrap.is_branch;
+  message_key_ = auxiliary_key(control, spec_.timeline.timeline);
+  if (!recovery) cache.set_auxiliary_key(message_key_);
+  // Removes the socket lock file that a killed PostgreSQL leaves. The pid in it may belong to another process by now.
+  ::unlink(fmt::format("{}/{}.lock", wire::kSocketFolder, wire::postgres_socket(spec_.pg_address.port)).c_str());
+  return {};
+}
+
+PostgresCommand LocalFiles::completed(PostgresCommand command, const std::vector<std::string>& arguments,
+                                      const vfs::CacheServer& cache) const {
+  command.arguments = arguments;
+  command.environment = cache.child_environment();
+  // Sets the default host for dblink and postgres_fdw. They must use TCP, because the Unix socket trusts the clients
+  // that the agent and the proxy let in. PGPORT is not set, because it would apply to other hosts too.
+  command.environment.push_back("PGHOST=" + spec_.pg_address.host);
+  if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
+  command.inherited_fds = cache.inherited_fds();
+  command.inherited_fds.push_back(hba_.get());
+  command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});
+  if (segments_.fd()) {
+    command.inherited_fds.push_back(segments_.fd().get());
+    command.environment.push_back(fmt::format("HELIUM_VFS_SEGMENTS_FD={}", segments_.fd().get()));
+  }
+  command.pgdata_fd = pgdata_.get();
+  return command;
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,70 @@
+// LocalFiles creates the data directory and the settings of one run, from the timeline's state at the run's start LSN.
+//
+// Ownership: it keeps the file descriptors open that PostgreSQL inherits.
+// Errors: those of data_directory.h, settings.h and the pageserver.
+// Threads: begin() and write() run on one thread. After that, any thread may call the other methods.
+
+#pragma once
+
+#include <string>
+
+#include "common/base/result.h"
+#include "compute/agent/postgres/bootstrap_files.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/endpoint_spec.h"
+#include "compute/agent/saved_state/kept_settings.h"
+#include "compute/agent/pages/page_client.h"
+#include "compute/agent/postgres/postgres_process.h"
+#include "compute/agent/standby/recovery_files.h"
+#include "compute/agent/postgres/shared_memory_folder.h"
+#include "compute/vfs/cache_server.h"
+
+namespace helium::compute {
+
+class LocalFiles {
+ public:
+  explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
+
+  // Does the steps that do not need storage. Afterwards any thread may call foreseen_command(). That command is final
+  // unless the timeline requires higher settings.
+  Status begin();
+  // Fills the empty pgdata, and registers the directories and SLRU segments with the cache.
+  Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
+               vfs::CacheServer& cache);
+
+  // These two methods complete a `command` that has only the program, the library and the log. foreseen_command() uses
+  // the predicted arguments, and command() the final ones.
+  PostgresCommand foreseen_command(PostgresCommand command, const vfs::CacheServer& cache) const {
+    return completed(std::move(command), foreseen_arguments_, cache);
+  }
+  PostgresCommand command(PostgresCommand command, const vfs::CacheServer& cache) const {
+    return completed(std::move(command), settings_.command_line, cache);
+  }
+  const pg::SyntheticCheckpoint& checkpoint() const { return checkpoint_; }
+  const pg::ServerLimits& limits() const { return settings_.limits; }
+  const FileNeeds& needs() const { return needs_; }
+  const Sha256::Digest& message_key() const { return message_key_; }  // See common/pg/files/auxiliary_file.h.
+  const PgSettings& settings() const { return settings_; }
+  bool is_branch() const { return is_branch_; }
+  // Returns the ALTER SYSTEM settings that this run uses, and those that it had to leave out.
+  const KeptSettings& kept_settings() const { return kept_; }
+
+ private:
+  SettingsInput own_settings() const;
+  Result<SettingsInput> settings_input(const wire::BootstrapReply& bootstrap) const;
+  PostgresCommand completed(PostgresCommand command, const std::vector<std::string>& arguments, const vfs::CacheServer& cache) const;
+
+  const EndpointSpec& spec_;
+  KeptSettings kept_;
+  std::vector<std::string> foreseen_arguments_;
+  FileNeeds needs_;
+  PgSettings settings_;
+  pg::SyntheticCheckpoint checkpoint_;
+  Sha256::Digest message_key_{};
+  bool is_branch_ = false;
+  Fd pgdata_;
+  Fd hba_;  // the endpoint's pg_hba.conf
+  SharedMemoryFolder segments_;
+};
+
+}  // namespace helium::compute

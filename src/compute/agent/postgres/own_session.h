@@ -1,0 +1,50 @@
+// OwnSession is the single session through which the agent queries its PostgreSQL. Its queries do not count as
+// activity, however often the control plane or an unauthenticated proxy client causes them. The session is opened on
+// demand, and reopened after an error.
+// Threads: thread-safe. Calls are serialized.
+
+#pragma once
+
+#include <chrono>
+#include <mutex>
+#include <optional>
+
+#include "compute/agent/server/activity.h"
+#include "compute/agent/server/catalog.h"
+
+namespace helium::compute {
+
+class OwnSession {
+ public:
+  explicit OwnSession(HostPort postgres) : postgres_(std::move(postgres)) {}
+
+  // `work` takes the connection and returns a Result.
+  template <typename Work>
+  std::invoke_result_t<Work, PgConnection&> run(Work work) {
+    const std::lock_guard lock(mutex_);
+    if (!connection_) {
+      HELIUM_ASSIGN(connection_, connect_quietly(postgres_));
+      opened_at_ = std::chrono::steady_clock::now();
+      ++opened_;
+    }
+    auto result = work(*connection_);
+    if (!result) connection_.reset();
+    return result;
+  }
+  Result<Activity> look() {
+    return run([this](PgConnection& connection) { return look_at_activity(connection, opened_); });
+  }
+  void close_if_older(std::chrono::milliseconds age) {
+    const std::unique_lock lock(mutex_, std::try_to_lock);
+    if (lock && std::chrono::steady_clock::now() - opened_at_ >= age) connection_.reset();
+  }
+
+ private:
+  const HostPort postgres_;
+  std::mutex mutex_;
+  std::optional<PgConnection> connection_;
+  std::chrono::steady_clock::time_point opened_at_;
+  uint64_t opened_ = 0;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,77 @@
+#include "compute/agent/postgres/pg_connection.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include "compute/agent/postgres/data_directory.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+#include "common/pg/admin_session.h"
+#include "common/pg/files/data_folder.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr std::chrono::seconds kLoginPatience{10};
+constexpr size_t kResultBytesMax = 64 << 20;  // Limited because tenants control how many rows a catalog has.
+
+}  // namespace
+
+Result<PgConnection> PgConnection::connect(const HostPort& address, const std::string& database) {
+  const auto log_in = [&]() -> Result<PgConnection> {
+    HELIUM_ASSIGN(const Fd folder, open_file("sock", O_PATH | O_DIRECTORY));
+    HELIUM_ASSIGN(Fd socket, connect_in(folder, fmt::format(".s.PGSQL.{}", address.port)));
+    ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+    PgConnection connection(std::move(socket));
+    HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
+    HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version_file));
+    std::map<std::string, std::string> parameters = pg::admin_session_settings(pg_version);
+    parameters.insert({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"}});
+    parameters["client_encoding"] = "SQL_ASCII";  // no conversion, whatever the database's owner has set
+    HELIUM_TRY(connection.socket_->send(wire::encode_startup_packet(parameters)));
+    HELIUM_TRY(connection.answer(kLoginPatience));
+    return connection;
+  };
+  Result<PgConnection> connection = log_in();
+  if (connection) return connection;
+  return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database, connection.error().message));
+}
+
+// Sends a Terminate message, so that PostgreSQL does not count the session as abandoned.
+PgConnection::~PgConnection() {
+  if (socket_) (void)send_now(socket_->fd(), {wire::MessageWriter().begin('X').end().view()});
+}
+
+Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
+  // If sending fails, reading the response reports why.
+  (void)socket_->send(wire::MessageWriter().begin('Q').text(sql).end().view());
+  Result<Rows> rows = answer(std::nullopt);
+  return rows ? std::move(rows) : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
+}
+
+// Reads all messages up to ReadyForQuery.
+Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience) {
+  Result<Rows> last = Rows();
+  Rows rows;
+  size_t result_bytes = 0;
+  while (true) {
+    const auto received = socket_->receive(patience);
+    if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL does not answer") : last;
+    const auto [type, payload] = **received;
+    if (type == 'Z') return last;
+    if (type == 'C') last = std::exchange(rows, {});
+    if (type == 'D') {
+      if ((result_bytes += payload.size()) > kResultBytesMax) {
+        socket_->shutdown();
+        return fail(ErrorCode::kInternal, fmt::format("the result has more than {} MB", kResultBytesMax >> 20));
+      }
+      HELIUM_ASSIGN(rows.emplace_back(), wire::parse_data_row(payload));
+    } else if (type == 'E') {
+      HELIUM_ASSIGN(const wire::ErrorFields error, wire::parse_error_response(payload));
+      last = fail(ErrorCode::kInternal, fmt::format("{}:  {}{}{}", error.severity, error.message,
+                                                    error.detail.empty() ? "" : "\nDETAIL:  ", error.detail));
+    }
+  }
+}
+
+}  // namespace helium::compute

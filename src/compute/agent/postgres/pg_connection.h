@@ -1,0 +1,37 @@
+// PgConnection is a client connection from compute_ctl to its own PostgreSQL, through the Unix socket in the endpoint's
+// directory. It supports only simple queries and trust authentication. It does not use libpq, whose 25 libraries would
+// have to be linked at each start.
+// The session has the settings from common/pg/admin_session.h and no encoding conversion. A result over 64 MB ends it with an
+// error.
+// Errors: kUnavailable if it cannot connect. kInternal, with PostgreSQL's message, if a statement fails.
+// Threads: one at a time.
+
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "common/base/result.h"
+#include "common/walclient/pg_socket.h"
+
+namespace helium::compute {
+
+class PgConnection {
+ public:
+  static Result<PgConnection> connect(const HostPort& address, const std::string& database);
+  PgConnection(PgConnection&&) = default;
+  PgConnection& operator=(PgConnection&&) = default;
+  ~PgConnection();
+  // The rows of the last statement, as text. NULL is returned as "".
+  using Rows = std::vector<std::vector<std::string>>;
+  Result<Rows> query(const std::string& sql);
+
+ private:
+  explicit PgConnection(Fd socket) : socket_(std::make_unique<walclient::PgSocket>(std::move(socket))) {}
+  Result<Rows> answer(std::optional<Timeout> patience);
+
+  std::unique_ptr<walclient::PgSocket> socket_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,75 @@
+// Spawns the postmaster directly (without pg_ctl), with the file layer preloaded, and kills its processes.
+//
+// Loading and linking postgres takes as long as the election and the bootstrap together, so it runs concurrently with
+// them. The file layer blocks the process at a gate, before main() and before it accesses any file.
+// The postmaster and all its children die with compute_ctl. The parent-death signal is sent when the spawning thread
+// exits, so only the main thread may spawn. compute_ctl is a subreaper, so the postmaster's orphans become its
+// children, and end_descendants() kills them too.
+// The data directory and the library are passed as inherited descriptors (/proc/self/fd/N), because PostgreSQL's user
+// may have no access to their parent directories.
+//
+// Ownership: the caller must reap the process. Errors: kIo. Threads: main thread only.
+
+#pragma once
+
+#include <sys/types.h>
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "common/base/result.h"
+#include "common/io/fd.h"
+
+namespace helium::compute {
+
+struct PostgresCommand {
+  std::string program;                   // path of postgres
+  std::vector<std::string> arguments;    // The arguments after -D.
+  std::vector<std::string> environment;  // "NAME=value", added to a cleaned copy of ours
+  std::vector<int> inherited_fds;
+  int library_fd = -1;                   // libhelium_vfs.so
+  int pgdata_fd = -1;                    // the data directory
+  int log_fd = -1;                       // stdout and stderr
+  friend bool operator==(const PostgresCommand&, const PostgresCommand&) = default;
+};
+
+// Starts postgres. Returns an error only if the process cannot be created. A failed exec results in exit status 127 and
+// a line in the log.
+Result<pid_t> spawn_postgres(const PostgresCommand& command);
+
+// A postgres process that is started early and waits at the gate. If it is never released, it remains until
+// end_descendants().
+class HeldPostgres {
+ public:
+  // Starts the process with the predicted command. Call it at most once. This is only an optimization: if it fails,
+  // release() spawns the process.
+  void hold(const PostgresCommand& foreseen);
+  // Starts postgres like spawn_postgres(). Opens the gate if the held process is still alive and its command equals
+  // `command`. Otherwise spawns a new process.
+  Result<pid_t> release(const PostgresCommand& command);
+
+ private:
+  PostgresCommand foreseen_;
+  Fd gate_;  // an eventfd
+  pid_t pid_ = 0;
+};
+
+// Returns the agent's environment without the variables that would change PostgreSQL's behavior or expose object store
+// keys.
+std::vector<std::string> clean_environment();
+
+// Returns the status in the content of postmaster.pid: "starting", "ready", "standby", "stopping", or "" if there is
+// none yet. It is line 8 of the file since PostgreSQL 10. Source: PostgreSQL 15 pidfile.h.
+std::string postmaster_status(std::string_view lock_file);
+
+// Makes this process the parent of its orphaned descendants.
+void become_subreaper();
+// Lists the child processes of a process.
+std::vector<pid_t> children_of(pid_t parent);
+// Sends SIGKILL to every child of this process, including adopted orphans.
+void kill_children();
+// Kills and reaps descendants until none is left. Returns false if some remain after `seconds`.
+bool end_descendants(int seconds);
+
+}  // namespace helium::compute

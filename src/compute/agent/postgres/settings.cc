@@ -1,0 +1,301 @@
+#include "compute/agent/postgres/settings.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <optional>
+#include <string_view>
+#include <thread>
+
+#include "common/auth/identity.h"
+
+namespace helium::compute {
+namespace {
+
+std::string lower(std::string_view text) {
+  std::string result(text);
+  std::ranges::transform(result, result.begin(), [](unsigned char c) { return std::tolower(c); });
+  return result;
+}
+
+std::string_view trim(std::string_view text) {
+  while (!text.empty() && std::isspace(static_cast<unsigned char>(text.front()))) text.remove_prefix(1);
+  while (!text.empty() && std::isspace(static_cast<unsigned char>(text.back()))) text.remove_suffix(1);
+  return text;
+}
+
+// PostgreSQL's spelling of booleans: on, off, true, false, yes, no, 1, 0 and unique prefixes.
+std::optional<bool> parse_bool(std::string_view value) {
+  const std::string v = lower(trim(value));
+  if (v.empty()) return {};
+  if (v == "1" || v == "on" || std::string_view("true").starts_with(v) || std::string_view("yes").starts_with(v)) {
+    return true;
+  }
+  if (v == "0" || v == "of" || v == "off" || std::string_view("false").starts_with(v) ||
+      std::string_view("no").starts_with(v)) {
+    return false;
+  }
+  return {};
+}
+
+std::optional<int64_t> parse_number(std::string_view value) {
+  const std::string_view text = trim(value);
+  int64_t number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  if (error != std::errc() || end != text.data() + text.size()) return {};
+  return number;
+}
+
+bool valid_name(std::string_view name) {
+  if (name.empty() || name.size() > 200) return false;
+  const auto letter = [](unsigned char c) { return std::isalpha(c) || c == '_' || c >= 0x80; };
+  if (!letter(name.front()) || name.back() == '.') return false;
+  return std::ranges::all_of(name, [&](unsigned char c) { return letter(c) || std::isdigit(c) || c == '$' || c == '.'; });
+}
+
+constexpr int32_t kWalLevelReplica = 1;  // WalLevel
+constexpr int32_t kWalLevelLogical = 2;
+
+// Defaults that precede the user's settings in postgresql.conf. They are what initdb writes for this cluster, and what
+// suits a compute.
+constexpr std::pair<std::string_view, std::string_view> kDefaults[] = {
+    {"max_connections", "100"},
+    {"shared_buffers", "128MB"},
+    {"dynamic_shared_memory_type", "posix"},
+    {"min_wal_size", "80MB"},
+    {"datestyle", "iso, mdy"},
+    {"timezone", "Etc/UTC"},
+    {"log_timezone", "Etc/UTC"},
+    {"lc_messages", "C.UTF-8"},
+    {"lc_monetary", "C.UTF-8"},
+    {"lc_numeric", "C.UTF-8"},
+    {"lc_time", "C.UTF-8"},
+    {"default_text_search_config", "pg_catalog.english"},
+    {"log_line_prefix", "%m [%p] "},
+    {"wal_level", "replica"},
+};
+
+}  // namespace
+
+Status check_user_setting(const std::string& name, const std::string& value) {
+  if (!valid_name(name)) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", name));
+  }
+  if (value.find('\0') != std::string::npos) {
+    return fail(ErrorCode::kInvalid, fmt::format("setting {} has a zero byte in its value", name));
+  }
+  if (std::string refused = pg::refuse_setting(name, value); !refused.empty()) return fail(ErrorCode::kInvalid, std::move(refused));
+  return {};
+}
+
+Status check_kept_setting(const pg::SystemSetting& kept) {
+  if (!valid_name(kept.name)) return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", kept.name));
+  if (std::string refused = pg::refuse_system_setting(kept.name, kept.value); !refused.empty())
+    return fail(ErrorCode::kInvalid, std::move(refused));
+  return {};
+}
+
+namespace {
+
+// A numeric setting for which the timeline requires a minimum.
+struct Floor {
+  std::string name;
+  int64_t present = 0;  // The user's value, or else PostgreSQL's default.
+  bool kept = false;    // The value is from postgresql.auto.conf, which overrides postgresql.conf.
+  int64_t least = 0;
+  const char* what = "";
+};
+
+std::vector<Floor> floors_of(const SettingsInput& input) {
+  std::vector<Floor> floors = {
+      {"max_prepared_transactions", 0, false, input.floors.prepared_transactions, "prepared transactions"},
+      {"max_replication_slots", 10, false, input.floors.replication_slots, "replication slots"},
+  };
+  if (input.pg_version >= 18)
+    floors.push_back({"max_active_replication_origins", 10, false, input.floors.replication_origins, "replication origins"});
+  else if (input.floors.replication_origins > input.floors.replication_slots)
+    floors.back() = {"max_replication_slots", 10, false, input.floors.replication_origins, "replication origins"};
+  if (input.mode != EndpointMode::kStandby) return floors;
+  constexpr pg::ServerLimits kUsual = {100, 8, 10, 0, 64};
+  floors.erase(floors.begin());  // The primary's limit already covers all prepared transactions.
+  for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "at its primary"});
+  return floors;
+}
+
+// Returns the settings that keep a read-only endpoint in recovery, and make a standby stream from its agent.
+std::map<std::string, std::string> recovery_settings(const SettingsInput& input) {
+  if (input.mode == EndpointMode::kPrimary) return {};
+  std::map<std::string, std::string> settings = {
+      {"hot_standby", "on"}, {"recovery_target_timeline", "current"}, {"wal_retrieve_retry_interval", "1d"}};
+  if (input.pg_version <= 15) settings["promote_trigger_file"] = "";
+  if (input.mode == EndpointMode::kStatic) return settings;
+  settings["primary_conninfo"] = "host=/proc/self/cwd/.. port=1 user=cloud_admin";  // kRelaySocket
+  settings["wal_retrieve_retry_interval"] = "100ms";
+  settings["wal_receiver_status_interval"] = "1s";
+  settings["wal_receiver_timeout"] = "0";
+  settings["wal_receiver_create_temp_slot"] = "off";
+  return settings;
+}
+
+// Returns true if a comma-separated list, such as shared_preload_libraries, contains the name.
+bool has_name(std::string_view list, std::string_view name) {
+  while (!list.empty()) {
+    const size_t comma = list.find(',');
+    std::string_view each = trim(list.substr(0, comma));
+    if (each.size() > 1 && each.front() == '"' && each.back() == '"') each = each.substr(1, each.size() - 2);
+    if (each == name) return true;
+    list.remove_prefix(comma == std::string_view::npos ? list.size() : comma + 1);
+  }
+  return false;
+}
+
+// The effective values of those user and ALTER SYSTEM settings that the agent needs to know.
+struct Effective {
+  std::vector<Floor> floors;
+  std::string io_method = "worker";
+  std::string preloaded;
+  bool cron_workers_chosen = false;
+  bool wal_level_kept = false;
+};
+
+Status note_setting(const std::string& name, const std::string& value, bool kept, PgSettings& result, Effective& effective) {
+  if (const auto floor = std::ranges::find(effective.floors, name, &Floor::name); floor != effective.floors.end()) {
+    const std::optional<int64_t> number = parse_number(value);
+    if (!kept && (!number || *number < 0)) {
+      return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a number", name, value));
+    }
+    // An ALTER SYSTEM value in a format that only PostgreSQL parses counts as 0, so the minimum applies.
+    floor->present = number.value_or(0);
+    floor->kept = kept;
+  } else if (name == "full_page_writes") {
+    const std::optional<bool> on = parse_bool(value);
+    if (!on) return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is neither on nor off", name, value));
+    result.full_page_writes = *on;
+  } else if (name == "wal_level") {
+    result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
+    effective.wal_level_kept = kept;
+  } else if (name == "archive_mode") {
+    result.archives = parse_bool(value).value_or(true);  // A value that is not a boolean is "always".
+  } else if (name == "summarize_wal") {
+    result.summarizes = parse_bool(value).value_or(false);
+  } else if (name == "hot_standby_feedback") {
+    result.sends_feedback = parse_bool(value).value_or(false);
+  } else if (name == "io_method") {
+    effective.io_method = value;  // PostgreSQL validates the value.
+  } else if (name == "shared_preload_libraries") {
+    effective.preloaded = value;
+  } else if (name == "cron.use_background_workers") {
+    effective.cron_workers_chosen = true;
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<PgSettings> make_settings(const SettingsInput& input) {
+  PgSettings result;
+  std::string& conf = result.postgresql_conf;
+  conf = "# Written by compute_ctl at each start. Settings of the endpoint: helium endpoint create -c name=value\n"
+         "# What this file leaves to PostgreSQL's defaults and Helium needs otherwise is on the command line: a server that is\n"
+         "# started from a base backup is a safe one.\n\n";
+  for (const auto& [name, value] : kDefaults) conf += fmt::format("{} = {}\n", name, pg::quote_setting(value));
+
+  conf += fmt::format("max_wal_size = {}MB\n", input.max_wal_bytes >> 20);
+  conf += "\n# Storage is a round trip away, and answers many reads at once\n"
+          "effective_io_concurrency = 64\nmaintenance_io_concurrency = 64\n";
+  // Each I/O worker performs only one read at a time.
+  if (input.pg_version >= 18)
+    conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
+  conf += "\n# The WAL of a load travels while more is made\nwal_writer_delay = 10ms\n";
+  // Autovacuum's schedule begins again at each start, and takes one naptime to reach every database.
+  if (input.suspend_timeout_seconds > 0 && input.suspend_timeout_seconds < 120) {
+    conf += fmt::format("\n# Autovacuum visits every database before the endpoint sleeps\nautovacuum_naptime = {}s\n",
+                        std::max(1, static_cast<int>(input.suspend_timeout_seconds / 2)));
+  }
+  conf += "\n# The endpoint's own\n";
+  Effective effective;
+  effective.floors = floors_of(input);
+  for (const auto& [name, value] : input.user) {
+    HELIUM_TRY(check_user_setting(name, value));
+    const std::string key = lower(name);
+    HELIUM_TRY(note_setting(key, value, false, result, effective));
+    if (key != "full_page_writes") conf += fmt::format("{} = {}\n", key, pg::quote_setting(value));
+  }
+  result.auto_conf = "# Do not edit this file manually!\n# It will be overwritten by the ALTER SYSTEM command.\n";
+  for (const pg::SystemSetting& kept : input.kept) {
+    HELIUM_TRY(check_kept_setting(kept));
+    HELIUM_TRY(note_setting(kept.name, kept.value, true, result, effective));
+    result.auto_conf += fmt::format("{} = {}\n", kept.name, pg::quote_setting(kept.value));
+  }
+
+  const auto force = [&](std::string_view name, std::string_view value) {
+    result.command_line.push_back("-c");
+    result.command_line.push_back(fmt::format("{}={}", name, value));
+  };
+  for (const auto& [name, value] : recovery_settings(input)) {
+    if (const auto own = input.user.find(name); own != input.user.end() && own->second != value) {
+      return fail(ErrorCode::kInvalid, fmt::format("setting {} is refused: Helium manages the recovery of a read-only endpoint; "
+                                                   "leave it out", name));
+    }
+    force(name, value);
+  }
+  for (const Floor& floor : effective.floors) {
+    for (size_t i = 0; i < result.limits.size(); ++i) {
+      if (floor.name == pg::kServerLimitNames[i]) result.limits[i] = static_cast<int32_t>(std::max(floor.present, floor.least));
+    }
+    if (floor.present >= floor.least) continue;
+    conf += fmt::format("\n# The timeline has {} {}\n{} = {}\n", floor.least, floor.what, floor.name, floor.least);
+    if (floor.kept) force(floor.name, std::to_string(floor.least));
+  }
+  if (input.floors.logical_decoding && result.wal_level < kWalLevelLogical) {
+    conf += "\n# The timeline has logical replication slots\nwal_level = 'logical'\n";
+    if (effective.wal_level_kept) force("wal_level", "logical");
+    result.wal_level = kWalLevelLogical;
+  }
+  // By default, pg_cron jobs connect to the port stored in the catalog, which on a branch is the parent's port.
+  if (has_name(effective.preloaded, "pg_cron") && !effective.cron_workers_chosen) {
+    conf += "\n# Jobs run here, whatever host and port stand in cron.job\ncron.use_background_workers = on\n";
+  }
+
+  force("port", std::to_string(input.pg_address.port));
+  force("listen_addresses", input.pg_address.host);
+  force("unix_socket_directories", "../sock");
+  force("fsync", "on");
+  force("full_page_writes", result.full_page_writes ? "on" : "off");
+  force("wal_sync_method", "fdatasync");
+  force("restart_after_crash", "off");
+  force("wal_init_zero", "off");
+  force("wal_recycle", "off");
+  force("logging_collector", "off");
+  if (input.mode != EndpointMode::kPrimary) {  // Only a primary can save the progress of archiving and summarizing.
+    force("archive_mode", "off");
+    if (input.pg_version >= 17) force("summarize_wal", "off");
+  }
+  if (input.pg_version >= 18) force("io_method", effective.io_method);
+  return result;
+}
+
+std::string make_pg_hba() {
+  const std::string head = "# Written by compute_ctl at each start.\n";
+  if (auth::is_on()) return head + "host all,replication all all scram-sha-256\n";
+  return head + "host all,replication all 127.0.0.1/32 trust\nhost all,replication all ::1/128 trust\n";
+}
+
+std::string make_socket_hba(bool trusts_proxy) {
+  return fmt::format("local all,replication cloud_admin trust\nlocal all,replication all {}\n",
+                     trusts_proxy ? "trust" : "scram-sha-256");
+}
+
+std::string make_backup_pg_hba() {
+  return "# For a server that is started from a base backup. The endpoint itself does not read this file.\n"
+         "local all all peer\n"
+         "host all all 127.0.0.1/32 scram-sha-256\n"
+         "host all all ::1/128 scram-sha-256\n"
+         "local replication all peer\n"
+         "host replication all 127.0.0.1/32 scram-sha-256\n"
+         "host replication all ::1/128 scram-sha-256\n";
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,202 @@
+#include "compute/agent/postgres/settings_trial.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <chrono>
+#include <cstring>
+#include <filesystem>
+#include <optional>
+#include <sstream>
+#include <string_view>
+#include <vector>
+
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/postgres/postgres_process.h"
+#include "common/io/durable_file.h"
+#include "common/io/fd.h"
+#include "common/io/privileges.h"
+#include "common/io/untrusted_file.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr const char* kTrialFolder = "settings_trial";
+// The child gets the directory as this descriptor, because PostgreSQL's user may have no access to its parents.
+constexpr int kTrialFolderFd = 3;
+constexpr size_t kTrialOutputMax = 64 * 1024;
+constexpr std::chrono::seconds kTrialPatience{60};
+constexpr int kTrialPollMilliseconds = 2;
+constexpr int kTrialEndSeconds = 10;
+
+// Strips the log line prefix. For example, "2026-11-22 14:48:51.669 GMT [23921] FATAL:  could not load …" becomes
+// "FATAL:  could not load …".
+std::string_view without_prefix(std::string_view line) {
+  const size_t end = line.find("] ");
+  return end == std::string_view::npos ? line : line.substr(end + 2);
+}
+
+// Extracts from PostgreSQL's output why it did not start: the fatal messages, or else the messages about the
+// configuration.
+std::string complaints(const std::string& output) {
+  std::string fatal, logged;
+  const auto add = [](std::string& text, std::string_view line) {
+    text += fmt::format("{}{}", text.empty() ? "" : "; ", line);
+  };
+  std::istringstream lines(output);
+  bool of_fatal = false;  // HINT and DETAIL belong to the message before them
+  for (std::string raw; std::getline(lines, raw);) {
+    const std::string_view line = without_prefix(raw);
+    const size_t colon = line.find(":  ");
+    if (line.empty() || colon == std::string_view::npos) continue;
+    const std::string_view level = line.substr(0, colon);
+    std::string_view message = line.substr(colon + 3);
+    message = message.substr(0, message.find(" in file \""));
+    if (level == "FATAL" || level == "PANIC" || level == "ERROR") {
+      of_fatal = message.find("contains errors") == std::string_view::npos;
+      if (of_fatal) add(fatal, message);
+    } else if (level == "DETAIL" || level == "HINT") {
+      if (of_fatal) add(fatal, message);
+    } else if (level == "LOG" || level == "WARNING") {
+      of_fatal = false;
+      if (message != "database system is shut down") add(logged, message);
+    }
+  }
+  if (!fatal.empty()) return fatal;
+  if (!logged.empty()) return logged;
+  return output.empty() ? "it ends without a word" : output.substr(0, output.find('\n'));
+}
+
+struct Trial {
+  bool would_run = false;
+  std::string output;
+};
+
+// Stops the server with SIGQUIT, because SIGKILL would leak its shared memory.
+void let_trial_end(pid_t pid) {
+  ::kill(pid, SIGQUIT);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(kTrialEndSeconds);
+  while (::waitpid(pid, nullptr, WNOHANG) == 0 && std::chrono::steady_clock::now() < deadline) ::poll(nullptr, 0, 1);
+}
+
+// Waits until the server exits, or until its lock file shows that it is starting up.
+Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
+  Trial trial;
+  const auto deadline = std::chrono::steady_clock::now() + kTrialPatience;
+  const auto read_some = [&] {
+    char buffer[4096];
+    for (ssize_t n; (n = ::read(from_child.get(), buffer, sizeof(buffer))) > 0;) {
+      if (trial.output.size() < kTrialOutputMax) trial.output.append(buffer, static_cast<size_t>(n));
+    }
+  };
+  while (true) {
+    const pid_t ended = ::waitpid(pid, nullptr, WNOHANG);
+    read_some();
+    if (ended == pid) {
+      // Between two polls, the server may have started and failed at the trial's blank control file. That counts as
+      // success.
+      trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
+      return trial;
+    }
+    if (const auto lock_file = read_untrusted_file(std::filesystem::path(kTrialFolder) / "postmaster.pid", 64 << 10);
+        lock_file && !postmaster_status(*lock_file).empty()) {
+      trial.would_run = true;
+      let_trial_end(pid);
+      return trial;
+    }
+    if (std::chrono::steady_clock::now() > deadline) {
+      return fail(ErrorCode::kTimeout, fmt::format("PostgreSQL does not come up within {} s with the endpoint's settings: {}",
+                                                   kTrialPatience.count(), complaints(trial.output)));
+    }
+    pollfd wait{from_child.get(), POLLIN, 0};
+    ::poll(&wait, 1, kTrialPollMilliseconds);
+  }
+}
+
+// Runs in the child. It prints errors to stderr, as PostgreSQL does.
+[[noreturn]] void become_trial(char** argv, char** envp, const std::optional<RunAs>& user, int folder_fd, int to_agent,
+                               pid_t agent) {
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  if (::getppid() != agent) ::_exit(127);
+  sigset_t none;
+  sigemptyset(&none);
+  ::sigprocmask(SIG_SETMASK, &none, nullptr);
+  ::signal(SIGPIPE, SIG_DFL);
+  const int nothing = ::open("/dev/null", O_RDWR);
+  ::dup2(nothing, STDIN_FILENO);
+  ::dup2(nothing, STDOUT_FILENO);
+  ::dup2(to_agent, STDERR_FILENO);
+  // dup2() would not clear close-on-exec if the descriptor already has the target number.
+  if (folder_fd == kTrialFolderFd) ::fcntl(folder_fd, F_SETFD, 0);
+  else ::dup2(folder_fd, kTrialFolderFd);
+  if (::chdir("/") != 0) ::_exit(127);  // PostgreSQL's user may have no access to the current directory.
+  if (user) {
+    if (const Status down = step_down(*user); !down) {
+      ::dprintf(STDERR_FILENO, "FATAL:  %s\n", down.error().message.c_str());
+      ::_exit(127);
+    }
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
+  }
+  ::execve(argv[0], argv, envp);
+  ::dprintf(STDERR_FILENO, "FATAL:  cannot run '%s': %s\n", argv[0], ::strerrordesc_np(errno));
+  ::_exit(127);
+}
+
+Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& folder) {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("make a pipe", errno);
+  const Fd from_child(ends[0]);
+  Fd to_us(ends[1]);
+  ::fcntl(from_child.get(), F_SETFL, O_NONBLOCK);
+
+  std::vector<std::string> environment = clean_environment();
+  std::vector<char*> argv, envp;
+  for (std::string& text : arguments) argv.push_back(text.data());
+  for (std::string& text : environment) envp.push_back(text.data());
+  argv.push_back(nullptr);
+  envp.push_back(nullptr);
+  const pid_t agent = ::getpid();
+  const pid_t pid = ::fork();
+  if (pid < 0) return fail_errno("start a process for postgres", errno);
+  if (pid == 0) become_trial(argv.data(), envp.data(), user, folder.get(), to_us.get(), agent);
+
+  to_us.reset();
+  Result<Trial> trial = watch_trial(pid, from_child);
+  if (!end_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "the trial of the settings cannot be ended");
+  return trial;
+}
+
+}  // namespace
+
+Status try_settings(const std::string& postgres_program, const SettingsInput& input) {
+  HELIUM_ASSIGN(const PgSettings settings, make_settings(input));
+  std::error_code ignored;
+  std::filesystem::remove_all(kTrialFolder, ignored);
+  if (const Status written = write_trial_directory(kTrialFolder, settings, input.pg_version); !written) {
+    std::filesystem::remove_all(kTrialFolder, ignored);
+    return written;
+  }
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
+  if (user) HELIUM_TRY(give_folder(kTrialFolder, *user));
+  HELIUM_ASSIGN(const Fd folder, open_file(kTrialFolder, O_RDONLY | O_DIRECTORY));
+  std::vector<std::string> arguments{postgres_program, "-D", fmt::format("/proc/self/fd/{}", kTrialFolderFd)};
+  arguments.insert(arguments.end(), settings.command_line.begin(), settings.command_line.end());
+  // Allow no connections, and send the log to stderr in a known format, whatever the endpoint's log settings are.
+  for (const char* each : {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
+    arguments.insert(arguments.end(), {"-c", each});
+  }
+  const Result<Trial> trial = run_trial(std::move(arguments), user, folder);
+  std::filesystem::remove_all(kTrialFolder, ignored);
+  if (!trial) return fail(trial.error());
+  if (trial->would_run) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL refuses the endpoint's settings: {}; change them with 'helium endpoint set NAME -c name=value', or '--unset name'",
+                                               complaints(trial->output)));
+}
+
+}  // namespace helium::compute

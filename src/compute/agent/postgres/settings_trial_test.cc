@@ -1,0 +1,108 @@
+// Goal: settings that PostgreSQL rejects are reported with its own message before anything starts, and valid settings
+// pass.
+// Method: the tests run stock PostgreSQL in a temporary directory.
+
+#include "compute/agent/postgres/settings_trial.h"
+
+#include <gtest/gtest.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+
+#include "compute/agent/postgres/postgres_process.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr const char* kPostgres = "/usr/lib/postgresql/15/bin/postgres";
+
+SettingsInput with_settings(std::map<std::string, std::string> user) {
+  SettingsInput input;
+  input.user = std::move(user);
+  input.pg_address = {"127.0.0.1", 55432};
+  return input;
+}
+
+class SettingsTrial : public testing::Test {
+ protected:
+  void SetUp() override {
+    if (::access(kPostgres, X_OK) != 0) GTEST_SKIP() << "PostgreSQL 15 is not installed";
+    before_ = std::filesystem::current_path();
+    char folder[] = "/tmp/helium-settings-XXXXXX";
+    ASSERT_NE(::mkdtemp(folder), nullptr);
+    folder_ = folder;
+    std::filesystem::permissions(folder_, std::filesystem::perms{0755});
+    std::filesystem::create_directory(folder_ / "run");
+    std::filesystem::current_path(folder_ / "run");
+    become_subreaper();
+  }
+  void TearDown() override {
+    if (folder_.empty()) return;
+    EXPECT_TRUE(std::filesystem::is_empty(folder_ / "run"));
+    EXPECT_LT(::waitpid(-1, nullptr, WNOHANG), 0) << "a process is left";
+    std::filesystem::current_path(before_);
+    std::filesystem::remove_all(folder_);
+  }
+  std::filesystem::path before_, folder_;
+};
+
+TEST_F(SettingsTrial, WhatPostgresTakesPasses) {
+  const Status tried = try_settings(kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
+  EXPECT_TRUE(tried) << tried.error().message;
+  EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
+}
+
+// The trial never sees the lock file, as can happen on a machine that is too busy to poll in time.
+TEST_F(SettingsTrial, APostgresThatIsQuickerThanOurLookPasses) {
+  const std::filesystem::path program = folder_ / "postgres", unseen = folder_ / "unseen";
+  std::filesystem::create_directory(unseen);
+  std::filesystem::permissions(unseen, std::filesystem::perms::all);
+  std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data"
+                         << "\nexec " << kPostgres << " \"$@\" -D " << unseen / "data";
+  std::filesystem::permissions(program, std::filesystem::perms{0755});
+  const Status tried = try_settings(program, with_settings({}));
+  EXPECT_TRUE(tried) << tried.error().message;
+}
+
+TEST_F(SettingsTrial, WhatPostgresRefusesIsToldInItsWords) {
+  for (const auto& [name, value] : std::map<std::string, std::string>{
+           {"shared_buffers", "lots"}, {"no_such_setting", "1"}, {"max_connections", "-5"}, {"log_min_messages", "loud"}}) {
+    const Status tried = try_settings(kPostgres, with_settings({{name, value}}));
+    ASSERT_FALSE(tried) << name;
+    EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
+    EXPECT_NE(tried.error().message.find(name), std::string::npos) << tried.error().message;
+    EXPECT_EQ(tried.error().message.find('\n'), std::string::npos) << tried.error().message;
+    EXPECT_EQ(tried.error().message.find("settings_trial"), std::string::npos) << tried.error().message;
+  }
+}
+
+TEST_F(SettingsTrial, WhatAlterSystemSetIsTriedAsWell) {
+  SettingsInput input = with_settings({});
+  input.kept = {{"work_mem", "lots"}};
+  const Status tried = try_settings(kPostgres, input);
+  ASSERT_FALSE(tried);
+  EXPECT_NE(tried.error().message.find("work_mem"), std::string::npos) << tried.error().message;
+}
+
+// All of these settings pass the configuration file's own validation.
+TEST_F(SettingsTrial, WhatEndsTheStartBehindTheConfigurationIsFoundToo) {
+  struct Case { const char *name, *value, *said; };
+  for (const Case& each : {Case{"shared_preload_libraries", "nosuch", "\"nosuch\""}, Case{"ssl", "on", "certificate"},
+                           Case{"shared_buffers", "900GB", "shared memory"},
+                           Case{"superuser_reserved_connections", "100", "superuser_reserved_connections"}}) {
+    const Status tried = try_settings(kPostgres, with_settings({{each.name, each.value}}));
+    ASSERT_FALSE(tried) << each.name;
+    EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
+    EXPECT_NE(tried.error().message.find(each.said), std::string::npos) << tried.error().message;
+    EXPECT_EQ(tried.error().message.find('\n'), std::string::npos) << tried.error().message;
+  }
+}
+
+TEST_F(SettingsTrial, AProgramThatIsNotThereIsAnError) {
+  EXPECT_FALSE(try_settings("/nowhere/postgres", with_settings({})));
+}
+
+}  // namespace
+}  // namespace helium::compute

@@ -1,0 +1,124 @@
+#include "compute/agent/saved_state/auxiliary_files.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "compute/agent/wal/local_wal.h"
+#include "compute/agent/wal/wal_shipper.h"
+#include "common/io/durable_file.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/origin_file.h"
+#include "common/pg/wal/wal_build.h"
+#include "common/pg/wal/wal_position.h"
+
+namespace helium::compute {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kFolders[] = {"pg_logical/snapshots", "pg_logical/mappings", "pg_replslot", "pg_stat"};
+
+std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
+  std::vector<std::string> paths;
+  for (const char* folder : kFolders) std::ranges::move(auxiliary_paths_in(pgdata, folder), std::back_inserter(paths));
+  return paths;
+}
+
+// Returns the file's content, or nullopt if the file is already in WAL, does not exist, or is too large.
+Result<std::optional<Bytes>> not_yet_told(const fs::path& pgdata, const std::string& path) {
+  struct stat file {};
+  if (::stat((pgdata / path).c_str(), &file) != 0 || !S_ISREG(file.st_mode)) return std::nullopt;
+  if (pg::is_auxiliary_mark(file.st_mtim, file.st_size)) return std::nullopt;
+  const uint64_t most = pg::auxiliary_size_max(pg::auxiliary_kind(path));
+  if (static_cast<uint64_t>(file.st_size) > most) {
+    log::warn("a file is too large to be kept", {{"file", path}, {"bytes", file.st_size}, {"limit", most}});
+    return std::nullopt;
+  }
+  HELIUM_ASSIGN(Bytes content, read_file(pgdata / path));
+  return content;
+}
+
+}  // namespace
+
+pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId& timeline) {
+  return pg::auxiliary_key(control.mock_authentication_nonce(), std::as_bytes(std::span(timeline.bytes)));
+}
+
+std::vector<std::string> auxiliary_paths_in(const fs::path& pgdata, const char* folder) {
+  std::vector<std::string> found;
+  std::error_code error;
+  for (const fs::directory_entry& entry : fs::directory_iterator(pgdata / folder, error)) {
+    std::string path = fmt::format("{}/{}", folder, entry.path().filename().string());
+    if (entry.is_directory(error)) path += "/state";
+    if (pg::auxiliary_kind(path) != pg::AuxiliaryKind::kNone) found.push_back(std::move(path));
+  }
+  std::ranges::sort(found);
+  return found;
+}
+
+std::vector<Bytes> messages_of(const FileChanges& changes, const pg::AuxiliaryKey& key) {
+  std::vector<Bytes> messages;
+  const auto add = [&](const pg::AuxiliaryMessage& message) { messages.push_back(pg::encode_auxiliary_message(message, key)); };
+  for (const auto& [path, content] : changes) {
+    // A file that is sent in several pieces is removed first. Otherwise a crash between two pieces could mix them with
+    // the pieces of an earlier file of the same size.
+    if (!content || content->size() > pg::kAuxiliaryPieceMax) add({path, true, {}});
+    if (content) pg::visit_auxiliary_messages(path, *content, add);
+  }
+  return messages;
+}
+
+Status check_auxiliary_path(const std::string& path, uint64_t size) {
+  const auto below = [&](std::string_view folder) { return path.starts_with(folder); };
+  if ((!below("pg_replslot/") && !below("pg_logical/") && !below("pg_stat/")) || path == pg::kOriginFile) return {};
+  const pg::AuxiliaryKind kind = pg::auxiliary_kind(path);
+  if (kind == pg::AuxiliaryKind::kNone)
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", path));
+  if (size > pg::auxiliary_size_max(kind))
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver's file '{}' has {} bytes", path, size));
+  return {};
+}
+
+Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_version, const TimelineId& timeline,
+                               const std::vector<SequenceState>& sequences, const std::vector<Bytes>& messages) {
+  HELIUM_ASSIGN(const Bytes control_bytes, read_file(pgdata / "global" / "pg_control"));
+  HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
+  LastWal last{{}, end_of_wal};
+  if (!control.is_shut_down()) return last;
+
+  // Each record points to the start of the previous one, so the last existing record must be the shutdown checkpoint.
+  Lsn prev = control.checkpoint_lsn();
+  std::byte length[sizeof(uint32_t)];
+  LocalWal wal(pgdata / "pg_wal");
+  HELIUM_TRY(wal.read(prev, length));
+  if (pg::record_end_of(prev, load<uint32_t>(length)) != end_of_wal)
+    return fail(ErrorCode::kCorrupt, fmt::format("WAL ends at {}, but not with the shutdown checkpoint at {}",
+                                                 to_string(end_of_wal), to_string(prev)));
+
+  const auto append = [&](const Bytes& record) {
+    prev = pg::wal_record_start_after(last.end);
+    const Bytes laid_out = pg::lay_out_record(last.end, record, control.system_identifier(), pg_version, &last.end);
+    last.wal.insert(last.wal.end(), laid_out.begin(), laid_out.end());
+  };
+  for (const SequenceState& sequence : sequences) {
+    append(pg::build_sequence_record(sequence.rel, sequence.tuple, prev));
+    ++last.sequences;
+  }
+  const auto append_message = [&](ByteView main_data) {
+    append(pg::build_record(static_cast<uint8_t>(pg::Rmgr::kLogicalMsg), 0, 0, prev, main_data));
+  };
+  for (const Bytes& message : messages) append_message(message);
+  const pg::AuxiliaryKey key = auxiliary_key(control, timeline);
+  for (const std::string& path : auxiliary_paths(pgdata)) {
+    HELIUM_ASSIGN(const std::optional<Bytes> content, not_yet_told(pgdata, path));
+    if (!content) continue;
+    for (const Bytes& message : messages_of({{path, content}}, key)) append_message(message);
+    ++last.files;
+  }
+  return last;
+}
+
+}  // namespace helium::compute

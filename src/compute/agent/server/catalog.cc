@@ -1,0 +1,275 @@
+#include "compute/agent/server/catalog.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "common/auth/scram.h"
+#include "compute/agent/postgres/drop_in_use.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr size_t kErrorBytesShown = 4096;
+
+constexpr const char* kQuietSettings = R"(
+  SET log_statement = none; SET log_min_error_statement = panic; SET log_min_messages = panic; SET client_min_messages = error;
+  SET pg_stat_statements.track = none; SET pgaudit.log = none; SET track_activities = off;
+  SET search_path = pg_catalog; SET standard_conforming_strings = on; SET role = none; SET jit = off;
+  SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed'; SET synchronous_commit = local;
+  SET statement_timeout = 0; SET idle_session_timeout = 0; SET lock_timeout = '10s')";
+
+// A row's SCRAM verifier. It is empty for no password and for an MD5 one, which does not work here.
+constexpr const char* kUsableVerifier =
+    "CASE WHEN starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512 THEN rolpassword ELSE '' END";
+
+constexpr const char* kListCatalog = R"(
+  SELECT json_build_object(
+    'lsn', {0},
+    'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
+                                            'has_password', rolpassword IS NOT NULL, 'verifier', {1})
+                   FROM pg_authid WHERE NOT rolsuper AND rolname !~ '^(pg_|helium_|cloud_admin$)'
+                   ORDER BY oid LIMIT {2}),
+    'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
+                       FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')
+                       ORDER BY oid LIMIT {2})))";
+
+// The saved copy of the roles (wire::kRolesCopy) cannot hold more roles than this.
+constexpr size_t kRolesCopyRows = wire::kRolesCopyBytes / 100;
+
+constexpr const char* kReadRoles = R"(
+  SELECT encode(namesend(rolname), 'hex'), CASE WHEN rolcanlogin THEN oid::int8 ELSE 0 END,
+         greatest(least(extract(epoch FROM rolvaliduntil), 1e12), 0)::int8, rolpassword, {}
+  FROM pg_authid r
+  WHERE rolname <> 'cloud_admin' AND starts_with(rolpassword, 'SCRAM-SHA-256$')
+        AND length(rolpassword) < 512 {}
+  LIMIT {})";
+
+std::string sql_quoted(std::string_view text, char quote) {
+  std::string out(1, quote);
+  for (const char c : text) out.append(c == quote ? 2 : 1, c);
+  return out + quote;
+}
+
+struct SqlName {
+  std::string text;
+  std::string identifier() const { return sql_quoted(text, '"'); }
+  std::string literal() const { return sql_quoted(text, '\''); }
+};
+
+class CatalogChange {
+ public:
+  CatalogChange(const HostPort& postgres, PgConnection& connection, const nlohmann::json& change)
+      : postgres_(postgres), connection_(connection), change_(change) {}
+
+  Status apply() {
+    const std::string op = change_.value("op", "");
+    if (op == "put_role") return put_role();
+    if (op == "set_password") return set_password();
+    if (op == "drop_role") return drop_role();
+    if (op == "clear_passwords") return clear_passwords();
+    if (op == "put_database") return put_database();
+    if (op == "rename_database") return rename_database();
+    if (op == "drop_database") return drop_database();
+    return fail(ErrorCode::kInvalid, fmt::format("there is no change '{}'", op));
+  }
+
+ private:
+  Status put_role() {
+    HELIUM_ASSIGN(const SqlName role, role_name("name"));
+    std::string options;
+    if (const std::string verifier = change_.value("verifier", ""); !verifier.empty()) {
+      if (!auth::parse_verifier(verifier)) return fail(ErrorCode::kInvalid, "\"verifier\" is no SCRAM-SHA-256 verifier");
+      options = " PASSWORD " + sql_quoted(verifier, '\'');
+    }
+    HELIUM_ASSIGN(const bool exists, has("pg_authid WHERE rolname = " + role.literal()));
+    HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
+    if (exists) return run("ALTER ROLE " + role.identifier() + options);
+    // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
+    HELIUM_ASSIGN(const bool is_harmless, has("current_setting('server_version_num') v WHERE v::int >= 160000"));
+    return run(fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
+                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN", is_harmless ? " CREATEROLE" : "", options));
+  }
+  // Does nothing unless the role still has the verifier that is to be replaced. The role is named by its oid, because
+  // its name may be invalid UTF-8.
+  Status set_password() {
+    return run(fmt::format("UPDATE pg_authid SET rolpassword = nullif({}, '') WHERE {} = {} AND NOT rolsuper "
+                           "AND oid = {}", literal("verifier"), kUsableVerifier, literal("replaces"),
+                           change_.at("oid").get<uint32_t>()));
+  }
+  Status drop_role() {
+    HELIUM_ASSIGN(const SqlName role, role_name("name"));
+    HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_authid", "rolname", role));
+    return oid != 0 ? drop_role_in_use(postgres_, oid) : Status();
+  }
+  Status clear_passwords() {
+    return run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'");
+  }
+
+  Status put_database() {
+    HELIUM_ASSIGN(const SqlName database, database_name("name"));
+    HELIUM_ASSIGN(const SqlName owner, role_name("owner"));
+    HELIUM_ASSIGN(const bool has_owner, has("pg_authid WHERE rolname = " + owner.literal()));
+    if (!has_owner) return fail(ErrorCode::kNotFound, fmt::format("there is no role {}", owner.identifier()));
+    HELIUM_ASSIGN(const bool exists, has_database(database));
+    HELIUM_TRY(check_unchanged("pg_database", "datname", database, "pg_get_userbyid(datdba)", owner.text));
+    if (exists) return run(fmt::format("ALTER DATABASE {} OWNER TO {}", database.identifier(), owner.identifier()));
+    return run(fmt::format("CREATE DATABASE {} OWNER {}", database.identifier(), owner.identifier()));
+  }
+  Status rename_database() {
+    HELIUM_ASSIGN(const SqlName from, database_name("name"));
+    HELIUM_ASSIGN(const SqlName to, database_name("new_name"));
+    HELIUM_ASSIGN(const bool is_due, has(fmt::format("pg_database WHERE datname = {}{}", from.literal(), and_oid())));
+    if (is_due && from.text != to.text)
+      return run(fmt::format("ALTER DATABASE {} RENAME TO {}", from.identifier(), to.identifier()));
+    HELIUM_ASSIGN(const bool is_done, has(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
+    if (!is_done) return fail(ErrorCode::kNotFound, fmt::format("there is no database {}", from.identifier()));
+    return {};
+  }
+  Status drop_database() {
+    HELIUM_ASSIGN(const SqlName database, database_name("name"));
+    HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_database", "datname", database));
+    return oid != 0 ? drop_database_in_use(postgres_, oid) : Status();
+  }
+
+  // Returns the oid of the object that the change refers to, or 0 if it no longer exists. A change may be retried hours
+  // later, when another object has the name.
+  Result<uint32_t> find_oid(std::string_view catalog, std::string_view column, const SqlName& name) {
+    const std::string has_name = fmt::format("{} = {}", column, name.literal());
+    const std::string which = change_.contains("oid") ? "true" + and_oid() : has_name;
+    HELIUM_ASSIGN(const auto rows,
+                  connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, which)));
+    if (rows.empty()) return 0;
+    if (rows[0][1] == "t") return static_cast<uint32_t>(std::stoul(rows[0][0]));
+    return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: change it by SQL",
+                                                name.identifier()));
+  }
+  // Checks that a change with the field "replaces" does not undo what SQL did after the change was requested. With an
+  // oid, that object must exist, and the expression `value` must yield the old or the new value. Without an oid, the
+  // name must be free, unless an earlier attempt created the object.
+  Status check_unchanged(std::string_view catalog, std::string_view column, const SqlName& name, std::string_view value,
+                         const std::string& new_value) {
+    if (!change_.contains("replaces")) return {};
+    HELIUM_ASSIGN(const uint32_t oid, find_oid(catalog, column, name));
+    if (oid == 0 && !change_.contains("oid")) return {};
+    const std::string wanted = sql_quoted(new_value, '\'');
+    const std::string old = change_.contains("oid") ? literal("replaces") : wanted;
+    HELIUM_ASSIGN(const bool is_as_expected,
+                  has(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, wanted)));
+    if (is_as_expected) return {};
+    return fail(ErrorCode::kExists, fmt::format("SQL has created, changed or dropped {} in the meantime: look at it, "
+                                                "and send the request again if it is still needed", name.identifier()));
+  }
+  std::string and_oid() const {
+    return change_.contains("oid") ? fmt::format(" AND oid = {}", change_.at("oid").get<uint32_t>()) : "";
+  }
+  std::string literal(const char* field) const { return sql_quoted(change_.value(field, "").c_str(), '\''); }
+
+  Result<SqlName> name(const char* field) const {
+    SqlName given{change_.value(field, "")};
+    if (!given.text.empty() && given.text.size() <= wire::kSqlNameBytes && !given.text.contains('\0')) return given;
+    return fail(ErrorCode::kInvalid, fmt::format("\"{}\" must have 1 to {} bytes, and no zero byte", field, wire::kSqlNameBytes));
+  }
+  Result<SqlName> role_name(const char* field) {
+    HELIUM_ASSIGN(SqlName role, name(field));
+    HELIUM_ASSIGN(const bool is_superuser,
+                  has(fmt::format("pg_authid r WHERE rolname = {} AND {}", role.literal(), kIsSuperuser)));
+    if (!is_superuser && !wire::is_reserved_role(role.text) && !role.text.starts_with("pg_")) return role;
+    return fail(ErrorCode::kInvalid, fmt::format("role {} is reserved, or a superuser: choose another", role.identifier()));
+  }
+  Result<SqlName> database_name(const char* field) const {
+    HELIUM_ASSIGN(SqlName database, name(field));
+    if (database.text != "postgres" && database.text != "template0" && database.text != "template1") return database;
+    return fail(ErrorCode::kInvalid, fmt::format("database {} is reserved: choose another", database.identifier()));
+  }
+
+  Result<bool> has(const std::string& rows) {
+    HELIUM_ASSIGN(const auto found, connection_.query("SELECT FROM " + rows));
+    return !found.empty();
+  }
+  Result<bool> has_database(const SqlName& database) { return has("pg_database WHERE datname = " + database.literal()); }
+  Status run(const std::string& sql) {
+    HELIUM_TRY(run_for_caller(connection_, sql));
+    return {};
+  }
+
+  const HostPort& postgres_;
+  PgConnection& connection_;
+  const nlohmann::json& change_;
+};
+
+}  // namespace
+
+Result<PgConnection> connect_quietly(const HostPort& postgres) {
+  Result<PgConnection> connection = connect_quietly(postgres, "postgres");
+  if (!connection) connection = connect_quietly(postgres, "template1");
+  return connection;
+}
+
+Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string& database) {
+  Result<PgConnection> connection = PgConnection::connect(postgres, database);
+  if (connection) HELIUM_TRY(connection->query(kQuietSettings));
+  return connection;
+}
+
+Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql) {
+  auto rows = connection.query(sql);
+  if (rows) return rows;
+  constexpr std::string_view kMark = "ERROR:  ";
+  const size_t at = rows.error().message.rfind(kMark);
+  if (at == std::string::npos) return fail(ErrorCode::kUnavailable, "PostgreSQL ended the session");
+  const std::string words = rows.error().message.substr(at + kMark.size(), kErrorBytesShown);
+  return fail(ErrorCode::kExists, words.substr(0, words.find("\nLINE ")));
+}
+
+Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json) {
+  HELIUM_TRY(connection.query("SET client_encoding = UTF8"));
+  try {
+    const nlohmann::json body = nlohmann::json::parse(changes_json);
+    // PostgreSQL itself records the id of the last request, as a setting of cloud_admin that nothing else reads.
+    const std::string id = body.value("id", "");
+    const char* setting = body.value("is_first_start", false) ? "helium.last_first_start" : "helium.last_change";
+    if (!id.empty()) {
+      HELIUM_ASSIGN(const auto done,
+                    connection.query("SELECT FROM pg_db_role_setting WHERE setrole = 'cloud_admin'::regrole AND " +
+                                     sql_quoted(fmt::format("{}={}", setting, id), '\'') + " = ANY (setconfig)"));
+      if (!done.empty()) return {};
+    }
+    for (const nlohmann::json& change : body.at("changes"))
+      HELIUM_TRY(CatalogChange(postgres, connection, change).apply());
+    if (!id.empty())
+      HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET {} = {}", setting, sql_quoted(id, '\''))));
+    return {};
+  } catch (const nlohmann::json::exception&) {
+    // The exception's message is not used, because it may contain a verifier.
+    return fail(ErrorCode::kInvalid, R"(the body must be {"changes": [{"op": …, "name": …}, …]})");
+  }
+}
+
+std::string catalog_query(std::string_view lsn) {
+  return fmt::format(kListCatalog, lsn, kUsableVerifier, wire::kCatalogEntries);
+}
+
+// The LSN is read first, so that the list is at least as new as it.
+Result<std::string> catalog_json(PgConnection& connection) {
+  constexpr const char* kLsn = "SELECT CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END";
+  HELIUM_ASSIGN(const auto lsn, connection.query(kLsn));
+  HELIUM_ASSIGN(const auto rows,
+                connection.query("SET LOCAL client_encoding = UTF8; " +
+                                 catalog_query(sql_quoted(lsn.at(0).at(0), '\''))));
+  return rows.at(0).at(0);
+}
+
+Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
+  const std::string which = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
+  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, which, kRolesCopyRows)));
+  if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to keep a copy");
+  std::vector<wire::LinkRole> roles;
+  for (const std::vector<std::string>& row : rows) {
+    if (auth::parse_verifier(row[3]))
+      roles.push_back({row[0], static_cast<uint32_t>(std::stoul(row[1])), std::stoull(row[2]), row[3], row[4] == "t"});
+  }
+  return roles;
+}
+
+}  // namespace helium::compute

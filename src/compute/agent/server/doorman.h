@@ -1,0 +1,78 @@
+// Doorman is the agent's side of its links to proxies (docs/guides/proxy.md). It notifies them when PostgreSQL accepts
+// clients, and returns the current verifier of a role on request. It also suspends an idle endpoint: it quiesces the
+// proxies, checks for activity once more, saves a copy of the roles and requests a fast stop.
+//
+// It runs no SQL if the endpoint has no suspend timeout and no proxy sends a request.
+// Ownership: the Compute must outlive it. Threads: it runs its own thread. Any other thread may call the public
+// methods.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <map>
+#include <mutex>
+#include <thread>
+
+#include "compute/agent/compute.h"
+#include "compute/agent/postgres/own_session.h"
+#include "common/wire/quiesce.h"
+
+namespace helium::compute {
+
+class Doorman {
+ public:
+  explicit Doorman(Compute& compute) : compute_(compute), timeout_seconds_(compute.spec().suspend_timeout_seconds) {}
+  ~Doorman();
+
+  // Creates the socket in the endpoint's directory and starts the thread. Call it before PostgreSQL starts.
+  Status start();
+
+  void set_suspend_timeout(double seconds);  // 0 means never suspend.
+  IdleClock activity() const;
+  OwnSession& session() { return session_; }
+  // Suspends the endpoint now, unless it is busy. Returns when that is decided, or after a few seconds.
+  void try_to_sleep();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Link {
+    Fd socket;
+    std::string received;
+    bool is_open = false;
+  };
+
+  void run(const std::stop_token& stop);
+  void serve(Clock::duration patience);
+  bool hear(Link& link);  // Receives and handles messages. Returns false if the link has ended.
+  void tell(Link& link, const wire::LinkMessage& message);
+  void open_links();
+  wire::LinkMessage role(const std::string& name);
+  bool look();  // Polls PostgreSQL. Returns true if there was activity.
+  Clock::duration until_next_look() const;
+  bool fall_asleep();
+  bool proxies_agree();
+  void keep_roles(const std::vector<wire::LinkRole>& roles);
+  void ring();
+
+  Compute& compute_;
+  std::atomic<double> timeout_seconds_;
+  OwnSession session_{compute_.spec().pg_address};
+  Fd folder_, listener_, bell_;
+
+  // Only the Doorman's own thread uses the following fields.
+  bool removed_copy_ = false;  // The saved copy of the roles was removed, and the removal is not synced yet.
+  std::map<int, Link> links_;  // Keyed by file descriptor.
+  wire::Quiesce quiesce_;
+  Clock::time_point looked_at_ = Clock::now();
+
+  mutable std::mutex mutex_;
+  std::condition_variable tried_;
+  IdleClock idle_;                        // Guarded by mutex_.
+  std::atomic<bool> sleep_asked_{false};  // Changed only while mutex_ is held.
+
+  std::jthread thread_;
+};
+
+}  // namespace helium::compute

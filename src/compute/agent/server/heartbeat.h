@@ -1,0 +1,25 @@
+// Heartbeat: updates the agent's heartbeat file (common/wire/agent_heartbeat.h) for as long as the agent makes progress.
+//
+// Progress means that the main loop runs, that the cache's workers run, and that the status can be collected. Waiting
+// for storage does not stop any of these.
+// Ownership: the Compute outlives it. It creates the file in the current directory, and removes it at the end.
+// Errors: none. If the file cannot be created, the agent runs without being watched. Threads: it runs its own.
+
+#pragma once
+
+#include <thread>
+
+#include "compute/agent/compute.h"
+
+namespace helium::compute {
+
+class Heartbeat {
+ public:
+  explicit Heartbeat(const Compute& compute);
+  ~Heartbeat();
+
+ private:
+  std::jthread thread_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,385 @@
+#include "compute/agent/server/http_api.h"
+
+#include <fmt/format.h>
+#include <prometheus/metric_family.h>
+#include <prometheus/registry.h>
+
+#include <algorithm>
+#include <limits>
+#include <nlohmann/json.hpp>
+
+#include "common/auth/identity.h"
+#include "compute/agent/server/catalog.h"
+#include "compute/agent/standby/replica_wal.h"
+#include "compute/agent/standby/static_wal.h"
+#include "compute/agent/pages/verify.h"
+#include "compute/vfs/eviction/eviction.h"
+
+namespace helium::compute {
+namespace {
+
+using nlohmann::json;
+
+constexpr std::chrono::seconds kStopWait{60};
+
+double micros_to_seconds(uint64_t micros) { return static_cast<double>(micros) / 1e6; }
+uint64_t bytes_behind(Lsn behind, Lsn ahead) { return ahead.bytes() - std::min(ahead, behind).bytes(); }
+
+prometheus::MetricFamily histogram_family(const char* name, const char* help, const vfs::LatencyHistogram& waits) {
+  prometheus::ClientMetric metric;
+  metric.histogram.sample_sum = micros_to_seconds(waits.sum_micros);
+  for (size_t i = 0; i < waits.counts.size(); ++i) {
+    const double bound = i < waits.kBounds ? micros_to_seconds(waits.bound_micros(i)) : std::numeric_limits<double>::infinity();
+    metric.histogram.sample_count += waits.counts[i];
+    metric.histogram.bucket.push_back({metric.histogram.sample_count, bound});
+  }
+  return {name, help, prometheus::MetricType::Histogram, {metric}};
+}
+
+class ComputeMetrics : public prometheus::Registry {
+ public:
+  explicit ComputeMetrics(const Compute& compute) : compute_(compute) {}
+
+  std::vector<prometheus::MetricFamily> Collect() const override {
+    std::vector<prometheus::MetricFamily> families;
+    const auto add = [&](const char* name, const char* help, prometheus::MetricType type, double value) {
+      prometheus::MetricFamily family;
+      family.name = name;
+      family.help = help;
+      family.type = type;
+      prometheus::ClientMetric metric;
+      metric.counter.value = value;
+      metric.gauge.value = value;
+      family.metric.push_back(metric);
+      families.push_back(std::move(family));
+    };
+    const auto gauge = [&](const char* name, const char* help, double value) {
+      add(name, help, prometheus::MetricType::Gauge, value);
+    };
+    const auto counter = [&](const char* name, const char* help, uint64_t value) {
+      add(name, help, prometheus::MetricType::Counter, static_cast<double>(value));
+    };
+
+    const Compute::State state = compute_.state();
+    gauge("helium_compute_up", "1 while PostgreSQL accepts connections", state.status == ComputeStatus::kRunning);
+    counter("helium_compute_restarts_total", "Lives that ended in a crash of PostgreSQL", state.restarts);
+    gauge("helium_compute_start_seconds", "From the start of this life until PostgreSQL accepted connections",
+          state.start_milliseconds / 1000);
+    const std::shared_ptr<ComputeLife> life = compute_.life();
+    if (!life || life->cache() == nullptr) return families;
+
+    const PageserverSource::Metrics pages = life->source()->metrics();
+    counter("helium_compute_pages_fetched_total", "Pages that the pageserver sent", pages.pages_fetched);
+    counter("helium_compute_page_errors_total", "Pages that the pageserver could not give", pages.page_errors);
+    const PageClient::Metrics client = life->source()->client_metrics();
+    counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
+    counter("helium_compute_page_retries_total", "Requests sent again after an error", client.retries);
+    counter("helium_compute_page_connects_total", "Connections made to the pageserver", client.connects);
+    gauge("helium_compute_page_requests_in_flight", "Requests without an answer yet", static_cast<double>(client.in_flight));
+    const vfs::CacheMetrics cache = life->cache()->metrics();
+    counter("helium_compute_cache_requests_total", "Questions of PostgreSQL processes to compute_ctl", cache.requests);
+    counter("helium_compute_cache_blocks_wanted_total", "Blocks that a process waited for", cache.blocks_wanted);
+    counter("helium_compute_cache_blocks_readahead_total", "Blocks fetched ahead of a sequential reader", cache.blocks_readahead);
+    counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
+    counter("helium_compute_cache_fills_void_total", "Fetched blocks dropped, since they changed meanwhile", cache.fills_void);
+    counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
+    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read, and that were here", cache.hits);
+    counter("helium_compute_cache_misses_total", "Blocks that PostgreSQL read, and that were fetched for it", cache.misses);
+    families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Waits of processes for blocks", cache.fetches));
+    for (size_t i = 0; i < vfs::kWaitKindNames.size(); ++i) {
+      const auto kind = static_cast<vfs::WaitKind>(i);
+      const auto oldest = std::ranges::find(cache.waits, kind, &vfs::ProcessWait::kind);
+      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(), "Processes that wait now",
+            static_cast<double>(std::ranges::count(cache.waits, kind, &vfs::ProcessWait::kind)));
+      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(), "Of those who wait now",
+            oldest == cache.waits.end() ? 0 : oldest->seconds);
+    }
+    gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
+    gauge("helium_compute_cache_budget_bytes", "What the cache may take of the disk", static_cast<double>(cache.budget_bytes));
+    gauge("helium_compute_cache_size_bytes", "What it takes", static_cast<double>(cache.size_bytes));
+    gauge("helium_compute_cache_present_bytes", "Blocks that are in it", static_cast<double>(cache.present_bytes));
+    for (size_t i = 0; i < cache.staying_bytes.size(); ++i)
+      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kReasonsToStay[i]).c_str(), "Blocks that cannot leave",
+            static_cast<double>(cache.staying_bytes[i]));
+    gauge("helium_compute_cache_unstored_bytes", "Written blocks that wait for storage", static_cast<double>(cache.unstored_bytes));
+    gauge("helium_compute_cache_residue_bytes", "Memory for what redo would lose", static_cast<double>(cache.residue_bytes));
+    counter("helium_compute_cache_blocks_evicted_total", "Blocks that left the cache", cache.blocks_evicted);
+    counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks that left while their transactions ran",
+            cache.blocks_evicted_unsettled);
+    counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that left by way of WAL", cache.blocks_carried);
+    counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
+    counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
+    counter("helium_compute_cache_horizons_total", "How often the pageserver had caught up with one", cache.horizons);
+    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
+    gauge("helium_compute_cache_adopted_bytes", "What a warm start took over", static_cast<double>(cache.adopted_bytes));
+    counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier life that were fetched",
+            cache.prewarm.fetched);
+    if (cache.stress_compared != 0) {
+      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage's as they left", cache.stress_compared);
+      counter("helium_compute_cache_stress_differences_total", "Of those, different ones", cache.stress_differences);
+    }
+    counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
+    const vfs::WalWords::Counts wal = life->cache()->wal().counts();
+    counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", wal.syncs);
+    counter("helium_compute_wal_spins_total", "Syncs that kept an idle core awake", wal.spins);
+    counter("helium_compute_wal_spins_in_vain_total", "Of those, the ones whose time ran out", wal.spins_in_vain);
+
+    if (const auto* replica = dynamic_cast<const ReplicaWal*>(&life->role())) {
+      const ReplicaWal::Progress standby = replica->progress();
+      gauge("helium_compute_standby_connected", "1 while WAL comes from a safekeeper", standby.safekeeper_id != 0);
+      gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed", static_cast<double>(standby.replayed_lsn.bytes()));
+      gauge("helium_compute_standby_lag_bytes", "Committed WAL that is not replayed",
+            static_cast<double>(standby.commit_lsn - standby.replayed_lsn));
+      gauge("helium_compute_standby_lag_seconds", "Age of the oldest committed WAL that is not replayed", standby.lag.count());
+    }
+    const PrimaryWal* primary = life->primary();
+    if (primary == nullptr) return families;
+    gauge("helium_compute_term", "The term that this compute writes in", static_cast<double>(primary->term()));
+    gauge("helium_compute_shipped_lsn", "End of the last record handed to the safekeepers",
+          static_cast<double>(primary->shipped_lsn().bytes()));
+    gauge("helium_compute_commit_lsn", "What a majority of the safekeepers holds durably",
+          static_cast<double>(primary->commit_lsn().bytes()));
+    gauge("helium_compute_commit_lag_bytes", "WAL that was sent, and that no majority of the safekeepers holds yet",
+          static_cast<double>(bytes_behind(primary->commit_lsn(), primary->shipped_lsn())));
+    const Pressure pressure = primary->throttle()->pressure();
+    for (const LagKind kind : kLagKinds) {
+      if (!pressure.positions[kind].is_valid()) continue;
+      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Committed WAL that the pageserver is behind",
+            static_cast<double>(pressure.lag_bytes[kind]));
+    }
+    gauge("helium_compute_backpressure_delay_seconds", "What a megabyte of WAL waits now", pressure.delay_per_mb.count());
+    add("helium_compute_backpressure_seconds_total", "Time that WAL was held back", prometheus::MetricType::Counter,
+        primary->throttle()->waited().count());
+    return families;
+  }
+
+ private:
+  const Compute& compute_;
+};
+
+void add_warmth(json& body, const ComputeLife& life) {
+  constexpr const char* kStates[] = {"none", "running", "done", "full"};
+  const vfs::CacheMetrics cache = life.cache()->metrics();
+  body["start"] = {{"warm", life.why_cold().empty()}, {"why_cold", life.why_cold()}, {"adopted_bytes", cache.adopted_bytes}};
+  body["start"]["steps_ms"] = {{"elected", life.phases().elected_ms},
+                               {"bootstrapped", life.phases().bootstrapped_ms},
+                               {"prepared", life.phases().prepared_ms}};
+  body["prewarm"] = {{"state", kStates[static_cast<size_t>(cache.prewarm.state)]},
+                     {"listed_blocks", cache.prewarm.listed},
+                     {"done_blocks", cache.prewarm.done},
+                     {"fetched_blocks", cache.prewarm.fetched}};
+}
+
+void add_cache_status(json& body, const vfs::CacheMetrics& cache) {
+  json staying;
+  for (size_t i = 0; i < cache.staying_bytes.size(); ++i) staying[std::string(vfs::kReasonsToStay[i])] = cache.staying_bytes[i];
+  body["cache"] = {{"budget_bytes", cache.budget_bytes},
+                   {"size_bytes", cache.size_bytes},
+                   {"present_bytes", cache.present_bytes},
+                   {"staying_bytes", staying},
+                   {"unstored_bytes", cache.unstored_bytes},
+                   {"stalled", cache.is_stalled},
+                   {"oldest_virtualxid", cache.oldest_virtual_xid},
+                   {"hits", cache.hits},
+                   {"misses", cache.misses},
+                   {"fetches", cache.fetches.count()},
+                   {"fetch_p50_seconds", micros_to_seconds(cache.fetches.percentile_micros(50))},
+                   {"fetch_p99_seconds", micros_to_seconds(cache.fetches.percentile_micros(99))},
+                   {"fetch_max_seconds", micros_to_seconds(cache.fetches.longest_micros)}};
+  json& waits = body["waits"] = json::array();
+  for (const vfs::ProcessWait& wait : cache.waits)
+    waits.push_back({{"pid", wait.pid}, {"for", wait.what}, {"seconds", wait.seconds}});
+}
+
+json backpressure_json(const WalThrottle& throttle, const ByLag<LagLimit>& limits) {
+  const Pressure pressure = throttle.pressure();
+  json out{{"slowed_by", pressure.cause ? json(kLagNames[*pressure.cause]) : json()},
+           {"delay_seconds_per_mb", pressure.delay_per_mb.count()},
+           {"waited_seconds", throttle.waited().count()}};
+  for (const LagKind kind : kLagKinds) {
+    const bool is_known = pressure.positions[kind].is_valid(), is_off = limits[kind].is_off();
+    out[kLagNames[kind]] = {{"lsn", is_known ? json(to_string(pressure.positions[kind])) : json()},
+                            {"lag_bytes", is_known ? json(pressure.lag_bytes[kind]) : json()},
+                            {"soft_bytes", is_off ? json() : json(limits[kind].soft_bytes)},
+                            {"hard_bytes", is_off ? json() : json(limits[kind].hard_bytes)}};
+  }
+  return out;
+}
+
+void add_primary_status(json& body, const PrimaryWal& primary, const EndpointSpec& spec) {
+  body["term"] = primary.term();
+  body["shipped_lsn"] = to_string(primary.shipped_lsn());
+  body["lsn"] = to_string(primary.commit_lsn());
+  json members = json::array();
+  for (const auto& member : primary.safekeepers()) {
+    members.push_back({{"id", member.id}, {"connected", member.connected}, {"flush_lsn", to_string(member.flush_lsn)}});
+    if (member.flush_lsn.is_valid()) members.back()["lag_bytes"] = bytes_behind(member.flush_lsn, primary.shipped_lsn());
+  }
+  body["safekeepers"] = members;
+  if (const WalThrottle* throttle = primary.throttle()) body["backpressure"] = backpressure_json(*throttle, spec.lag_limits);
+}
+
+void add_read_only_status(json& body, const WalRole& role) {
+  if (const auto* fixed = dynamic_cast<const StaticWal*>(&role)) {
+    body["lsn"] = to_string(role.read_lsn());
+    body["lease_valid_until"] = fixed->lease().valid_until();
+  } else if (const auto* replica = dynamic_cast<const ReplicaWal*>(&role)) {
+    const ReplicaWal::Progress progress = replica->progress();
+    body["lsn"] = to_string(progress.replayed_lsn);
+    body["lease_valid_until"] = replica->lease().valid_until();
+    body["standby"] = {{"commit_lsn", to_string(progress.commit_lsn)},
+                       {"received_lsn", to_string(progress.received_lsn)},
+                       {"lag_bytes", progress.commit_lsn - progress.replayed_lsn},
+                       {"lag_seconds", progress.lag.count()},
+                       {"safekeeper", progress.safekeeper_id != 0 ? json(progress.safekeeper_id) : json()},
+                       {"feedback", progress.feedback},
+                       {"feedback_xmin", progress.feedback_xmin},
+                       {"feedback_term", progress.feedback_term}};
+  }
+}
+
+std::string status_json(const Compute& compute) {
+  const EndpointSpec& spec = compute.spec();
+  const Compute::State state = compute.state();
+  json body = {
+      {"status", std::string(to_string(state.status))},
+      {"endpoint", spec.name},
+      {"mode", mode_name(spec.mode)},
+      {"tenant_id", to_string(spec.timeline.tenant)},
+      {"timeline_id", to_string(spec.timeline.timeline)},
+      {"pg_version", spec.pg_version},
+      {"pg_port", spec.pg_address.port},
+      {"pid", ::getpid()},
+      {"postgres_pid", state.postgres_pid},
+      {"restarts", state.restarts},
+      {"start_milliseconds", state.start_milliseconds},
+      // This route needs no token. The lines after the first are from PostgreSQL's log, which may contain statements.
+      {"error", auth::is_on() ? state.error.substr(0, state.error.find('\n')) : state.error},
+      {"notices", state.notices},
+  };
+  if (state.status == ComputeStatus::kStopping) {
+    std::chrono::duration<double> stalled = std::chrono::steady_clock::now() - state.stop_progress_at;
+    if (compute.is_saving()) stalled -= kSaveTimeout;
+    body["stop_stalled_seconds"] = std::max(stalled.count(), 0.0);
+  }
+  if (const std::shared_ptr<ComputeLife> life = compute.life()) {
+    if (life->cache() != nullptr) add_warmth(body, *life);
+    body["start_lsn"] = to_string(life->role().start_lsn());
+    const PageClient* client = life->page_client();
+    body["pageserver"] = {{"address", to_string(life->pageserver())}, {"connected", client != nullptr && client->connected()}};
+    if (life->cache() != nullptr) add_cache_status(body, life->cache()->metrics());
+    body["waiting_for"] = describe(life->waits());
+    if (const PrimaryWal* primary = life->primary()) add_primary_status(body, *primary, spec);
+    add_read_only_status(body, life->role());
+  }
+  return body.dump();
+}
+
+http::Response stop(Compute& compute, const http::Request& request) {
+  const auto mode = request.query.find("mode");
+  StopMode wanted = StopMode::kFast;
+  if (mode != request.query.end() && mode->second == "immediate") {
+    wanted = StopMode::kImmediate;
+  } else if (mode != request.query.end() && mode->second != "fast") {
+    return http::error_response({ErrorCode::kInvalid, fmt::format("mode '{}' is neither fast nor immediate", mode->second)});
+  }
+  compute.request_stop(wanted);
+  const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
+  if (!ended) return http::error_response({ErrorCode::kTimeout, "PostgreSQL is still stopping; try mode=immediate"});
+  json body{{"status", "stopped"}};
+  if (const std::string reason = compute.state().unclean_stop; !reason.empty()) body["unclean"] = reason;
+  return {200, body.dump()};
+}
+
+http::Response verify(Compute& compute, VerifyProgress& progress) {
+  const std::shared_ptr<ComputeLife> life = compute.life();
+  if (!life || compute.state().status != ComputeStatus::kRunning) {
+    return http::error_response({ErrorCode::kUnavailable, "the compute is not running"});
+  }
+  if (life->primary() == nullptr) return http::error_response({ErrorCode::kInvalid, "only a primary's pages can be verified"});
+  Result<VerifyReport> report = verify_pages(*life, compute.spec(), progress);
+  if (!report) return http::error_response(report.error());
+  return {200, to_json(*report)};
+}
+
+Result<std::string> catalog_after(const Compute& compute, OwnSession& own, std::optional<std::string_view> changes) {
+  if (compute.state().status != ComputeStatus::kRunning) return fail(ErrorCode::kUnavailable, "the compute is not running");
+  if (!changes) return own.run(catalog_json);
+  HELIUM_ASSIGN(PgConnection connection, connect_quietly(compute.spec().pg_address));
+  HELIUM_TRY(change_catalog(compute.spec().pg_address, connection, *changes));
+  return catalog_json(connection);
+}
+
+void add_catalog_routes(http::Server& server, const Compute& compute, OwnSession& own) {
+  const auto answer = [&](std::optional<std::string_view> changes) {
+    Result<std::string> catalog = catalog_after(compute, own, changes);
+    if (catalog) return http::Response{200, *catalog};
+    // The endpoint may be suspending.
+    if (catalog.error().code == ErrorCode::kInternal) catalog.error().code = ErrorCode::kUnavailable;
+    return http::error_response(catalog.error());
+  };
+  server.route("GET", "/v1/catalog", [answer](const http::Request&) { return answer(std::nullopt); });
+  server.route("POST", "/v1/catalog", [answer](const http::Request& request) { return answer(request.body); });
+}
+
+void add_sleep_routes(http::Server& server, Doorman& doorman) {
+  server.route("PUT", "/v1/suspend_timeout", [&doorman](const http::Request& request) {
+    const Result<double> seconds = parse_suspend_timeout(request.body);
+    if (!seconds) return http::error_response(seconds.error());
+    doorman.set_suspend_timeout(*seconds);
+    return http::Response{200, "{}"};
+  });
+  server.route("POST", "/v1/sleep", [&doorman](const http::Request&) {
+    doorman.try_to_sleep();
+    return http::Response{200, "{}"};
+  });
+  server.route("GET", "/v1/activity", [&doorman](const http::Request&) {
+    const IdleClock clock = doorman.activity();
+    const double seconds = std::chrono::duration<double>(clock.idle()).count();
+    return http::Response{200, json{{"idle_seconds", seconds}, {"keeps_awake", clock.keeps_awake()}}.dump()};
+  });
+}
+
+}  // namespace
+
+std::shared_ptr<prometheus::Registry> make_metrics(const Compute& compute) {
+  return std::make_shared<ComputeMetrics>(compute);
+}
+
+void add_routes(http::Server& server, Compute& compute, Doorman& doorman) {
+  server.set_status([&compute] { return status_json(compute); });
+  server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
+  add_catalog_routes(server, compute, doorman.session());
+  add_sleep_routes(server, doorman);
+  server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);
+    if (!pageservers) return http::error_response(pageservers.error());
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "pageserver_apis");
+    if (!apis) return http::error_response(apis.error());
+    compute.set_pageservers(std::move(*pageservers));
+    if (!apis->empty()) compute.peers().set_pageserver_apis(std::move(*apis));
+    return http::Response{200, "{}"};
+  });
+  server.route("PUT", "/v1/primary", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "primary_apis");
+    if (!apis) return http::error_response(apis.error());
+    compute.peers().set_primary_apis(std::move(*apis));
+    return http::Response{200, "{}"};
+  });
+  server.route("PUT", "/v1/standbys", [&compute](const http::Request& request) {
+    Result<std::vector<HostPort>> apis = parse_addresses(request.body, "standby_apis");
+    if (!apis) return http::error_response(apis.error());
+    compute.peers().set_standby_apis(std::move(*apis));
+    return http::Response{200, "{}"};
+  });
+  const auto progress = std::make_shared<VerifyProgress>();
+  server.route("POST", "/v1/verify", [&compute, progress](const http::Request&) { return verify(compute, *progress); });
+  server.route("GET", "/v1/verify", [progress](const http::Request&) {
+    return http::Response{200, json{{"round", progress->round.load()},
+                                    {"blocks_done", progress->blocks_done.load()},
+                                    {"blocks_all", progress->blocks_all.load()}}
+                                   .dump()};
+  });
+}
+
+}  // namespace helium::compute

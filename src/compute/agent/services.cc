@@ -1,0 +1,143 @@
+#include "compute/agent/services.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "common/base/quantity.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "compute/agent/pages/first_catalogs.h"
+#include "compute/agent/pages/page_compare.h"
+
+namespace helium::compute {
+namespace {
+
+// HELIUM_PREWARM=off disables prefetching the first catalogs, so that its benefit can be measured.
+bool prewarm_wanted() {
+  const char* value = std::getenv("HELIUM_PREWARM");
+  return value == nullptr || std::string_view(value) != "off";
+}
+
+// Tests set HELIUM_ARENA_MB=4 to make the table of files and blocks fill up quickly, and check that dropped entries
+// free their space.
+uint64_t arena_bytes() {
+  const char* value = std::getenv("HELIUM_ARENA_MB");
+  return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
+}
+
+std::string who_waits(const std::vector<vfs::ProcessWait>& waits, vfs::WaitKind kind) {
+  const auto oldest = std::ranges::find(waits, kind, &vfs::ProcessWait::kind);
+  if (oldest == waits.end()) return "";
+  const auto others = std::ranges::count(waits, kind, &vfs::ProcessWait::kind) - 1;
+  return fmt::format(", process {} needs {}{}", oldest->pid, oldest->what,
+                     others == 0 ? "" : fmt::format(", {} more wait", others));
+}
+
+}  // namespace
+
+Status Services::make_cache() {
+  vfs::CacheOptions options;
+  options.pgdata_dir = kPgdata;
+  options.cache_dir = kCache;
+  options.arena_bytes = arena_bytes();
+  options.budget_bytes = spec_.cache_bytes;
+  options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
+  options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
+  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.patience = std::chrono::hours(1);  // for tests on a slow machine
+  if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_leaving_page;
+  HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
+  const std::lock_guard lock(mutex_);
+  cache_ = std::move(cache);
+  return {};
+}
+
+Status Services::connect(const WalRole& role, std::function<void()> on_fenced,
+                         std::function<void(const Error&)> on_history_conflict) {
+  const std::lock_guard lock(mutex_);
+  if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  PageClient::Options options{
+      .pageservers = pageservers_,
+      .timeline = spec_.timeline,
+      .term = role.term(),
+      .pg_version = spec_.pg_version,
+      .on_fenced = std::move(on_fenced),
+      .primary = spec_.mode == EndpointMode::kPrimary,
+      .history = role.term_history(),
+      .on_history_conflict = std::move(on_history_conflict),
+  };
+  client_ = std::make_shared<PageClient>(options);
+  options.on_fenced = nullptr;  // The prefetch connection does not report these errors.
+  options.on_history_conflict = nullptr;
+  ahead_client_ = std::make_shared<PageClient>(options);
+  return {};
+}
+
+Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& role) {
+  source_ = std::make_unique<PageserverSource>(PageserverSource::Options{
+      .client = client_.get(),
+      .start_lsn = bootstrap.lsn,
+      .shipped_lsn = [&role] { return role.read_lsn(); },
+      .in_storage = [&role](Lsn lsn) { return role.in_storage(lsn); },
+      .writes_are_stored = [&role] { return role.writes_are_stored(); },
+      .ahead_client = ahead_client_.get(),
+  });
+  HELIUM_TRY(cache_->start(source_.get()));
+  if (prewarm_wanted()) cache_->fetch_whole(first_catalogs(bootstrap));
+  return {};
+}
+
+std::vector<StorageWait> Services::waits() const {
+  const vfs::CacheMetrics cache = cache_->metrics();
+  std::vector<StorageWait> waits;
+  if (const auto oldest = client_->oldest_unanswered()) {
+    const std::string who = who_waits(cache.waits, vfs::WaitKind::kPage);
+    waits.push_back({"a page", fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->why, who), oldest->id});
+  }
+  if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kRoom, &vfs::ProcessWait::kind);
+      oldest != cache.waits.end()) {
+    waits.push_back({"room",
+                     fmt::format("the pageserver at {} is not known to have {} of written blocks{}", to_string(pageserver()),
+                                 format_size(cache.unstored_bytes), who_waits(cache.waits, vfs::WaitKind::kRoom)),
+                     static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
+  }
+  return waits;
+}
+
+void Services::set_pageservers(const std::vector<HostPort>& pageservers) {
+  const std::lock_guard lock(mutex_);
+  pageservers_ = pageservers;
+  if (client_) client_->set_pageservers(pageservers);
+  if (ahead_client_) ahead_client_->set_pageservers(pageservers);
+}
+
+HostPort Services::pageserver() const {
+  const std::lock_guard lock(mutex_);
+  return client_ ? client_->pageserver() : pageservers_.front();
+}
+
+void Services::kill_postgres() {
+  const std::lock_guard lock(mutex_);
+  if (!cache_) return;
+  cache_->fence();
+  cache_->kill_all();
+}
+
+void Services::cancel() {
+  std::shared_ptr<PageClient> client, ahead_client;
+  {
+    const std::lock_guard lock(mutex_);
+    canceled_ = true;
+    client = client_;
+    ahead_client = ahead_client_;
+  }
+  // Called without the lock, because the client's threads may be about to call kill_postgres().
+  if (client) client->stop();
+  if (ahead_client) ahead_client->stop();
+}
+
+void Services::stop() {
+  if (cache_) cache_->stop();
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,59 @@
+// Services owns the parts that serve PostgreSQL's reads during one run: the cache, the pageserver connections, and the
+// page source that links them.
+//
+// Call make_cache(), connect() and start() in this order. They make cache(), client() and source() valid, respectively.
+// Errors: kCanceled after cancel(), and the cache's errors.
+// Threads: the three steps run on one thread, and stop() runs after them. Any thread may call the other methods.
+
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <vector>
+
+#include "common/base/result.h"
+#include "compute/agent/endpoint_spec.h"
+#include "compute/agent/pages/page_client.h"
+#include "compute/agent/pages/pageserver_source.h"
+#include "compute/agent/storage_watch.h"
+#include "compute/agent/wal/wal_role.h"
+#include "compute/vfs/cache_server.h"
+
+namespace helium::compute {
+
+class Services {
+ public:
+  explicit Services(const EndpointSpec& spec) : spec_(spec) {}
+
+  Status make_cache();  // The cache's directories must exist and be empty.
+  // The callbacks are those of PageClient::Options.
+  Status connect(const WalRole& role, std::function<void()> on_fenced, std::function<void(const Error&)> on_history_conflict);
+  // `role` must stay valid until after stop().
+  Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);
+
+  vfs::CacheServer& cache() const { return *cache_; }
+  PageClient& client() const { return *client_; }
+  PageserverSource& source() const { return *source_; }
+  std::vector<StorageWait> waits() const;  // Call it after start().
+
+  // Sets the pageserver addresses (see PageClient). It may be called at any time.
+  void set_pageservers(const std::vector<HostPort>& pageservers);
+  HostPort pageserver() const;
+
+  void kill_postgres();  // Fences the cache and kills every PostgreSQL process.
+  void cancel();         // Fails outstanding pageserver requests with kCanceled.
+  void stop();           // Call it after cancel().
+
+ private:
+  const EndpointSpec& spec_;
+
+  mutable std::mutex mutex_;  // Guards the following fields while they are being created.
+  bool canceled_ = false;
+  std::vector<HostPort> pageservers_ = spec_.pageservers;
+  std::unique_ptr<vfs::CacheServer> cache_;
+  std::shared_ptr<PageClient> client_, ahead_client_;
+  std::unique_ptr<PageserverSource> source_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,76 @@
+#include "compute/agent/standby/lease.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "compute/agent/chore.h"
+#include "common/http/client.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr Timeout kLeasePatience{5000};  // Also limits how long a request can delay a stop.
+constexpr Timeout kLeaseRetry{100};
+// A lease lasts ten minutes. Renewing a static endpoint's lease costs an upload. A standby's lease advances with its
+// replay.
+constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
+
+}  // namespace
+
+// Sends one lease request. While the tenant is moving, it goes to both pageservers.
+Result<Lsn> Lease::ask(Lsn lsn) {
+  using nlohmann::json;
+  const bool follows = spec_.mode == EndpointMode::kStandby;
+  const std::string path =
+      fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant), to_string(spec_.timeline.timeline));
+  json request{{"lsn", to_string(lsn)}};
+  if (follows) request["standby"] = spec_.name;
+  else if (!valid_until().empty()) request["renewal"] = true;  // Renews exactly the LSN that was granted.
+  Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has answered with one");
+  for (const HostPort& api : peers_.pageserver_apis()) {
+    const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeasePatience));
+    if (!text && !granted) granted = fail(text.error());
+    json answer = json::parse(text.value_or(""), nullptr, false);
+    if (!answer.is_object() || !answer["lsn"].is_string() || !answer["valid_until"].is_string()) continue;
+    granted = parse_lsn(answer["lsn"].get<std::string>());
+    if (const json& end = answer["last_record_lsn"]; end.is_string())
+      peers_.note_history(answer["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
+    due_ = std::chrono::steady_clock::now() + (follows ? kStandbyRenewal : kStaticRenewal);
+    const std::lock_guard lock(mutex_);
+    valid_until_ = answer["valid_until"].get<std::string>();
+  }
+  const std::lock_guard lock(mutex_);
+  trouble_ = granted ? "" : granted.error().message;
+  return granted;
+}
+
+Result<Lsn> Lease::take(Lsn lsn, const std::stop_token& stop) {
+  do {
+    Result<Lsn> granted = ask(lsn);
+    if (granted) return granted;
+    const ErrorCode code = granted.error().code;
+    if (code == ErrorCode::kLsnTooOld || code == ErrorCode::kNotFound || code == ErrorCode::kInvalid) return granted;
+  } while (rest_unless_stopped(stop, kLeaseRetry));
+  return fail(ErrorCode::kCanceled, "the compute is stopping");
+}
+
+Status Lease::renew(Lsn lsn) {
+  if (std::chrono::steady_clock::now() < due_) return {};
+  const Result<Lsn> granted = ask(lsn);
+  if (!granted && granted.error().code == ErrorCode::kLsnTooOld) return fail(granted.error());
+  return {};
+}
+
+std::string Lease::valid_until() const {
+  const std::lock_guard lock(mutex_);
+  return valid_until_;
+}
+
+std::vector<StorageWait> Lease::waits() const {
+  const std::lock_guard lock(mutex_);
+  if (trouble_.empty()) return {};
+  return {{"a lease", trouble_, 0}};
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,46 @@
+// A Lease makes the pageserver retain the history that a read-only compute reads. That is one LSN for a static
+// endpoint, and everything from one LSN onward for a standby.
+//
+// Correctness does not depend on the lease. A read of history that is no longer retained fails, and never returns wrong
+// data.
+// Ownership: `spec` and `peers` must outlive it. Errors: kLsnTooOld if that history is permanently gone. Threads: any.
+// The request is documented under lsn_lease in docs/reference/pageserver-api.md.
+
+#pragma once
+
+#include <mutex>
+#include <stop_token>
+#include <string>
+
+#include "compute/agent/peers.h"
+#include "compute/agent/storage_watch.h"
+
+namespace helium::compute {
+
+class Lease {
+ public:
+  Lease(const EndpointSpec& spec, Peers& peers) : spec_(spec), peers_(peers) {}
+
+  // Requests the lease, and retries until it is granted or refused, or until `stop` is requested (kCanceled). Returns
+  // the position at or before `lsn` at which a compute can start.
+  Result<Lsn> take(Lsn lsn, const std::stop_token& stop);
+  // Sends one renewal request if a renewal is due. Returns an error only if the history is gone. Only one thread may
+  // call it.
+  Status renew(Lsn lsn);
+
+  std::string valid_until() const;         // The expiry time, by the pageserver's clock.
+  std::vector<StorageWait> waits() const;  // Not empty while lease requests are failing.
+
+ private:
+  Result<Lsn> ask(Lsn lsn);
+
+  const EndpointSpec& spec_;
+  Peers& peers_;
+  std::chrono::steady_clock::time_point due_;
+
+  mutable std::mutex mutex_;  // Guards the following fields.
+  std::string valid_until_;
+  std::string trouble_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,178 @@
+#include "compute/agent/standby/primary_link.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <bit>
+#include <utility>
+
+#include "common/auth/identity.h"
+#include "common/base/log.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+
+namespace helium::compute {
+namespace {
+
+using walclient::PgSocket;
+using LinkClock = std::chrono::steady_clock;
+
+constexpr Timeout kPrimaryPatience{5000};
+constexpr Timeout kCheckpointPatience{60'000};
+constexpr Timeout kLinkTurn{200};
+
+Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& stop) {
+  for (const auto deadline = LinkClock::now() + patience; LinkClock::now() < deadline;) {
+    if (stop.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    HELIUM_ASSIGN(const auto message, socket.receive(kLinkTurn));
+    if (message && message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (message && message->type == 'Z') return {};
+  }
+  return fail(ErrorCode::kTimeout, "the primary does not answer");
+}
+
+// Agents know no password. So with authentication on, this connects to the Unix socket in the primary's directory,
+// which requires none.
+Result<Fd> reach_primary(const Peers::Primary& primary) {
+  if (!auth::is_on()) return tcp_connect(primary.pg_address, kPrimaryPatience);
+  HELIUM_ASSIGN(const Fd folder, open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(folder, ".s.PGSQL." + std::to_string(primary.pg_address.port)));
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  return socket;
+}
+
+Result<PgSocket> connect_primary(const Peers::Primary& primary, const std::string& name,
+                                 std::map<std::string, std::string> parameters, const std::stop_token& stop) {
+  HELIUM_ASSIGN(Fd fd, reach_primary(primary));
+  set_send_timeout(fd, kPrimaryPatience);
+  PgSocket socket(std::move(fd));
+  parameters.insert({{"user", "cloud_admin"}, {"application_name", name}});
+  HELIUM_TRY(socket.send(wire::encode_startup_packet(parameters)));
+  HELIUM_TRY(await_ready(socket, kPrimaryPatience, stop));
+  return socket;
+}
+
+// Receives and discards WAL until kLinkTurn has passed or the primary requests a reply. Returns true if any message
+// arrived.
+Result<bool> drop_wal(PgSocket& socket, Lsn& received_lsn, const std::function<void()>& on_keepalive) {
+  bool heard = false;
+  for (const auto until = LinkClock::now() + kLinkTurn; LinkClock::now() < until;) {
+    HELIUM_ASSIGN(const auto message, socket.receive(kLinkTurn));
+    if (!message) break;
+    heard = true;
+    if (message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (message->type != 'd') continue;
+    HELIUM_ASSIGN(const wire::FeedMessage content, wire::parse_feed_message(message->payload));
+    if (const auto* wal = std::get_if<wire::WalData>(&content)) received_lsn = wal->start + wal->bytes.size();
+    const auto* keepalive = std::get_if<wire::Keepalive>(&content);
+    if (keepalive != nullptr) on_keepalive();
+    if (keepalive != nullptr && keepalive->reply_requested) break;
+  }
+  return heard;
+}
+
+}  // namespace
+
+Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop) {
+  HELIUM_ASSIGN(PgSocket socket, connect_primary(primary, name, {{"database", "postgres"}}, stop));
+  HELIUM_TRY(socket.send(wire::MessageWriter().begin('Q').text("CHECKPOINT").end().begin('X').end().view()));
+  return await_ready(socket, kCheckpointPatience, stop);
+}
+
+PrimarySubtrans::~PrimarySubtrans() {
+  if (socket_) (void)socket_->send_message('X', {});
+}
+
+Bytes PrimarySubtrans::read(uint32_t segment) {
+  if (has_failed_) return {};
+  Result<Bytes> file = fetch(segment);
+  if (file) return std::move(*file);
+  has_failed_ = true;
+  log::info("older subtransactions of open transactions count as aborted", {{"why", file.error()}});
+  return {};
+}
+
+Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
+  if (!socket_) {
+    const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
+    if (!primary) return fail(ErrorCode::kUnavailable, "no primary runs");
+    // Override these settings, because the database's owner may have changed them and this session runs as a superuser.
+    const auto connect = [&](const char* database) {
+      return connect_primary(*primary, name_, {{"database", database}, {"search_path", "pg_catalog"}, {"role", "none"},
+                                               {"statement_timeout", "0"}, {"bytea_output", "hex"}}, stop_);
+    };
+    Result<PgSocket> socket = connect("postgres");
+    if (!socket && socket.error().code != ErrorCode::kTimeout) socket = connect("template1");
+    if (!socket) return fail(std::move(socket).error());
+    socket_.emplace(std::move(*socket));
+  }
+  const std::string query = fmt::format("SELECT pg_read_binary_file('pg_subtrans/{:04X}', 0, 262144, true)", segment);
+  HELIUM_TRY(socket_->send(wire::MessageWriter().begin('Q').text(query).end().view()));
+  Bytes file;
+  while (!stop_.stop_requested()) {
+    HELIUM_ASSIGN(const auto message, socket_->receive(kPrimaryPatience));
+    if (!message) return fail(ErrorCode::kTimeout, "the primary does not answer");
+    if (message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (message->type == 'Z') return file;
+    if (message->type != 'D') continue;
+    HELIUM_ASSIGN(const std::vector<std::string> row, wire::parse_data_row(message->payload));
+    const std::string_view text = row.empty() ? std::string_view() : row.front();  // a backslash, an x, and hex digits
+    const auto digit = [&](size_t at) { return text[at] <= '9' ? text[at] - '0' : text[at] - 'a' + 10; };
+    for (size_t at = 2; at + 1 < text.size(); at += 2) {
+      file.push_back(static_cast<std::byte>(digit(at) << 4 | digit(at + 1)));
+    }
+  }
+  return fail(ErrorCode::kCanceled, "the compute is stopping");
+}
+
+Bytes encode_feedback(uint64_t xmin) {
+  ByteWriter out;
+  out.u8('h');
+  out.u64(std::byteswap(static_cast<uint64_t>(wire::pg_time_now())));
+  out.u32(std::byteswap(static_cast<uint32_t>(xmin)));
+  out.u32(std::byteswap(static_cast<uint32_t>(xmin >> 32)));
+  out.u64(0);  // catalog_xmin and its epoch
+  return out.take();
+}
+
+uint64_t feedback_xmin(ByteView feedback) {
+  // 'h', i64 time, u32 xmin, u32 its epoch, u32 catalog_xmin, u32 its epoch
+  constexpr size_t kXminAt = 9, kCatalogXminAt = 17, kSize = 25;
+  if (feedback.size() < kSize) return 0;
+  uint64_t oldest = 0;
+  for (const size_t at : {kXminAt, kCatalogXminAt}) {
+    const uint32_t xid = std::byteswap(load<uint32_t>(&feedback[at]));
+    const uint64_t full_xid = uint64_t{std::byteswap(load<uint32_t>(&feedback[at + 4]))} << 32 | xid;
+    if (xid != 0 && (oldest == 0 || full_xid < oldest)) oldest = full_xid;
+  }
+  return oldest;
+}
+
+bool holds_rows_back(ByteView feedback) { return feedback_xmin(feedback) != 0; }
+
+Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
+                        const std::function<FeedbackToSend()>& current, const std::stop_token& stop,
+                        const std::function<void()>& on_applied) {
+  // wal_sender_timeout limits how long a stopping primary waits for this connection.
+  HELIUM_ASSIGN(PgSocket socket,
+                connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
+  Lsn received_lsn = primary.commit_lsn;
+  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryPatience));
+  // Each status requests a keepalive, and the walsender processes messages in order. So the first keepalive confirms
+  // the feedback.
+  bool is_applied = false;
+  const auto on_keepalive = [&] {
+    if (!std::exchange(is_applied, true)) on_applied();
+  };
+  for (auto heard_at = LinkClock::now(); LinkClock::now() - heard_at < 3 * kPrimaryPatience;) {
+    const FeedbackToSend state = current();
+    if (stop.stop_requested() || !holds_rows_back(state.message)) return socket.send_message('X', {});
+    HELIUM_TRY(socket.send_copy_data({state.message}));
+    HELIUM_TRY(socket.send_copy_data({wire::encode_standby_status({received_lsn, Lsn(), state.replayed_lsn, true}, wire::pg_time_now())}));
+    HELIUM_ASSIGN(const bool heard, drop_wal(socket, received_lsn, on_keepalive));
+    if (heard) heard_at = LinkClock::now();
+  }
+  return fail(ErrorCode::kTimeout, "the primary does not answer");
+}
+
+}  // namespace helium::compute

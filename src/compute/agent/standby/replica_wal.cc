@@ -1,0 +1,324 @@
+#include "compute/agent/standby/replica_wal.h"
+
+#include <fmt/format.h>
+#include <poll.h>
+
+#include "common/base/log.h"
+#include "compute/agent/chore.h"
+#include "compute/agent/standby/primary_link.h"
+#include "common/io/durable_file.h"
+#include "common/pg/wal/wal_position.h"
+#include "common/redo/side_effects.h"
+#include "common/redo/xact_record.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr Timeout kReplicaTurn{200};
+constexpr Timeout kSafekeepersAsked{500};
+// The lease lags the read position, because requests in flight name earlier positions.
+constexpr std::chrono::seconds kLeaseBehind{60};
+// With more WAL than this to replay, a checkpoint is requested from the primary.
+constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;
+
+bool is_xlog_record(const pg::DecodedRecord& record, uint8_t op) {
+  return record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && record.op() == op;
+}
+
+bool may_remove_blocks(const pg::DecodedRecord& record, int pg_version) {
+  const auto rmgr = static_cast<pg::Rmgr>(record.rmgr);
+  if (!redo::is_xact_end(record)) return rmgr == pg::Rmgr::kDbase || (rmgr == pg::Rmgr::kSmgr && record.op() == redo::kSmgrTruncate);
+  const Result<redo::XactEnd> end = redo::parse_xact_end(record, pg_version);
+  return !end || !end->dropped_rels.empty();
+}
+
+// Returns `limits`, raised to what this record requires of a standby.
+Result<pg::ServerLimits> limits_behind(const pg::DecodedRecord& record, const pg::ServerLimits& limits) {
+  if (!is_xlog_record(record, redo::kXlogParameterChange)) return limits;
+  HELIUM_ASSIGN(pg::ServerLimits raised, pg::decode_server_limits(record.main_data));
+  for (size_t i = 0; i < raised.size(); ++i) raised[i] = std::max(raised[i], limits[i]);
+  return raised;
+}
+
+// Returns a transaction id with its epoch that is not newer than the xmin of any snapshot after this checkpoint.
+uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
+  if (checkpoint.oldest_active_xid == 0) return checkpoint.next_full_xid;
+  return checkpoint.next_full_xid - (static_cast<uint32_t>(checkpoint.next_full_xid) - checkpoint.oldest_active_xid);
+}
+
+}  // namespace
+
+// ---- Start
+
+void ReplicaWal::set_step(std::optional<StorageWait> step) {
+  const std::lock_guard lock(mutex_);
+  step_ = std::move(step);
+}
+
+Status ReplicaWal::claim() {
+  HELIUM_TRY(peers_.check_histories_agree());
+  set_step(StorageWait{"a safekeeper", "none answers", 0});
+  for (peers_.ask_safekeepers(); peers_.wal_service().answering.empty(); peers_.ask_safekeepers()) {
+    if (!rest_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  }
+  set_step(std::nullopt);
+  threads_.push_back(start_chore(stop_.get_token(), kSafekeepersAsked, [this] { peers_.ask_safekeepers(); }));
+  return {};
+}
+
+Result<wire::BootstrapReply> ReplicaWal::bootstrap_at_end(PageClient& client) {
+  // Check the primary too, because safekeepers learn of a commit slightly later than the client.
+  if (const auto primary = peers_.ask_for_primary()) peers_.note_commit(primary->commit_lsn);
+  const Peers::WalService wal = peers_.wal_service();
+  // This waits until the pageserver has reached the LSN. The pageserver cannot bootstrap at every record end, so the
+  // lease response names the last position at which it can.
+  Result<wire::BootstrapReply> at_end =
+      ask_for_bootstrap(client, spec_, wal.commit_lsn, wal.answering.empty() ? "" : to_string(wal.answering.front().wal));
+  if (!at_end && at_end.error().code != ErrorCode::kInvalid) return at_end;
+  HELIUM_ASSIGN(const Lsn leased, lease_.take(wal.commit_lsn, stop_.get_token()));
+  if (at_end && at_end->lsn == leased) return at_end;
+  return ask_for_bootstrap(client, spec_, std::max(leased, wal.start_lsn), "");
+}
+
+Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
+  HELIUM_ASSIGN(wire::BootstrapReply reply, bootstrap_at_end(client));
+  const bool is_far = reply.lsn > reply.checkpoint.redo + kReplayedAtStartBytes;
+  if (const auto primary = is_far ? peers_.ask_for_primary() : std::nullopt) {
+    set_step(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
+    const Status made = ask_for_checkpoint(*primary, spec_.name, stop_.get_token());
+    if (!made) log::info("replay begins at an earlier checkpoint", {{"error", made.error()}});
+    set_step(std::nullopt);
+    HELIUM_ASSIGN(reply, bootstrap_at_end(client));
+  }
+  start_lsn_ = reply.lsn.bytes();
+  system_identifier_ = reply.system_identifier;
+  HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(reply.control_file, spec_.pg_version));
+  recovery_.limits = control.limits();
+  const Peers::WalService wal = peers_.wal_service();
+  replay_from_lsn_ = std::max(pg::as_record_end(reply.checkpoint.redo), wal.start_lsn);
+  // No primary has ever run on this timeline. The first one will start with the same synthetic checkpoint as this
+  // standby.
+  if (reply.lsn == wal.start_lsn) return reply;
+  if (Status found = find_checkpoint(reply.checkpoint.redo, wal.commit_lsn); !found) {
+    return fail(found.error().code, fmt::format("read the WAL from the last checkpoint on, at {}: {}; a start of the branch's primary "
+                                                "makes a new one", to_string(replay_from_lsn_), found.error().message));
+  }
+  return reply;
+}
+
+// Scans the WAL up to `upto` for the checkpoint with this redo position. Also collects the limits of all primaries in
+// that range and the last record that removes blocks.
+Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
+  scan_.emplace(spec_.pg_version);
+  const auto look = [&](const pg::WalRecordView& record) -> Status {
+    HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
+    if (record.start_lsn == pg::wal_record_start_after(pg::as_record_end(redo))) {
+      first_record_.assign(record.bytes.begin(), record.bytes.end());
+    }
+    if (record.end_lsn <= start_lsn()) HELIUM_TRY(scan_->observe(decoded_));
+    HELIUM_ASSIGN(recovery_.limits, limits_behind(decoded_, recovery_.limits));
+    if (record.end_lsn <= start_lsn() && may_remove_blocks(decoded_, spec_.pg_version)) last_removal_lsn_ = record.end_lsn;
+    if (decoded_.rmgr == static_cast<uint8_t>(pg::Rmgr::kXact) && redo::xact_op(decoded_.info) == redo::kXactPrepare)
+      recovery_.prepared_xids.insert(decoded_.xid);
+    if (!is_xlog_record(decoded_, redo::kXlogCheckpointShutdown) && !is_xlog_record(decoded_, redo::kXlogCheckpointOnline)) return {};
+    HELIUM_ASSIGN(const pg::Checkpoint checkpoint, pg::decode_checkpoint(decoded_.main_data, spec_.pg_version));
+    if (checkpoint.redo == redo) recovery_.checkpoint = {record.start_lsn, checkpoint};
+    return {};
+  };
+  CommittedWal source(spec_, peers_, replay_from_lsn_);
+  pg::WalStreamDecoder decoder(replay_from_lsn_, spec_.pg_version);
+  while (source.position() < upto) {
+    if (stop_.stop_requested()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    HELIUM_ASSIGN(const ByteView wal, source.next());
+    if (!wal.empty()) {
+      HELIUM_TRY(visit_records(decoder, wal, look));
+      continue;
+    }
+    const std::string left = fmt::format("{} MB to go", (upto - source.position()) >> 20);
+    set_step(StorageWait{"WAL", source.safekeeper_id() != 0 ? left : source.trouble(), source.position().bytes()});
+    pollfd more{source.fd(), POLLIN, 0};
+    ::poll(&more, 1, static_cast<int>(kReplicaTurn.count()));
+  }
+  set_step(std::nullopt);
+  if (!recovery_.checkpoint) return fail(ErrorCode::kCorrupt, "the checkpoint's record is not in it");
+  return {};
+}
+
+// Returns an empty prologue if PostgreSQL needs none.
+Result<ReplayPrologue> ReplicaWal::prepare_prologue() {
+  if (!recovery_.checkpoint || first_record_.empty()) return ReplayPrologue();
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(std::filesystem::path(kPgdata) / "pg_twophase", error), end;
+       !error && it != end; it.increment(error)) {
+    HELIUM_ASSIGN(const Bytes state, read_file(it->path()));
+    HELIUM_TRY(scan_->add_prepared(state));
+  }
+  if (error) return fail_errno("list pg_twophase", error.value());
+  PrimarySubtrans subtrans(peers_, spec_.name, stop_.get_token());
+  const pg::Checkpoint& checkpoint = recovery_.checkpoint->content;
+  open_transactions_ = scan_->finish(checkpoint, [&](uint32_t segment) { return subtrans.read(segment); });
+  scan_.reset();
+  if (!open_transactions_) return ReplayPrologue();
+  HELIUM_ASSIGN(ReplayPrologue prologue,
+                build_replay_prologue(*open_transactions_, checkpoint, std::move(first_record_), system_identifier_,
+                                      spec_.pg_version));
+  HELIUM_TRY(begin_replay_with(kPgdata, prologue.checkpoint, start_lsn(), spec_.pg_version));
+  log::info("replay begins with a prologue", {{"open_transactions", uint64_t{open_transactions_->subxids.size()}},
+                                              {"bytes", uint64_t{prologue.wal.size()}}});
+  return prologue;
+}
+
+Status ReplicaWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
+  cache_ = &cache;
+  const uint64_t distance_bytes = std::max(cache.metrics().budget_bytes / 2, WalRelay::kAheadBytes);
+  limits_ = files.limits();
+  if (!recovery_.checkpoint) synthetic_end_lsn_ = files.checkpoint().end_lsn;
+  HELIUM_ASSIGN(ReplayPrologue prologue, prepare_prologue());
+  const pg::Checkpoint& checkpoint =
+      recovery_.checkpoint ? recovery_.checkpoint->content : files.checkpoint().checkpoint;
+  relay_ = std::make_unique<WalRelay>(spec_, peers_, WalRelay::Options{
+      .system_identifier = system_identifier_,
+      .from_lsn = replay_from_lsn_,
+      .consistent_lsn = start_lsn(),
+      .on_record = [this](const pg::WalRecordView& record) { return check_record(record); },
+      .may_send = [this, distance_bytes, &client](Lsn lsn) { return is_near_pageserver(lsn, distance_bytes, client); },
+      .prologue = std::move(prologue),
+      .first_feedback = encode_feedback(files.settings().sends_feedback ? oldest_xmin_after(checkpoint) : 0),
+  });
+  HELIUM_TRY(relay_->listen());
+  read_trail_.note(LsnTrail::Clock::now(), start_lsn());
+  is_started_ = true;
+  const std::stop_token stop = stop_.get_token();
+  threads_.emplace_back([this, stop] {
+    if (const Status ran = relay_->run(stop); !ran) start_anew(ran.error());
+  });
+  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { renew_lease(); }));
+  threads_.emplace_back([this, stop] {
+    do {
+      feed_back();
+    } while (rest_unless_stopped(stop, kReplicaTurn));
+  });
+  threads_.push_back(start_chore(stop, kReplicaTurn, [this] { progress(); }));  // progress() samples the lag.
+  return {};
+}
+
+// ---- Following the WAL
+
+// Rejects a record that PostgreSQL must not replay. For example, PostgreSQL would pause forever at a record that raises
+// a limit above its own setting.
+Status ReplicaWal::check_record(const pg::WalRecordView& record) {
+  HELIUM_TRY(pg::decode_record(record.bytes, spec_.pg_version, decoded_));
+  if (open_transactions_ && record.end_lsn > start_lsn()) {
+    HELIUM_TRY(open_transactions_->check_commit(decoded_, spec_.pg_version));
+  }
+  HELIUM_ASSIGN(const pg::ServerLimits needed, limits_behind(decoded_, limits_));
+  for (size_t i = 0; i < needed.size(); ++i) {
+    if (needed[i] == limits_[i]) continue;
+    return fail(ErrorCode::kInvalid, fmt::format("the primary has raised {} to {}", pg::kServerLimitNames[i], needed[i]));
+  }
+  return {};
+}
+
+// Returns true if WAL at `lsn` is within `distance_bytes` of the pageserver's position. Replay never waits for free
+// space, and blocks that it writes beyond the pageserver's position cannot be evicted, so without this limit they would
+// fill the disk.
+bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
+  const Lsn there = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
+  pageserver_lsn_ = there.bytes();
+  if (lsn > there + distance_bytes / 2) client.ask_progress({});
+  is_held_back_ = lsn > there + distance_bytes;
+  return !is_held_back_;
+}
+
+void ReplicaWal::start_anew(const Error& why) {
+  if (!stop_.request_stop()) return;
+  log::warn("the standby cannot follow any further, and starts anew", {{"why", why}});
+  events_.on_damaged();
+}
+
+void ReplicaWal::renew_lease() {
+  // Pages of one history and WAL of another would give wrong rows without an error.
+  if (const Status agree = peers_.check_histories_agree(); !agree) return start_anew(agree.error());
+  const auto now = LsnTrail::Clock::now();
+  read_trail_.note(now, read_lsn());
+  if (lease_.renew(read_trail_.lsn_at(now - kLeaseBehind))) return;
+  // The lease has expired, or was lost with a pageserver's disk before it was uploaded. The retained history may still
+  // include the current position.
+  if (const Status renewed = lease_.renew(read_trail_.lsn_at(now)); !renewed) start_anew(renewed.error());
+}
+
+void ReplicaWal::feed_back() {
+  const auto say = [this](std::string text) {
+    const std::lock_guard lock(mutex_);
+    if (text != feedback_) log::info("hot standby feedback", {{"state", text}});
+    feedback_ = std::move(text);
+    has_tried_feedback_ = true;
+  };
+  if (!holds_rows_back(relay_->state().feedback)) return say("off");
+  const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
+  if (!primary) return say("no primary runs");
+  const std::string whom = "the primary at " + to_string(primary->pg_address);
+  const auto current = [this] {
+    WalRelay::State state = relay_->state();
+    return FeedbackToSend{std::move(state.feedback), state.replayed_lsn};
+  };
+  const Status passed = pass_feedback_on(*primary, spec_.name, current, stop_.get_token(), [&] {
+    feedback_term_ = primary->term;
+    say("goes to " + whom);
+  });
+  if (passed) return;
+  say(fmt::format("does not reach {}: {}", whom, passed.error().message));
+  // Back off, because the primary logs each refusal.
+  if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
+}
+
+// ---- State
+
+Lsn ReplicaWal::in_storage(Lsn local_lsn) const {
+  return is_started_ && local_lsn <= synthetic_end_lsn_ ? start_lsn() : local_lsn;
+}
+
+// The walreceiver reports the position sooner, but the cache also knows it while no walreceiver is running.
+Lsn ReplicaWal::replayed_lsn() const {
+  return is_started_ ? in_storage(std::max(relay_->replayed_lsn(), cache_->replayed_lsn())) : Lsn();
+}
+
+ReplicaWal::Progress ReplicaWal::progress() const {
+  const WalRelay::State relay = is_started_ ? relay_->state() : WalRelay::State();
+  Progress progress;
+  progress.commit_lsn = peers_.wal_service().commit_lsn;
+  progress.replayed_lsn = std::min(read_lsn(), progress.commit_lsn);
+  progress.received_lsn = std::clamp(relay.received_lsn, progress.replayed_lsn, progress.commit_lsn);
+  progress.safekeeper_id = relay.safekeeper_id;
+  progress.feedback_xmin = feedback_xmin(relay.feedback);
+  progress.feedback_term = feedback_term_;
+  const std::lock_guard lock(mutex_);
+  const auto now = LsnTrail::Clock::now();
+  commit_trail_.note(now, progress.commit_lsn);
+  progress.lag = commit_trail_.time_beyond(progress.replayed_lsn, now);
+  progress.feedback = feedback_;
+  return progress;
+}
+
+std::vector<StorageWait> ReplicaWal::waits() const {
+  std::vector<StorageWait> waits = lease_.waits();
+  if (!is_started_) {
+    const std::lock_guard lock(mutex_);
+    if (step_) waits.push_back(*step_);
+    return waits;
+  }
+  const WalRelay::State relay = relay_->state();
+  const Lsn replayed = std::max(relay.replayed_lsn, replay_from_lsn_);
+  if (is_held_back_) {
+    waits.push_back({"the pageserver", "replay is too far ahead of it", pageserver_lsn_.load()});
+  } else if (relay.safekeeper_id == 0) {
+    waits.push_back({"WAL", relay.trouble, 0});
+  } else if (!is_ready_ && replayed < start_lsn()) {
+    waits.push_back({"replay", fmt::format("{} MB to go", (start_lsn() - replayed) >> 20), replayed.bytes()});
+  } else if (!is_ready_) {
+    waits.push_back({"a first snapshot", "PostgreSQL has not opened yet", 0});
+  }
+  return waits;
+}
+
+}  // namespace helium::compute

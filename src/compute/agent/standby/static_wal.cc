@@ -1,0 +1,30 @@
+#include "compute/agent/standby/static_wal.h"
+
+#include "common/base/log.h"
+#include "compute/agent/chore.h"
+
+namespace helium::compute {
+
+Status StaticWal::claim() {
+  Result<Lsn> leased = lease_.take(spec_.lsn, stop_.get_token());
+  if (leased) {
+    lsn_ = leased->bytes();
+    return {};
+  }
+  if (leased.error().code == ErrorCode::kLsnTooOld) {
+    leased.error().message += ": an endpoint holds its LSN only while it runs, a branch for good. Create it anew at a later one";
+  }
+  return fail(std::move(leased).error());
+}
+
+Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
+  renewer_ = start_chore(stop_.get_token(), std::chrono::seconds(1), [this] {
+    const Status renewed = lease_.renew(start_lsn());
+    if (renewed) return;
+    log::error("the lease is lost", {{"error", renewed.error()}});
+    events_.on_damaged();  // The next run fails to get a lease and reports why.
+  });
+  return {};
+}
+
+}  // namespace helium::compute

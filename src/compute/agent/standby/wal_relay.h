@@ -1,0 +1,69 @@
+// WalRelay acts as the walsender for a standby's PostgreSQL. It listens on a socket in the endpoint's directory and
+// forwards WAL from CommittedWal. PostgreSQL therefore sees one continuous stream, whatever happens to the safekeepers.
+// The agent sees each record before it is replayed, as well as the replay position and the hot standby feedback.
+//
+// It sends at most kAheadBytes beyond the replay position, so WAL that a paused standby cannot use stays on the
+// safekeepers.
+// Ownership: `spec` and `peers` must outlive it. Threads: run() and the callbacks run on one thread. Any thread may
+// call state().
+// Source: PostgreSQL 14 to 18 walreceiver.c, which writes WAL at the position given in each message.
+
+#pragma once
+
+#include <mutex>
+#include <stop_token>
+
+#include "compute/agent/wal/committed_wal.h"
+#include "compute/agent/standby/replay_prologue.h"
+
+namespace helium::compute {
+
+class WalRelay {
+ public:
+  static constexpr uint64_t kAheadBytes = uint64_t{32} << 20;
+
+  struct Options {
+    uint64_t system_identifier = 0;
+    Lsn from_lsn;        // The end of a record. PostgreSQL needs no WAL before it.
+    Lsn consistent_lsn;  // PostgreSQL may need all WAL up to here before it replays anything.
+    RecordVisitor on_record;  // Called once for each record, before it is sent. An error ends run().
+    std::function<bool(Lsn)> may_send;  // Returns whether WAL from this LSN on may be sent now. It is polled.
+    ReplayPrologue prologue;  // Replaces the WAL up to its end. It may be empty.
+    Bytes first_feedback;     // Used until PostgreSQL sends its own feedback.
+  };
+  WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
+
+  Status listen();
+  // Serves one walreceiver at a time until a stop is requested. An error means that this run cannot follow the WAL any
+  // further.
+  Status run(const std::stop_token& stop);
+
+  struct State {
+    Lsn received_lsn, replayed_lsn;  // As last reported by PostgreSQL.
+    Bytes feedback;                  // PostgreSQL's last hot standby feedback message, unmodified.
+    uint64_t safekeeper_id = 0;      // 0 if none is connected. `trouble` then has the reason.
+    std::string trouble = "PostgreSQL has not asked for it";
+  };
+  State state() const;
+  Lsn replayed_lsn() const;
+
+ private:
+  Result<Lsn> greet(walclient::PgSocket& receiver) const;
+  Status stream(walclient::PgSocket& receiver, Lsn asked_lsn, const std::stop_token& stop);
+  Status send_prologue(walclient::PgSocket& receiver, Lsn asked_lsn) const;
+  Status hear(walclient::PgSocket& receiver);
+  Status ask_and_tell(walclient::PgSocket& receiver, CommittedWal& source);
+  Status look_at(Lsn start, ByteView wal);
+
+  const EndpointSpec& spec_;
+  Peers& peers_;
+  const Options options_;
+  Fd listener_;
+  pg::WalStreamDecoder decoder_;
+  std::chrono::steady_clock::time_point asked_at_;
+
+  mutable std::mutex mutex_;
+  State state_;  // Guarded by mutex_.
+};
+
+}  // namespace helium::compute

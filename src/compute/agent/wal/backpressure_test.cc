@@ -1,0 +1,89 @@
+// Goal: writers slow down smoothly to the pageserver's speed, and are never stopped completely.
+// Method: the tests call the pure functions, and simulate a writer and a pageserver in virtual time.
+
+#include "compute/agent/wal/backpressure.h"
+
+#include <gtest/gtest.h>
+
+namespace helium::compute {
+namespace {
+
+constexpr uint64_t kMb = 1 << 20;
+
+Pressure with_lags_mb(uint64_t received, uint64_t flushed, uint64_t uploaded, const ByLag<LagLimit>& limits = kDefaultLagLimits) {
+  const auto behind = [](uint64_t megabytes) { return Lsn(((1 << 20) - megabytes) * kMb); };
+  return pressure_of(limits, behind(0), {behind(received), behind(flushed), behind(uploaded)});
+}
+
+TEST(Backpressure, NothingIsSlowedUpToTheSoftLimits) {
+  const Pressure pressure = with_lags_mb(64, 1024, 8192);
+  EXPECT_FALSE(pressure.cause);
+  EXPECT_EQ(pressure.delay_per_mb.count(), 0);
+  EXPECT_EQ(pressure.lag_bytes[kFlushedLag], 1024 * kMb);
+}
+
+TEST(Backpressure, TheDelayRisesWithoutAStepToItsBound) {
+  double before = 0;
+  for (uint64_t lag = 0; lag < 1000; ++lag) {
+    const double delay = with_lags_mb(lag, 0, 0).delay_per_mb.count();
+    EXPECT_GE(delay, before) << lag;
+    EXPECT_LE(delay, before * 1.15 + 0.0001) << lag;
+    before = delay;
+  }
+  EXPECT_EQ(before, kLongestDelayPerMb.count());
+  EXPECT_DOUBLE_EQ(with_lags_mb(288, 0, 0).delay_per_mb.count(), 0.1);
+}
+
+TEST(Backpressure, TheLagThatIsNearestToItsHardLimitCounts) {
+  EXPECT_EQ(with_lags_mb(500, 2000, 9000).cause, kReceivedLag);
+  EXPECT_EQ(with_lags_mb(100, 8000, 9000).cause, kFlushedLag);
+  EXPECT_EQ(with_lags_mb(100, 2000, 60000).cause, kUploadedLag);
+}
+
+TEST(Backpressure, WhatIsUnknownAheadOrOffSlowsNobody) {
+  const Lsn far(1ull << 50);
+  EXPECT_FALSE(pressure_of(kDefaultLagLimits, far, {far + 8, Lsn(), Lsn()}).cause);
+  EXPECT_FALSE(with_lags_mb(100'000, 100'000, 100'000, {}).cause);
+}
+
+TEST(Backpressure, LimitsAreReadOrRefused) {
+  ByLag<LagLimit> limits = kDefaultLagLimits;
+  ASSERT_TRUE(set_lag_limit(limits, "flushed", "2MB:1GB"));
+  ASSERT_TRUE(set_lag_limit(limits, "uploaded", "off"));
+  for (const char* bad : {"", ":", "64MB", "64MB:", "2MB:2MB", "1GB:2MB", "1kB:2MB", "2:3", "1MB:2MB:3MB"})
+    EXPECT_FALSE(set_lag_limit(limits, "received", bad)) << bad;
+  EXPECT_FALSE(set_lag_limit(limits, "applied", "off"));
+  EXPECT_EQ(limits, (ByLag<LagLimit>{kDefaultLagLimits[0], LagLimit{2 * kMb, 1024 * kMb}, LagLimit()}));
+}
+
+TEST(Backpressure, AHugeRecordIsForgivenWhenThePageserverHasIt) {
+  WalDebt debt;
+  EXPECT_EQ(debt.pay(Seconds(3600), kLongestDelayPerMb).count(), 0);
+  debt.add(1000 * kMb);
+  EXPECT_EQ(debt.pay(Seconds(10), kLongestDelayPerMb).count(), 150);
+  EXPECT_EQ(debt.pay(Seconds(0), Seconds(0)).count(), 0);
+  EXPECT_EQ(debt.pay(Seconds(0), kLongestDelayPerMb).count(), 0);
+}
+
+TEST(Backpressure, AFastWriterSettlesAtThePageserversSpeedBelowTheHardLimit) {
+  for (const uint64_t mb_per_second : {1, 20, 200}) {
+    WalDebt debt;
+    Lsn written(8), received = written, told = written, second_ago;
+    for (int ms = 0; ms <= 120'000; ++ms) {  // The writer could write 1 MB per millisecond.
+      received = std::min(written, received + mb_per_second * kMb / 1000);
+      if (ms % 50 == 0) told = received;
+      if (debt.pay(Seconds(0.001), pressure_of(kDefaultLagLimits, written, {told}).delay_per_mb) < Seconds(0.001)) {
+        debt.add(kMb);
+        written = written + kMb;
+      }
+      ASSERT_LT(written - received, 512 * kMb);
+      if (ms % 1000 != 0) continue;
+      const uint64_t speed = (written - std::exchange(second_ago, written)) / kMb;
+      if (ms < 100'000) continue;
+      EXPECT_NEAR(speed, mb_per_second, 1 + 0.05 * mb_per_second);
+    }
+  }
+}
+
+}  // namespace
+}  // namespace helium::compute

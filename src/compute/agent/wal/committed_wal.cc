@@ -1,0 +1,90 @@
+#include "compute/agent/wal/committed_wal.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace helium::compute {
+namespace {
+
+constexpr Timeout kSourcePatience{2000};
+// Applies when the safekeeper has the WAL but may have to download it from the object store.
+constexpr Timeout kFetchBackPatience{30'000};
+constexpr Timeout kSourceRetry{200};
+
+}  // namespace
+
+// Connects to the reachable safekeeper whose last failure is the oldest.
+Status CommittedWal::connect() {
+  const std::vector<Peers::Safekeeper> answering = peers_.wal_service().answering;
+  const auto best = std::ranges::min_element(answering, {}, [this](const auto& each) { return failures_[each.id].at; });
+  if (best == answering.end() || Clock::now() - failures_[best->id].at < kSourceRetry) return {};
+  source_ = *best;
+  HELIUM_ASSIGN(walclient::PgSocket socket, walclient::connect_wal_service(source_.wal, spec_.timeline, kSourcePatience, spec_.name));
+  set_send_timeout(socket.fd(), kSourcePatience);
+  HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(position_), kSourcePatience));
+  socket_.emplace(std::move(socket));
+  content_at_ = Clock::now();
+  return {};
+}
+
+Status CommittedWal::check_silence() {
+  const Peers::WalService service = peers_.wal_service();
+  if (service.commit_lsn <= position_) content_at_ = Clock::now();
+  const auto itself = std::ranges::find(service.answering, source_.id, &Peers::Safekeeper::id);
+  const bool has_more = itself != service.answering.end() && itself->commit_lsn > position_;
+  if (Clock::now() - content_at_ < (has_more ? kFetchBackPatience : kSourcePatience)) return {};
+  return fail(ErrorCode::kTimeout, "it does not send what is committed");
+}
+
+Result<ByteView> CommittedWal::receive() {
+  if (!socket_) HELIUM_TRY(connect());
+  while (socket_) {
+    HELIUM_ASSIGN(const auto message, socket_->receive(Timeout(0)));
+    if (!message) {
+      HELIUM_TRY(check_silence());
+      break;
+    }
+    if (message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (message->type != 'd') return fail(ErrorCode::kClosed, "it ended the stream");
+    HELIUM_ASSIGN(const wire::FeedMessage content, wire::parse_feed_message(message->payload));
+    const auto* wal = std::get_if<wire::WalData>(&content);
+    if (wal == nullptr) continue;
+    if (wal->start != position_) {
+      return fail(ErrorCode::kCorrupt, fmt::format("WAL at {} came, {} was expected", to_string(wal->start), to_string(position_)));
+    }
+    peers_.note_commit(wal->wal_end);
+    position_ = position_ + wal->bytes.size();
+    content_at_ = Clock::now();
+    return wal->bytes;
+  }
+  return ByteView();
+}
+
+Result<ByteView> CommittedWal::next() {
+  const Result<ByteView> wal = receive();
+  if (wal) return wal;
+  socket_.reset();
+  const Error& error = wal.error();
+  trouble_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
+                         error.message.empty() ? "it closed the connection" : error.message);
+  // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
+  const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
+  if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;
+  return ByteView();
+}
+
+void CommittedWal::report(const wire::StandbyStatus& status) {
+  if (socket_ && !socket_->send_copy_data({wire::encode_standby_status(status, wire::pg_time_now())})) socket_->shutdown();
+}
+
+Status visit_records(pg::WalStreamDecoder& decoder, ByteView wal, const RecordVisitor& visit) {
+  decoder.feed(wal);
+  while (true) {
+    HELIUM_ASSIGN(const auto record, decoder.next());
+    if (!record) return {};
+    HELIUM_TRY(visit(*record));
+  }
+}
+
+}  // namespace helium::compute

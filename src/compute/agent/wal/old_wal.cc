@@ -1,0 +1,141 @@
+#include "compute/agent/wal/old_wal.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include "common/base/log.h"
+#include "compute/agent/postgres/data_directory.h"
+#include "common/io/durable_file.h"
+#include "common/pg/constants.h"
+
+namespace helium::compute {
+namespace {
+
+bool is_there(const std::filesystem::path& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+int errno_for_reader(const Status& status) {
+  if (status) return 0;
+  if (status.error().code == ErrorCode::kLsnTooOld) return ENOENT;
+  return status.error().code == ErrorCode::kNoSpace ? ENOSPC : EIO;
+}
+
+}  // namespace
+
+OldWal::OldWal(Options options)
+    : options_(std::move(options)),
+      start_segno_(pg::wal_segment_number(options_.start_lsn)),
+      first_page_lsn_(options_.start_lsn.bytes() / pg::kWalPageSize * pg::kWalPageSize),
+      thread_([this](const std::stop_token& stop) { run(stop); }) {}
+
+void OldWal::stop() { thread_ = {}; }
+
+std::filesystem::path OldWal::segment_path(uint64_t segno) const { return options_.pg_wal / pg::wal_segment_name(1, segno); }
+
+std::filesystem::path OldWal::status_path(uint64_t segno, const char* suffix) const {
+  return options_.pg_wal / "archive_status" / (pg::wal_segment_name(1, segno) + suffix);
+}
+
+// ---- Files
+
+Status OldWal::fill_start_segment(Lsn from) {
+  HELIUM_ASSIGN(const Fd segment, open_file(segment_path(start_segno_), O_WRONLY));
+  HELIUM_ASSIGN(const Bytes wal, options_.fetch(from, options_.start_lsn));
+  return pwrite_all(segment, wal, pg::wal_segment_offset(from));
+}
+
+void OldWal::fill_first_page() {
+  const Status filled = fill_start_segment(first_page_lsn_);
+  has_first_page_ = filled.has_value();
+  if (!filled) log::info("WAL from before the start can be read only after 8 kB of new WAL", {{"error", filled.error()}});
+}
+
+// Removes the oldest fetched segments. This is safe for readers, which have the file open. The segment that is being
+// archived is retained, because archive_command opens it by name later. The .done files also remain, because otherwise
+// a checkpoint that has already listed a segment would have it archived again.
+void OldWal::drop_segments() {
+  for (auto segno = fetched_.begin(); fetched_.size() >= kSegmentsKept;) {
+    if (*segno == archive_segno()) ++segno;
+    ::unlink(segment_path(*segno).c_str());
+    segno = fetched_.erase(segno);
+  }
+}
+
+Status OldWal::add_segment(uint64_t segno) {
+  std::erase(fetched_, segno);  // If it is listed, a checkpoint has removed the file.
+  drop_segments();
+  HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
+  if (available < options_.keep_free_bytes + pg::kWalSegmentSize)
+    return fail(ErrorCode::kNoSpace, fmt::format("only {} MB are free: make room on the compute's disk", available >> 20));
+  HELIUM_ASSIGN(const Bytes wal, options_.fetch(pg::wal_segment_start(segno), pg::wal_segment_start(segno + 1)));
+  // Without a .done file, a checkpoint would have the segment archived again.
+  if (!is_there(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
+  const std::filesystem::path partial = options_.pg_wal / "fetched.tmp";
+  HELIUM_ASSIGN(const Fd file, open_file(partial, O_CREAT | O_WRONLY, 0600));
+  Status added = pwrite_all(file, wal, 0);
+  if (added && ::rename(partial.c_str(), segment_path(segno).c_str()) != 0) added = fail_errno("rename fetched WAL", errno);
+  if (added) fetched_.push_back(segno);
+  else ::unlink(partial.c_str());
+  return added;
+}
+
+bool OldWal::lacks(uint64_t segno) const {
+  if (segno == start_segno_) return !has_start_segment_ && is_there(segment_path(segno));
+  return segno < start_segno_ && !is_there(segment_path(segno));
+}
+
+Status OldWal::bring(uint64_t segno) {
+  if (const std::lock_guard lock(mutex_); !lacks(segno)) return {};
+  if (segno < start_segno_) return add_segment(segno);
+  if (!has_first_page_ && options_.commit_lsn() <= first_page_lsn_ + pg::kWalPageSize)
+    return fail(ErrorCode::kUnavailable, "PostgreSQL still writes to its first page of WAL: SELECT pg_switch_wal() ends that");
+  HELIUM_TRY(fill_start_segment(pg::wal_segment_start(segno)));
+  const std::lock_guard lock(mutex_);
+  has_start_segment_ = true;
+  return {};
+}
+
+// ---- Archiving
+
+Status OldWal::resume_archive(uint64_t from, uint64_t upto) {
+  for (uint64_t segno = from; segno < upto; ++segno) HELIUM_TRY(open_file(status_path(segno, ".ready"), O_CREAT | O_WRONLY, 0600));
+  const std::lock_guard lock(mutex_);
+  archive_from_ = from;
+  return {};
+}
+
+uint64_t OldWal::archive_segno() const {
+  const std::lock_guard lock(mutex_);
+  if (!with_archiver_) return archive_from_;
+  return *with_archiver_ + (is_there(status_path(*with_archiver_, ".ready")) ? 0 : 1);
+}
+
+// ---- Requests
+
+void OldWal::ask(vfs::WalRequest request) {
+  // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
+  // and the next compute would write different WAL there.
+  if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.answer(EAGAIN);
+  const std::lock_guard lock(mutex_);
+  if (request.to_archive) with_archiver_ = request.segno;
+  if (!lacks(request.segno)) return request.answer(0);
+  requests_.push_back(std::move(request));
+  asked_.notify_one();
+}
+
+void OldWal::run(const std::stop_token& stop) {
+  std::unique_lock lock(mutex_);
+  while (asked_.wait(lock, stop, [&] { return !requests_.empty(); }) && !stop.stop_requested()) {
+    const vfs::WalRequest request = std::move(requests_.front());
+    requests_.pop_front();
+    lock.unlock();
+    const Status brought = bring(request.segno);
+    // Log the cause here, because the reader only gets a generic PostgreSQL error.
+    if (!brought && std::exchange(complained_of_, request.segno) != request.segno)
+      log::info("cannot fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", brought.error()}});
+    request.answer(errno_for_reader(brought));
+    lock.lock();
+  }
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,79 @@
+#include "compute/agent/wal/primary_lock.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <cerrno>
+#include <thread>
+#include <vector>
+
+#include "common/base/log.h"
+#include "common/io/process_tree.h"
+#include "common/wire/term_limits.h"
+
+namespace helium::compute {
+namespace {
+
+constexpr std::chrono::milliseconds kOldPrimaryGrace{250};  // A healthy agent learns of the election within this time.
+constexpr std::chrono::milliseconds kOldPrimaryKillTimeout{30'000};
+
+struct TermHolder {
+  uint64_t term = 0;
+  pid_t pid = 0;  // 0 if it is in another PID namespace
+};
+
+struct flock lock_on_terms(short type, uint64_t begin, uint64_t end) {
+  struct flock lock {};
+  lock.l_type = type;
+  lock.l_whence = SEEK_SET;
+  lock.l_start = static_cast<off_t>(begin);
+  lock.l_len = static_cast<off_t>(end - begin);
+  return lock;
+}
+
+// Returns the other processes that hold terms in [begin, end). F_GETLK reports one arbitrary holder per call.
+std::vector<TermHolder> term_holders(int fd, uint64_t begin, uint64_t end) {
+  struct flock lock = lock_on_terms(F_WRLCK, begin, end);
+  if (begin >= end || ::fcntl(fd, F_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) return {};
+  const uint64_t term = std::max(static_cast<uint64_t>(lock.l_start), begin);
+  std::vector<TermHolder> holders = term_holders(fd, begin, term);
+  holders.push_back({term, lock.l_pid});
+  if (lock.l_len != 1) return holders;  // not an agent's lock
+  for (const TermHolder& later : term_holders(fd, term + 1, end)) holders.push_back(later);
+  return holders;
+}
+
+}  // namespace
+
+Status PrimaryLock::acquire(uint64_t term) {
+  if (fd_ < 0) return {};
+  const struct flock lock = lock_on_terms(F_RDLCK, term, term + 1);
+  if (::fcntl(fd_, F_SETLK, &lock) != 0) return fail_errno("lock the timeline's primary lock file", errno);
+  term_ = term;
+  return {};
+}
+
+Status PrimaryLock::end_older_primaries() const {
+  if (term_ == 0) return {};
+  const auto grace_end = std::chrono::steady_clock::now() + kOldPrimaryGrace;
+  while (!term_holders(fd_, 0, term_ + 1).empty() && std::chrono::steady_clock::now() < grace_end)
+    std::this_thread::sleep_for(std::chrono::milliseconds(2));
+  for (const TermHolder& older : term_holders(fd_, 0, term_ + 1)) {
+    if (older.pid <= 0 || living_descendants(older.pid).empty()) continue;
+    log::info("killing the PostgreSQL of an older primary", {{"term", older.term}, {"agent_pid", older.pid}});
+    if (kill_descendants(older.pid, kOldPrimaryKillTimeout)) continue;
+    return fail(ErrorCode::kTimeout, fmt::format("the previous primary of this branch cannot be killed, and would serve old "
+                                                 "rows: end process {} and its children, then start again", older.pid));
+  }
+  if (term_holders(fd_, term_ + 1, wire::kTermMax + 1).empty()) return {};
+  return fail(ErrorCode::kFenced, "another compute on this machine took the timeline over");
+}
+
+void PrimaryLock::release() {
+  if (term_ == 0) return;
+  const struct flock lock = lock_on_terms(F_UNLCK, term_, term_ + 1);
+  ::fcntl(fd_, F_SETLK, &lock);
+  term_ = 0;
+}
+
+}  // namespace helium::compute

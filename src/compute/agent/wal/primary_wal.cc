@@ -1,0 +1,299 @@
+#include "compute/agent/wal/primary_wal.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "common/auth/identity.h"
+#include "common/base/log.h"
+#include "compute/agent/saved_state/auxiliary_files.h"
+#include "compute/agent/saved_state/sequences.h"
+#include "compute/agent/wal/wal_fetch.h"
+
+namespace helium::compute {
+namespace {
+
+using std::chrono::milliseconds;
+
+constexpr milliseconds kElectionPatience{5000};  // Timeout of one attempt.
+// Longer than a safekeeper's restart or another compute's election takes.
+constexpr milliseconds kAbandonedPatience{10000};
+constexpr milliseconds kWalWait{200};            // WAL that is written but not synced is shipped after this time.
+constexpr size_t kLargePieceBytes = 256 * 1024;
+constexpr milliseconds kLastFilesPatience{5000};
+constexpr size_t kLastFilesBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
+
+bool definite(ErrorCode code) {
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
+}
+
+}  // namespace
+
+PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events)
+    : spec_(spec), events_(std::move(events)), feedback_(spec, peers), heritage_(std::move(heritage)) {
+  if (const auto claims = auth::own_claims()) {
+    heritage_.terms.owned = wire::TermRange::of_start(claims->number);
+    // A machine that was restored to an earlier state issues the same start number again. A random first term
+    // distinguishes the two starts in term histories, even if both begin at the same position.
+    heritage_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
+  }
+  if (!heritage_.wal_service.empty()) return;
+  for (const SafekeeperAddress& member : spec_.safekeepers) heritage_.wal_service.push_back({member.id, member.wal});
+}
+
+// ---- Start
+
+Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
+  while (true) {
+    if (fenced()) return fail(ErrorCode::kFenced, "another compute took the timeline over");
+    walclient::WalProposer::Options options;
+    options.timeline = spec_.timeline;
+    options.pg_version = spec_.pg_version;
+    const Heritage known = heritage();
+    options.safekeepers = known.wal_service;
+    options.earlier = known.terms;
+    options.on_fenced = events_.on_fenced;
+    options.on_commit = [this](Lsn commit_lsn) {
+      if (WalShipper* shipper = shipping_.load(std::memory_order_acquire)) shipper->on_commit(commit_lsn);
+    };
+    auto proposer = std::make_shared<walclient::WalProposer>(std::move(options));
+    std::shared_ptr<walclient::WalProposer> earlier;  // Destroyed after the lock is released.
+    {
+      const std::lock_guard lock(mutex_);
+      if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+      heritage_ = known;
+      earlier = std::exchange(proposer_, proposer);
+    }
+    earlier.reset();
+    Result<walclient::WalProposer::Elected> elected = proposer->elect(kElectionPatience);
+    if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    if (elected) return elected;
+    proposer->stop();  // Otherwise it could still win the election unnoticed.
+    const ErrorCode code = elected.error().code;
+    if (definite(code) || code == ErrorCode::kFenced) {
+      return fail(std::move(elected).error().context("win a term at the safekeepers"));
+    }
+    std::this_thread::sleep_for(milliseconds(50));
+  }
+}
+
+Status PrimaryWal::claim() {
+  electing_ = true;
+  HELIUM_ASSIGN(elected_, elect());
+  electing_ = false;
+  if (const Lsn committed = heritage().commit_lsn; elected_.start_lsn < committed) {
+    return fail(ErrorCode::kExists,
+                fmt::format("the safekeepers were put back to an earlier state: their WAL ends at {}, but this endpoint has "
+                            "committed WAL up to {}. Put their newest directories back, or see 'helium doctor'",
+                            to_string(elected_.start_lsn), to_string(committed)));
+  }
+  term_ = elected_.term;
+  start_lsn_ = elected_.start_lsn.bytes();
+  log::info("elected", {{"term", elected_.term}, {"lsn", elected_.start_lsn}, {"donor", to_string(elected_.donor)}});
+  return {};
+}
+
+Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
+  Result<wire::BootstrapReply> reply = ask_for_bootstrap(client, spec_, elected_.start_lsn, to_string(elected_.donor));
+  if (!reply) return reply;
+  if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("system identifier {} at the pageserver, {} at the safekeepers: they do not belong together",
+                            reply->system_identifier, elected_.system_id));
+  }
+  return reply;
+}
+
+Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
+  auto members = safekeepers();
+  std::ranges::stable_sort(members, std::greater(), [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
+  std::vector<HostPort> addresses;
+  for (const auto& member : members) addresses.push_back(member.address);
+  // The timeout is short for the first page, because a start can proceed without it.
+  const std::chrono::seconds patience(upto - from < pg::kWalPageSize ? 2 : 10);
+  return fetch_wal(addresses, {spec_.timeline, from, upto, patience, [this] { return canceled() || fenced(); }});
+}
+
+Status PrimaryWal::start_keeping(const LocalFiles& files, PageClient& client) {
+  old_wal_ = std::make_unique<OldWal>(OldWal::Options{
+      .pg_wal = std::filesystem::path(kPgdata) / "pg_wal",
+      .start_lsn = start_lsn(),
+      .fetch = [this](Lsn from, Lsn upto) { return fetch_old_wal(from, upto); },
+      .commit_lsn = [this] { return commit_lsn(); },
+  });
+  old_wal_->fill_first_page();
+  keeper_ = std::make_unique<StateKeeper>(spec_, files, *cache_, *old_wal_);
+  HELIUM_TRY(keeper_->start(client, start_lsn()));
+  cache_->set_wal_handler(&wal_handler_);
+  return {};
+}
+
+Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) {
+  cache_ = &cache;
+  HELIUM_TRY(feedback_.prepare(term()));
+  HELIUM_TRY(start_keeping(files, client));
+  proposer_->append(start_lsn(), files.checkpoint().wal);
+  throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, *proposer_);
+  shipper_ = std::make_unique<WalShipper>(WalShipper::Options{
+      .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
+      .start = files.checkpoint().end_lsn,
+      .pg_version = spec_.pg_version,
+      .append =
+          [this](Lsn start, ByteView wal) {
+            throttle_->pace(wal.size(), *loop_);
+            proposer_->append(start, wal);
+            // Send this piece while the next one is being read.
+            if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));
+          },
+      .commit_lsn = [this] { return proposer_->commit_lsn(); },
+      .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
+      .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_unclear(seq); },
+  });
+  shipping_.store(shipper_.get(), std::memory_order_release);
+  shipping_thread_ = std::thread([this] { ship(); });
+  started_ = true;
+  return {};
+}
+
+// The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
+void PrimaryWal::ship() {
+  vfs::WalWords& words = cache_->wal();
+  loop_.emplace(*proposer_, words.bell());
+  for (uint64_t seen_seq = 0; !shipping_ends_;) {
+    if (!words.sleep(seen_seq, [this] { loop_->turn(kWalWait); })) loop_->turn(Timeout(0));
+    throttle_->look();
+    decide_on_spins();
+    const vfs::WalWords::Signal written = words.now();
+    if (written.seq == std::exchange(seen_seq, written.seq)) continue;
+    const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
+    if (shipped) continue;
+    if (!canceled()) {
+      log::error("PostgreSQL's WAL cannot be shipped", {{"error", shipped.error()}});
+      events_.on_damaged();
+    }
+    break;
+  }
+  loop_.reset();
+}
+
+void PrimaryWal::decide_on_spins() {
+  const auto now = std::chrono::steady_clock::now();
+  if (now - spins_decided_at_ < SpinPolicy::kPeriod) return;
+  spins_decided_at_ = now;
+  cache_->wal().allow_spin(spins_.decide(cache_->wal().counts(), [] { return read_core_times(); }));
+}
+
+void PrimaryWal::stop_shipping() {
+  if (!shipping_thread_.joinable()) return;
+  shipping_ends_ = true;
+  throttle_->lift();
+  cache_->wal().wake_waiter();
+  shipping_thread_.join();
+}
+
+// ---- State
+
+Lsn PrimaryWal::shipped_lsn() const {
+  const WalShipper* shipper = shipping_.load(std::memory_order_acquire);
+  return shipper != nullptr ? shipper->shipped_lsn() : start_lsn();
+}
+
+Lsn PrimaryWal::commit_lsn() const {
+  const std::lock_guard lock(mutex_);
+  return proposer_ ? std::max(proposer_->commit_lsn(), start_lsn()) : start_lsn();
+}
+
+std::vector<walclient::WalProposer::SafekeeperState> PrimaryWal::safekeepers() const {
+  const std::lock_guard lock(mutex_);
+  if (!proposer_) return {};
+  return proposer_->safekeepers();
+}
+
+// Describes the safekeepers that are being waited for. Without `upto`, these are the ones with an error during the
+// election. With it, they are the ones not known to have WAL up to `upto`.
+std::string PrimaryWal::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
+  std::string text;
+  for (const auto& each : safekeepers()) {
+    if (upto ? each.connected && each.flush_lsn >= *upto : each.error.empty()) continue;
+    const std::string why = each.error.empty() ? "it does not answer" : each.error;
+    text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), why);
+  }
+  return text;
+}
+
+std::vector<StorageWait> PrimaryWal::waits() const {
+  if (electing_) return {{"a majority of the safekeepers", whom_the_quorum_lacks(std::nullopt), 0}};
+  if (!started_) return {};
+  const Lsn committed = commit_lsn(), shipped = shipped_lsn();
+  if (shipped <= committed) return {};
+  return {{"a commit", whom_the_quorum_lacks(shipped), committed.bytes()}};
+}
+
+Heritage PrimaryWal::heritage() const {
+  const std::lock_guard lock(mutex_);
+  if (!proposer_) return heritage_;
+  Heritage present{.wal_service = {}, .terms = proposer_->terms()};
+  present.commit_lsn = std::max(heritage_.commit_lsn, proposer_->commit_lsn());
+  for (const auto& state : proposer_->safekeepers()) present.wal_service.push_back({state.id, state.address});
+  return present;
+}
+
+void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
+  const Lsn committed = proposer_->commit_lsn();
+  if (!proposer_->is_abandoned() || committed != abandoned_at_) {
+    abandoned_at_ = committed;
+    abandoned_since_ = now;
+  } else if (now - abandoned_since_ >= kAbandonedPatience) {
+    log::warn("safekeepers that commits need have promised a later term, which nobody won: starting anew to get them back",
+              {{"timeline", spec_.timeline.timeline}, {"term", term_.load()}, {"committed", committed}});
+    events_.on_damaged();
+  }
+}
+
+// ---- Stop
+
+void PrimaryWal::on_stopped() {
+  stop_shipping();  // Everything that PostgreSQL synced has been shipped.
+  const Lsn end_of_wal = shipper_->shipped_lsn();
+  keeper_->stop();
+  const std::vector<Bytes> messages = keeper_->last_messages(end_of_wal);
+  const Result<LastWal> last =
+      build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
+  if (!last) {
+    log::warn("the last state of statistics, slots and sequences is not kept", {{"error", last.error()}});
+    return;
+  }
+  if (last->wal.empty()) return;
+  const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
+  proposer_->append(end_of_wal, last->wal);
+  // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
+  if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
+  if (const Status committed = proposer_->wait_commit(last->end, patience); !committed) {
+    if (fenced()) return;  // The compute that took over continues from what was committed.
+    log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
+    return;
+  }
+  log::info("statistics, slots and sequences are kept",
+            {{"files", last->files}, {"sequences", last->sequences}, {"lsn", last->end}});
+}
+
+void PrimaryWal::cancel() {
+  canceled_ = true;
+  std::shared_ptr<walclient::WalProposer> proposer;
+  {
+    const std::lock_guard lock(mutex_);
+    proposer = proposer_;
+  }
+  if (proposer) proposer->stop();  // Called without the lock, because stop() joins the proposer's threads.
+}
+
+void PrimaryWal::stop() {
+  if (!started_) return;
+  feedback_.stop();
+  keeper_->stop();
+  old_wal_->stop();
+  shipping_.store(nullptr, std::memory_order_release);
+  stop_shipping();
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,124 @@
+// PrimaryWal is the WAL role of a compute that writes. It wins a term and starts at the agreed end of WAL (X). It ships
+// the synthetic checkpoint as the term's first WAL, and then the WAL that PostgreSQL writes. Pages are read at the
+// position that it has shipped.
+//
+// Ownership: it owns the proposer, the shipper, the throttle, OldWal and StateKeeper.
+// Errors and threads: see WalRole. Any thread may call the getters.
+
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+
+#include "compute/agent/endpoint_spec.h"
+#include "compute/agent/standby/feedback_handover.h"
+#include "compute/agent/pages/spin_policy.h"
+#include "compute/agent/saved_state/state_keeper.h"
+#include "compute/agent/wal/wal_role.h"
+#include "compute/agent/wal/wal_shipper.h"
+#include "compute/agent/wal/wal_throttle.h"
+#include "common/walclient/wal_proposer.h"
+
+namespace helium::compute {
+
+// The state that one run of a primary passes to the next run.
+struct Heritage {
+  std::vector<walclient::Safekeeper> wal_service;  // The safekeepers' addresses. If empty, those of the spec are used.
+  // The terms of earlier runs. Once a run was elected, a later run never takes the timeline back from a compute that
+  // took over in the meantime. claim() returns kFenced instead.
+  walclient::EarlierTerms terms;
+  // This agent has seen WAL committed up to here, so no later election may choose an earlier end of WAL.
+  Lsn commit_lsn{};
+};
+
+class PrimaryWal final : public WalRole {
+ public:
+  PrimaryWal(const EndpointSpec& spec, const Peers& peers, Heritage heritage, Events events);
+
+  Status claim() override;
+  Result<wire::BootstrapReply> bootstrap(PageClient& client) override;
+  Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) override;
+
+  void cancel() override;
+  uint64_t term() const override { return term_.load(); }
+  TermHistory term_history() const override { return proposer_->term_history(); }
+  Lsn start_lsn() const override { return Lsn(start_lsn_.load()); }
+  Lsn read_lsn() const override { return shipped_lsn(); }
+  std::vector<StorageWait> waits() const override;
+
+  // Ends the run if the safekeepers have stopped following its term, although no other compute won a later one.
+  void look_after(std::chrono::steady_clock::time_point now) override;
+  bool is_ready() override { return feedback_.is_ready(commit_lsn()) && keeper_->is_ready(); }
+  void on_stop_asked() override { throttle_->lift(); }
+  // Appends the state that can no longer be logged through SQL (statistics, the final state of slots, the actual values
+  // of sequences) to the WAL after the shutdown checkpoint. Waits a few seconds for the quorum. Failures are logged.
+  void on_stopped() override;
+  std::optional<vfs::CacheSeal> seal() const override { return seal_; }
+  // WAL that is not committed by this time may or may not become committed.
+  void stop() override;
+
+  Lsn shipped_lsn() const;
+  Lsn commit_lsn() const;
+  std::vector<walclient::WalProposer::SafekeeperState> safekeepers() const;
+  // Returns the state for the next run, as the safekeepers last reported it. Before the election starts, this is the
+  // inherited state.
+  Heritage heritage() const;
+
+  // These two return null until start() has succeeded.
+  WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
+  walclient::WalProposer* proposer() const { return started_ ? proposer_.get() : nullptr; }
+
+ private:
+  Result<walclient::WalProposer::Elected> elect();
+  Status start_keeping(const LocalFiles& files, PageClient& client);
+  void ship();
+  void decide_on_spins();
+  void stop_shipping();
+  Result<Bytes> fetch_old_wal(Lsn from, Lsn upto) const;
+  std::string whom_the_quorum_lacks(std::optional<Lsn> upto) const;
+  bool canceled() const { return canceled_.load(); }
+  bool fenced() const { return events_.is_fenced(); }
+
+  const EndpointSpec& spec_;
+  const Events events_;
+  FeedbackHandover feedback_;
+
+  std::atomic<bool> canceled_{false};
+  std::atomic<bool> electing_{false};
+  std::atomic<bool> started_{false};
+  std::atomic<uint64_t> term_{0};
+  std::atomic<uint64_t> start_lsn_{0};
+
+  // Used only by the thread that prepares the run.
+  walclient::WalProposer::Elected elected_;
+
+  // Used only by the main thread.
+  std::optional<vfs::CacheSeal> seal_;
+  Lsn abandoned_at_;  // The commit LSN when the term was found abandoned.
+  std::chrono::steady_clock::time_point abandoned_since_;
+
+  mutable std::mutex mutex_;  // Guards the next two fields until the election is won.
+  Heritage heritage_;         // The state from before the current proposer was created.
+  std::shared_ptr<walclient::WalProposer> proposer_;
+
+  vfs::CacheServer* cache_ = nullptr;
+  std::unique_ptr<OldWal> old_wal_;
+  const vfs::WalRequestHandler wal_handler_ = [this](vfs::WalRequest request) { old_wal_->ask(std::move(request)); };
+  std::unique_ptr<StateKeeper> keeper_;
+  std::unique_ptr<WalThrottle> throttle_;
+  std::unique_ptr<WalShipper> shipper_;
+  std::atomic<WalShipper*> shipping_{nullptr};  // Used by on_commit, which must not wait for mutex_.
+  std::atomic<bool> shipping_ends_{false};
+
+  // Used only by the shipping thread.
+  std::optional<walclient::WalProposer::Loop> loop_;
+  SpinPolicy spins_;
+  std::chrono::steady_clock::time_point spins_decided_at_;
+  std::thread shipping_thread_;
+};
+
+}  // namespace helium::compute

@@ -1,0 +1,76 @@
+#include "compute/agent/wal/wal_fetch.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "common/walclient/pg_socket.h"
+
+namespace helium::compute {
+namespace {
+
+using Clock = std::chrono::steady_clock;
+constexpr Timeout kTick{100};  // Interval between checks for cancellation.
+constexpr Timeout kFirstAttempt{250};
+
+Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
+  if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
+  return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "the safekeeper gives no more");
+}
+
+// A connection attempt cannot be canceled, so the first attempts have short timeouts.
+Result<walclient::PgSocket> connect_for(const WalFetch& fetch, const HostPort& safekeeper, Clock::time_point deadline) {
+  for (Timeout attempt = kFirstAttempt;; attempt *= 2) {
+    HELIUM_TRY(may_go_on(fetch, deadline));
+    const Timeout left = std::max(std::chrono::ceil<Timeout>(deadline - Clock::now()), kTick);
+    auto socket = walclient::connect_wal_service(safekeeper, fetch.timeline, std::min(attempt, left), "compute_ctl");
+    if (socket || socket.error().code != ErrorCode::kTimeout) return socket;
+  }
+}
+
+// Appends to `wal` as much as this safekeeper sends, also if it fails partway.
+Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal) {
+  const auto at = [&] { return fetch.from + wal.size(); };
+  Clock::time_point deadline = Clock::now() + fetch.patience;
+  HELIUM_ASSIGN(walclient::PgSocket socket, connect_for(fetch, safekeeper, deadline));
+  HELIUM_TRY(socket.send(wire::MessageWriter().begin('Q').text("START_REPLICATION " + to_string(at())).end().view()));
+  while (at() < fetch.upto) {
+    HELIUM_TRY(may_go_on(fetch, deadline));
+    HELIUM_ASSIGN(const auto message, socket.receive(kTick));
+    if (message && message->type == 'E') return fail(walclient::to_error(message->payload));
+    if (!message || message->type != 'd') continue;
+    HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
+    const auto* data = std::get_if<wire::WalData>(&parsed);
+    // Keepalives do not extend the deadline, because the safekeeper may not have WAL up to `upto`.
+    if (data == nullptr) continue;
+    if (data->start != at())
+      return fail(ErrorCode::kUnavailable, fmt::format("WAL at {} came, {} was expected", to_string(data->start), to_string(at())));
+    const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
+    wal.insert(wal.end(), more.begin(), more.end());
+    deadline = Clock::now() + fetch.patience;
+    // A safekeeper disconnects a reader that sends no status, even if it is reading. A send error is ignored, because
+    // WAL that was already sent is still usable.
+    if (at() < fetch.upto) (void)socket.send_copy_data({wire::encode_standby_status({.written = at()}, wire::pg_time_now())});
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch& fetch) {
+  Bytes wal;
+  if (fetch.from == fetch.upto) return wal;
+  wal.reserve(fetch.upto - fetch.from);
+  Error error{ErrorCode::kUnavailable, "no safekeeper is known"};
+  for (const HostPort& safekeeper : safekeepers) {
+    const Status fetched = fetch_from(safekeeper, fetch, wal);
+    if (fetched) return wal;
+    if (fetched.error().code == ErrorCode::kCanceled) return fail(fetched.error());
+    // Report kLsnTooOld only if every safekeeper does, because the archiver would skip the segment permanently.
+    if (&safekeeper == &safekeepers.front() || error.code == ErrorCode::kLsnTooOld) error = fetched.error();
+  }
+  if (error.code != ErrorCode::kLsnTooOld) error.code = ErrorCode::kUnavailable;
+  return fail(std::move(error).context(fmt::format("fetch WAL from {} to {}", to_string(fetch.from), to_string(fetch.upto))));
+}
+
+}  // namespace helium::compute

@@ -1,0 +1,80 @@
+// WalRole defines how one run of a compute uses the timeline's WAL: where it starts, at which LSN it reads pages, and
+// what it makes durable.
+//
+// ComputeLife calls claim(), bootstrap() and start() in this order from the thread that prepares the run, and stops at
+// the first error.
+// Ownership: arguments passed by reference must stay valid until after stop().
+// Errors: kCanceled after cancel(). kFenced, kNotFound and kInvalid are not retryable.
+// Threads: stated above each group of methods.
+
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <vector>
+
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "compute/agent/postgres/local_files.h"
+#include "compute/agent/pages/page_client.h"
+#include "compute/agent/storage_watch.h"
+#include "compute/vfs/cache_server.h"
+
+namespace helium::compute {
+
+class WalRole {
+ public:
+  // Callbacks through which a role ends its run. Any thread may call them. When on_fenced or on_damaged returns,
+  // PostgreSQL can do no further work.
+  struct Events {
+    std::function<void(uint64_t newer_term)> on_fenced;  // Ends the compute permanently.
+    std::function<void()> on_damaged;                    // Ends this run, and a new one starts.
+    std::function<bool()> is_fenced;                     // True if any component has reported fencing.
+  };
+
+  virtual ~WalRole() = default;
+
+  // --- Called from the thread that prepares the run
+  // Acquires the right to run on the timeline.
+  virtual Status claim() = 0;
+  // Fetches the timeline's state at this run's start LSN.
+  virtual Result<wire::BootstrapReply> bootstrap(PageClient& client) = 0;
+  // Returns where PostgreSQL's recovery begins, or nullopt for a primary.
+  virtual std::optional<RecoveryStart> recovery() const { return std::nullopt; }
+  // Starts the role's work. The data directory is written and the cache is serving, but PostgreSQL has not started yet.
+  virtual Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) = 0;
+
+  // --- Callable from any thread at any time
+  virtual void cancel() = 0;  // Makes the methods above return soon.
+  virtual uint64_t term() const { return 0; }
+  // The history with which a primary was elected. Valid after claim().
+  virtual TermHistory term_history() const { return {}; }
+  virtual Lsn start_lsn() const = 0;
+  virtual Lsn read_lsn() const = 0;  // The LSN at which pages are read. It never decreases.
+  // Converts a PostgreSQL position to the matching position in storage. They differ if the local WAL has a synthetic
+  // checkpoint that was not shipped.
+  virtual Lsn in_storage(Lsn local_lsn) const { return local_lsn; }
+  // Returns false while PostgreSQL may write blocks that storage no longer has. No written block may be evicted during
+  // that time.
+  virtual bool writes_are_stored() const { return true; }
+  // Returns the responses that the role is currently waiting for, other than pages.
+  virtual std::vector<StorageWait> waits() const = 0;
+
+  // --- Called from the main thread, after start()
+  virtual void look_after(std::chrono::steady_clock::time_point) {}  // Called about once a second.
+  virtual bool is_ready() { return true; }  // Polled once PostgreSQL accepts connections, until it returns true.
+  virtual void on_ready() {}
+  virtual void on_stop_asked() {}
+  virtual void on_stopped() {}  // Called after PostgreSQL has exited on request.
+  // Returns the timeline state that the cache is known to match. Valid after on_stopped().
+  virtual std::optional<vfs::CacheSeal> seal() const { return std::nullopt; }
+
+  // --- Called from the main thread, at any time after cancel()
+  virtual void stop() = 0;  // Stops the role's threads.
+};
+
+// Fetches the timeline's state at exactly `lsn`. `wal_source` is the address of a safekeeper that has WAL up to there,
+// or is empty.
+Result<wire::BootstrapReply> ask_for_bootstrap(PageClient& client, const EndpointSpec& spec, Lsn lsn, std::string wal_source);
+
+}  // namespace helium::compute

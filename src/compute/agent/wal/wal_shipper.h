@@ -1,0 +1,128 @@
+// WalShipper turns PostgreSQL's writes to pg_wal into quorum commits.
+//
+// PostgreSQL writes WAL in whole 8 kB pages, and rewrites the last page as it fills. The last complete record may
+// therefore be followed by a partial record, by zeros, or by the old content of a recycled segment. The shipper reads
+// from the last record end up to the end of the write, and ships only complete, CRC-checked records. For each write,
+// identified by its sequence number, it remembers the record end that it reached. Once the quorum has committed that
+// position, everything that an fdatasync after that write can promise is durable, because PostgreSQL completes all
+// records up to its flush target before it writes.
+//
+// The flush target is not visible from outside PostgreSQL. The shipper knows only the insert position before the write,
+// which is not below the target. A record that starts before the insert position has been reserved. If it is invalid,
+// it is either partly copied, and then lies after the target, or damaged, and then may lie before the target. The two
+// cases look the same in the file, so such a write is called *unclear*, and its sync does not return. The syncing
+// process, which holds the WAL write lock, writes the page again from PostgreSQL's buffers (compute/vfs/preload/wal.cc), where
+// a partly copied record is completed within microseconds. A record that stays unclear is damaged. If no part of the
+// record is in the buffers yet, that process reports the record's start as the insert position instead.
+//
+// Units: LSNs are record ends, and sequence numbers count writes. Ownership: the callbacks must outlive the shipper.
+// Errors: ship() fails if WAL that PostgreSQL must have completed cannot be read or parsed, or if a record stays
+// unclear for the timeout `patience`. Do not call ship() again after an error.
+// Threads: one thread calls ship(). Any thread may call the other methods.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <deque>
+#include <filesystem>
+#include <functional>
+#include <mutex>
+#include <optional>
+
+#include "common/base/bytes.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "compute/agent/wal/local_wal.h"
+#include "common/pg/wal/wal_stream.h"
+
+namespace helium::compute {
+
+class WalShipper {
+ public:
+  struct Written {
+    uint64_t seq = 0;    // Number of writes so far.
+    Lsn written_upto;    // The highest end of any write.
+    Lsn insert_upto;     // PostgreSQL's insert position before the write, or a later one.
+  };
+  struct Options {
+    std::filesystem::path wal_folder;
+    Lsn start;                                          // The end of a record. The WAL after it is shipped.
+    int pg_version = 0;  // The timeline's major version, or 0 if unknown. WAL of another version counts as damaged.
+    std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
+    std::function<Lsn()> commit_lsn;                    // Returns the proposer's commit LSN.
+    std::function<void(uint64_t seq)> publish_flushed;  // Must not block.
+    std::function<void(uint64_t seq)> publish_unclear;  // Must not block. This write is never published as flushed.
+    // How long one record may stay unclear. This is long because its writer may be suspended.
+    std::chrono::milliseconds patience{30'000};
+  };
+
+  explicit WalShipper(Options options);
+  WalShipper(const WalShipper&) = delete;
+  WalShipper& operator=(const WalShipper&) = delete;
+
+  // Releases the syncs that were waiting for `commit_lsn`. Call it when the proposer's commit LSN advances.
+  void on_commit(Lsn commit_lsn);
+
+  // Returns the end of the last record passed to the proposer.
+  Lsn shipped_lsn() const { return Lsn(shipped_.load(std::memory_order_acquire)); }
+
+  // Ships the records that `written` completes, and remembers the write's sequence number until they are committed.
+  Status ship(const Written& written);
+
+ private:
+  // Describes what follows the last shipped record, judging only by its length field.
+  struct NextRecord {
+    enum class Kind { kNotWritten, kNone, kRunsOn, kWhole };
+    Kind kind = Kind::kNotWritten;
+    Lsn start;
+    Lsn end;               // Set for kRunsOn and kWhole.
+  };
+  // Returns the WAL from `from` up to at least `upto`. The bytes are valid until the next call.
+  Result<ByteView> read(Lsn from, Lsn upto, Lsn written_upto);
+  Result<NextRecord> next_record(Lsn from, Lsn written_upto);
+  struct Parsed {
+    Lsn end;                     // End of the last complete record.
+    std::optional<Error> error;  // Why the next record is invalid. Empty if bytes are only missing.
+  };
+  Parsed parse(ByteView bytes, Lsn insert_upto);
+  // Describes why no more WAL could be shipped. If `doubt` is empty, there was nothing to ship or the next record is
+  // still being written.
+  struct Stop {
+    bool shipped = false;  // True if records were shipped, so that the caller should continue.
+    Lsn record_start;
+    std::optional<Error> doubt;
+  };
+  // Ships complete records that follow shipped_lsn().
+  Result<Stop> ship_some(const Written& written);
+  Result<std::optional<Error>> doubt_header(const NextRecord& record, const Written& written);
+  // Publishes a write as unclear. Fails if the same record has been unclear for too long.
+  Status wait_for_clarity(uint64_t seq, Stop stop);
+  void remember(uint64_t seq, Lsn position);
+  void release(Lsn commit_lsn);
+
+  const Options options_;
+  // Only ship() uses the following fields.
+  LocalWal wal_;
+  pg::WalStreamDecoder decoder_;
+  Bytes buffer_;
+  Lsn read_from_, read_upto_;  // The range that the current ship() call has read into buffer_.
+  struct Unclear {
+    Lsn record_start;
+    uint64_t rounds = 0;
+    std::chrono::steady_clock::time_point since;
+  };
+  Unclear unclear_;
+
+  std::atomic<uint64_t> shipped_;
+
+  struct Waiting {
+    uint64_t seq;
+    Lsn position;
+  };
+  std::mutex mutex_;
+  std::deque<Waiting> waiting_;  // Guarded by mutex_. Ascending in both seq and position.
+};
+
+}  // namespace helium::compute

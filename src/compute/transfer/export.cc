@@ -1,0 +1,257 @@
+#include "compute/transfer/export.h"
+
+#include <fcntl.h>
+#include <grp.h>
+#include <pwd.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "compute/agent/postgres/bootstrap_files.h"
+#include "common/io/durable_file.h"
+#include "common/io/privileges.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/data_folder.h"
+#include "compute/transfer/progress.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kUnfinishedVersion = "PG_VERSION.unfinished";
+
+Status write_at(const fs::path& path, ByteView bytes, uint64_t offset) {
+  HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_WRONLY | O_NOFOLLOW, 0600));
+  Status written = pwrite_all(file, bytes, offset);
+  if (!written) return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
+  return {};
+}
+
+// Maps a fork in storage to the fork whose files it is written to.
+struct ForkCopy {
+  wire::RelSize from;
+  pg::RelTag to;
+};
+
+// Adds the forks to `plan`. For an unlogged relation, the init fork is written as both the init and the main fork, as
+// PostgreSQL does after a crash.
+void plan_forks(const std::vector<wire::RelSize>& ascending, std::vector<ForkCopy>& plan) {
+  for (const wire::RelSize& fork : ascending) {
+    const auto as_fork = [&](pg::Fork other) { return pg::RelTag{fork.rel.spcnode, fork.rel.dbnode, fork.rel.relnode, other}; };
+    if (fork.rel.forknum == pg::Fork::kInit) plan.push_back({fork, as_fork(pg::Fork::kMain)});
+    else if (std::ranges::binary_search(ascending, as_fork(pg::Fork::kInit), {}, &wire::RelSize::rel)) continue;
+    plan.push_back({fork, fork.rel});
+  }
+}
+
+struct DirectoryWriter {
+  ExportReader& reader;
+  const fs::path& pgdata;
+  const int pg_version;
+  wire::BootstrapReply bootstrap;
+  pg::ControlFile control;
+
+  // Creates the directories. Tablespaces are placed inside the export, because their recorded location may belong to
+  // another cluster, for example after an import.
+  Status make_all_folders() {
+    HELIUM_TRY(compute::make_data_folders(pgdata, pg_version));
+    HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
+    std::error_code error;
+    const fs::path locations = fs::current_path(error) / "tablespaces";
+    if (error) return fail_errno("find the folder's path", error.value());
+    for (const compute::Tablespace& tablespace : tablespaces) {
+      const std::string oid = std::to_string(tablespace.oid);
+      HELIUM_TRY(make_folders(pgdata / "tablespaces" / oid));
+      if (::symlink((locations / oid).c_str(), (pgdata / "pg_tblspc" / oid).c_str()) != 0)
+        return fail_errno("link tablespace " + oid, errno);
+    }
+    for (const std::string& folder : bootstrap.folders) {
+      if (!compute::is_safe_relative_path(folder)) return fail(ErrorCode::kInvalid, "the pageserver names a folder '" + folder + "'");
+      HELIUM_TRY(make_folders(pgdata / folder));
+    }
+    return {};
+  }
+
+  Result<std::vector<ForkCopy>> list_forks() {
+    std::vector<std::string> folders = bootstrap.folders;
+    folders.push_back("global");
+    std::vector<ForkCopy> plan;
+    for (const std::string& folder : folders) {
+      const auto any_file = pg::parse_rel_path(folder + "/1");
+      if (!any_file) continue;  // This is the top directory of a tablespace, not a database.
+      HELIUM_ASSIGN(const wire::ListRelsReply listed, reader.list_rels(any_file->rel.spcnode, any_file->rel.dbnode));
+      plan_forks(listed.rels, plan);
+    }
+    return plan;
+  }
+
+  Status write_blocks() {
+    HELIUM_ASSIGN(const std::vector<ForkCopy> plan, list_forks());
+    uint64_t blocks = 0;
+    for (const ForkCopy& fork : plan) blocks += fork.from.nblocks;
+    for (const wire::SlruSize& slru : bootstrap.slru_segments) blocks += slru.npages;
+    HELIUM_TRY(check_room_for(pgdata, blocks * pg::kBlockSize));
+    Progress progress("Writing", blocks * pg::kBlockSize);
+    for (const ForkCopy& fork : plan) {
+      const auto take = [this, &progress, rel = fork.to](uint32_t blkno, ByteView pages) {
+        progress.add(pages.size());
+        const fs::path folder = pgdata / pg::database_folder(rel.spcnode, rel.dbnode, pg_version, control.catalog_version());
+        return write_at(folder / pg::rel_file_name({rel, blkno / pg::kRelSegBlocks}), pages, blkno % pg::kRelSegBlocks * pg::kBlockSize);
+      };
+      HELIUM_TRY(fork.from.nblocks == 0 ? take(0, {}) : reader.read_pages(fork.from.rel, fork.from.nblocks, take));
+    }
+    for (const wire::SlruSize& slru : bootstrap.slru_segments) {
+      const auto take = [&progress, path = pgdata / to_string(slru.segment)](uint32_t page, ByteView pages) {
+        progress.add(pages.size());
+        return write_at(path, pages, page * pg::kBlockSize);
+      };
+      HELIUM_TRY(reader.read_pages(slru.segment, slru.npages, take));
+    }
+    return reader.finish_pages();
+  }
+
+  // Writes the two-phase state files. Replication slots are omitted, because they would need WAL from before the
+  // export.
+  Result<compute::FileNeeds> write_prepared_transactions() {
+    compute::BootstrapFiles files(pgdata);
+    Bytes cursor;
+    do {
+      HELIUM_ASSIGN(wire::BootstrapFilesReply some, reader.files(cursor));
+      for (const wire::BootstrapPiece& piece : some.pieces)
+        if (piece.path.starts_with("pg_twophase/")) HELIUM_TRY(files.add(piece));
+      cursor = std::move(some.next);
+    } while (!cursor.empty());
+    return files.finish();
+  }
+
+  Result<compute::PgSettings> stock_settings(const compute::FileNeeds& needs) const {
+    compute::SettingsInput input;
+    input.pg_version = pg_version;
+    input.user = {{"full_page_writes", "on"},
+                  {"wal_level", control.wal_level() > 1 ? "logical" : "replica"},
+                  {"max_connections", std::to_string(control.max_connections())},
+                  {"max_locks_per_transaction", std::to_string(control.max_locks_per_xact())},
+                  {"max_prepared_transactions", std::to_string(control.max_prepared_xacts())},
+                  {"track_commit_timestamp", control.track_commit_timestamp() ? "on" : "off"}};
+    input.floors.prepared_transactions = needs.prepared_transactions;
+    HELIUM_ASSIGN(input.floors.replication_origins, compute::count_replication_origins(bootstrap));
+    HELIUM_ASSIGN(compute::PgSettings settings, compute::make_settings(input));
+    std::string& text = settings.postgresql_conf;
+    text.replace(0, text.find("\n\n"), "# Written by 'helium timeline export', as of " + to_string(bootstrap.lsn));
+    text += "\n# Subscriptions would go on here, with the branch's slots at the publishers\nmax_logical_replication_workers = 0\n";
+    return settings;
+  }
+
+  // The export gets a new system identifier, so that its WAL can never be mistaken for the branch's WAL.
+  Status write_control_and_wal() {
+    HELIUM_ASSIGN(const compute::FileNeeds needs, write_prepared_transactions());
+    HELIUM_ASSIGN(const compute::PgSettings settings, stock_settings(needs));
+    pg::give_new_identity(control);
+    bootstrap.control_file = control.encode();
+    bootstrap.system_identifier = control.system_identifier();
+    std::erase_if(bootstrap.files, [](const wire::BootstrapFile& file) { return file.path == "PG_VERSION"; });
+    const int64_t now = std::time(nullptr);
+    const pg::SyntheticCheckpoint checkpoint = compute::make_start_checkpoint(bootstrap, settings, now);
+    HELIUM_TRY(compute::write_data_directory(pgdata, {bootstrap, checkpoint, settings, now}));
+    // PostgreSQL assumes that the segment in which it continues writing is fully allocated.
+    const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
+    HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
+    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("make room for " + name, error);
+    return {};
+  }
+};
+
+// Lets the owner of the files log in as cloud_admin over the Unix socket, because that role may have no password.
+Status write_access_rules(const fs::path& pgdata, const std::string& owner) {
+  std::string rules = compute::make_backup_pg_hba();
+  rules.replace(0, rules.find('\n'), "local all cloud_admin peer map=owner");
+  HELIUM_TRY(write_durable(pgdata / "pg_hba.conf", as_bytes(rules)));
+  return write_durable(pgdata / "pg_ident.conf", as_bytes(fmt::format("owner \"{}\" cloud_admin\n", owner)));
+}
+
+Result<RunAs> owner_for(const struct stat& status) {
+  HELIUM_ASSIGN(const auto chosen, choose_user());
+  if (chosen && status.st_uid == 0) return *chosen;
+  const passwd* entry = ::getpwuid(status.st_uid);
+  return RunAs{entry ? entry->pw_name : std::to_string(status.st_uid), status.st_uid, entry ? entry->pw_gid : status.st_gid};
+}
+
+Status fill_and_publish(const ExportSource& source, const std::string& owner, const Fd& version_file,
+                        const std::atomic<bool>& interrupted) {
+  const fs::path pgdata = ".";
+  if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("close '{}' to others", pgdata.string()), errno);
+  ExportReader reader(source, interrupted);
+  HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
+  HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, source.pg_version));
+  DirectoryWriter writer{reader, pgdata, source.pg_version, std::move(bootstrap), std::move(control)};
+  HELIUM_TRY(writer.make_all_folders());
+  HELIUM_TRY(writer.write_blocks());
+  HELIUM_TRY(writer.write_control_and_wal());
+  HELIUM_TRY(write_access_rules(pgdata, owner));
+  HELIUM_TRY(pwrite_all(version_file, as_bytes(fmt::format("{}\n", source.pg_version)), 0));
+  fmt::print(stderr, "Syncing ...\n");
+  // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
+  if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
+  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("publish PG_VERSION", errno);
+  return sync_folder(pgdata);
+}
+
+// Exports into the working directory. An absolute path is not used, because the owner may lack access to the parent
+// directories or may rename them.
+Status export_here(const ExportSource& source, const std::string& owner, const std::atomic<bool>& interrupted) {
+  HELIUM_ASSIGN(const Fd version_file, open_file(kUnfinishedVersion, O_CREAT | O_EXCL | O_WRONLY, 0600));
+  Status done = fill_and_publish(source, owner, version_file, interrupted);
+  if (done) return done;
+  ::unlink("PG_VERSION");
+  std::error_code error;
+  for (fs::directory_iterator it(".", error), end; !error && it != end; it.increment(error)) fs::remove_all(it->path(), error);
+  return done;
+}
+
+// When run as root, writes with the owner's privileges, because the owner could put symlinks into the directory
+// meanwhile.
+Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
+  struct stat before {};
+  if (::stat(".", &before) != 0) return fail_errno("look at the folder", errno);
+  HELIUM_ASSIGN(const RunAs owner, owner_for(before));
+  const bool is_root = ::geteuid() == 0;
+  if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 || ::setegid(owner.gid) != 0 ||
+                  ::seteuid(owner.uid) != 0))
+    return fail_errno(fmt::format("act as user '{}'", owner.name), errno);
+  const Status done = export_here(source, owner.name, interrupted);
+  if (is_root && (::seteuid(0) != 0 || ::setegid(::getgid()) != 0)) return fail_errno("act as root again", errno);
+  if (done) return owner.name;
+  if (is_root) std::ignore = ::chown(".", before.st_uid, before.st_gid);
+  return fail(done.error());
+}
+
+// Changes into the directory, which must be empty. Root does not follow a symlink here. It later changes the
+// directory's owner, and a symlink would let another user choose which directory that is.
+Status enter_empty_folder(const fs::path& folder) {
+  const int no_link = ::geteuid() == 0 ? O_NOFOLLOW : 0;
+  const Result<Fd> opened = open_file(folder, O_RDONLY | O_DIRECTORY | no_link);
+  std::error_code error;
+  if (opened && ::fchdir(opened->get()) == 0 && fs::is_empty(".", error)) return {};
+  const char* why = "is no empty folder: name a new one";
+  if (no_link && fs::is_symlink(folder, error)) why = "is a link: name the folder itself";
+  else if (fs::exists(folder / kUnfinishedVersion, error)) why = "holds an export that has not ended: remove it, or name another folder";
+  return fail(ErrorCode::kExists, fmt::format("'{}' {}", folder.string(), why));
+}
+
+}  // namespace
+
+Result<std::string> export_timeline(const ExportSource& source, const fs::path& named, const std::atomic<bool>& interrupted) {
+  std::error_code error;
+  fs::path folder = fs::absolute(named, error);
+  while (folder.has_relative_path() && (!folder.has_filename() || folder.filename() == ".")) folder = folder.parent_path();
+  const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
+  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create folder '{}'", named.string()), errno);
+  HELIUM_TRY(enter_empty_folder(folder));
+  Result<std::string> owner = export_as_owner(source, interrupted);
+  if (owner) return owner;
+  if (is_new) ::rmdir(folder.c_str());
+  return fail(std::move(owner).error().context(fmt::format("export to '{}'", named.string())));
+}
+
+}  // namespace helium::transfer

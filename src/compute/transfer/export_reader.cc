@@ -1,0 +1,115 @@
+#include "compute/transfer/export_reader.h"
+
+#include <fmt/format.h>
+
+#include <numeric>
+
+#include "common/http/client.h"
+#include "common/pg/constants.h"
+
+namespace helium::transfer {
+namespace {
+
+constexpr size_t kRunsInFlight = 8;
+constexpr auto kAnswerPatience = std::chrono::minutes(2);
+constexpr auto kRenewalPeriod = std::chrono::minutes(1);  // A lease lasts ten minutes.
+static_assert(pg::kRelSegBlocks % wire::kMaxPagesPerRequest == 0);
+
+// Sends a request. `keep` copies the needed data out of the reply, whose views are valid only during the callback.
+template <typename Reply, typename Value = Reply, typename Request, typename Keep = std::identity>
+std::future<Result<Value>> ask(compute::PageClient& client, Request request, Keep keep = {}) {
+  const auto answer = std::make_shared<std::promise<Result<Value>>>();
+  std::future<Result<Value>> future = answer->get_future();
+  client.send(std::move(request), [answer, keep](Result<const wire::ServerMessage*> message) {
+    if (!message) answer->set_value(fail(std::move(message).error()));
+    else if (const Reply* reply = std::get_if<Reply>(*message)) answer->set_value(keep(*reply));
+    else answer->set_value(fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type"));
+  });
+  return future;
+}
+
+Result<Bytes> join_pages(const wire::GetPagesReply& reply, size_t count) {
+  Bytes pages;
+  pages.reserve(count * pg::kBlockSize);
+  for (const wire::PageAnswer& answer : reply.pages) {
+    if (answer.error) return fail(*answer.error);
+    pages.insert(pages.end(), answer.page.begin(), answer.page.end());
+  }
+  if (pages.size() != count * pg::kBlockSize) return fail(ErrorCode::kCorrupt, "the pageserver's answer does not fit the request");
+  return pages;
+}
+
+compute::PageClient::Options client_options(const ExportSource& source) {
+  compute::PageClient::Options options;
+  options.pageservers = {source.page_service};
+  options.timeline = source.timeline;
+  options.pg_version = source.pg_version;
+  options.primary = false;
+  return options;
+}
+
+}  // namespace
+
+ExportReader::ExportReader(ExportSource source, const std::atomic<bool>& interrupted)
+    : source_(std::move(source)), interrupted_(interrupted), client_(client_options(source_)) {}
+
+template <typename Value>
+Result<Value> ExportReader::await(std::future<Result<Value>> answer) {
+  constexpr auto kLook = std::chrono::milliseconds(100);
+  for (auto waited = kLook; waited < kAnswerPatience; waited += kLook) {
+    if (interrupted_) return fail(ErrorCode::kCanceled, "the export was interrupted");
+    renew_lease_if_due();
+    if (answer.wait_for(kLook) == std::future_status::ready) return answer.get();
+    if (waited == std::chrono::seconds(5)) fmt::print(stderr, "Waiting for the pageserver ...\n");
+  }
+  return fail(ErrorCode::kTimeout, "the pageserver gave no answer for two minutes: see that it and its object store run, and export again");
+}
+
+void ExportReader::renew_lease_if_due() {
+  if (Clock::now() - renewed_at_ < kRenewalPeriod) return;
+  const std::string path =
+      fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(source_.timeline.tenant), to_string(source_.timeline.timeline));
+  const std::string body = fmt::format(R"({{"lsn":"{}"}})", to_string(source_.renewal_lsn));
+  const auto renewed = http::expect_ok(http::request(source_.http, "POST", path, body));
+  if (!renewed) fmt::print(stderr, "The lease was not renewed ({}); again in a minute ...\n", renewed.error().message);
+  renewed_at_ = Clock::now();
+}
+
+Result<wire::BootstrapReply> ExportReader::bootstrap() {
+  return await(ask<wire::BootstrapReply>(client_, wire::BootstrapRequest{0, source_.lsn, ""}));
+}
+
+Result<wire::BootstrapFilesReply> ExportReader::files(const Bytes& cursor) {
+  return await(ask<wire::BootstrapFilesReply>(client_, wire::BootstrapFilesRequest{0, source_.lsn, cursor}));
+}
+
+Result<wire::ListRelsReply> ExportReader::list_rels(uint32_t spcnode, uint32_t dbnode) {
+  return await(ask<wire::ListRelsReply>(client_, wire::ListRelsRequest{0, spcnode, dbnode, {source_.lsn, source_.lsn}}));
+}
+
+Status ExportReader::read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const TakePages& take) {
+  for (uint32_t first = 0; first < nblocks;) {
+    const uint32_t count = std::min(nblocks - first, wire::kMaxPagesPerRequest);
+    wire::GetPagesRequest request{0, owner, {source_.lsn, source_.lsn}, std::vector<uint32_t>(count)};
+    std::iota(request.blknos.begin(), request.blknos.end(), first);
+    const auto keep = [count](const wire::GetPagesReply& reply) { return join_pages(reply, count); };
+    runs_.push_back({first, ask<wire::GetPagesReply, Bytes>(client_, std::move(request), keep), take});
+    if (runs_.size() >= kRunsInFlight) HELIUM_TRY(take_oldest_run());
+    first += count;
+  }
+  return {};
+}
+
+Status ExportReader::take_oldest_run() {
+  Run run = std::move(runs_.front());
+  runs_.pop_front();
+  HELIUM_ASSIGN(const Bytes pages, await(std::move(run.pages)));
+  return run.take(run.first_blkno, pages);
+}
+
+Status ExportReader::finish_pages() {
+  while (!runs_.empty()) HELIUM_TRY(take_oldest_run());
+  return {};
+}
+
+}  // namespace helium::transfer

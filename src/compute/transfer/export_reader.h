@@ -1,0 +1,63 @@
+// ExportReader reads a timeline at one leased LSN over the page service.
+//
+// It renews the lease while it is in use, and survives a restart of the pageserver. If the lease is lost, reads fail
+// and never return data from another LSN. It buffers a few responses of one megabyte each.
+// Errors: those of the pageserver, kTimeout after two minutes without a response, and kCanceled if `interrupted` is
+// set. Not thread safe.
+
+#pragma once
+
+#include <atomic>
+#include <deque>
+#include <future>
+
+#include "compute/agent/pages/page_client.h"
+
+namespace helium::transfer {
+
+struct ExportSource {
+  HostPort page_service, http;
+  TenantTimelineId timeline;
+  int pg_version = 0;
+  Lsn lsn;          // The LSN that the lease was granted for.
+  // The LSN to renew the lease with. It equals `lsn`, unless the requested LSN was rounded down into an ancestor's WAL.
+  // In that case it is the requested LSN.
+  Lsn renewal_lsn;
+};
+
+class ExportReader {
+ public:
+  using TakePages = std::function<Status(uint32_t first_blkno, ByteView pages)>;
+
+  ExportReader(ExportSource source, const std::atomic<bool>& interrupted);
+
+  Result<wire::BootstrapReply> bootstrap();
+  Result<wire::BootstrapFilesReply> files(const Bytes& cursor);
+  Result<wire::ListRelsReply> list_rels(uint32_t spcnode, uint32_t dbnode);
+
+  // Requests all pages of a fork or SLRU segment, in runs that never cross the end of a segment file. `take` receives
+  // each run on the calling thread, during this call, a later one, or at the latest finish_pages().
+  Status read_pages(const wire::BlockOwner& owner, uint32_t nblocks, const TakePages& take);
+  Status finish_pages();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Run {
+    uint32_t first_blkno;
+    std::future<Result<Bytes>> pages;
+    TakePages take;
+  };
+
+  template <typename Value>
+  Result<Value> await(std::future<Result<Value>> answer);
+  void renew_lease_if_due();
+  Status take_oldest_run();
+
+  const ExportSource source_;
+  const std::atomic<bool>& interrupted_;
+  Clock::time_point renewed_at_ = Clock::now();
+  std::deque<Run> runs_;
+  compute::PageClient client_;
+};
+
+}  // namespace helium::transfer

@@ -1,0 +1,24 @@
+// Inspects an imported cluster. Lists its roles and databases, and reports what will stop working or become dangerous
+// under Helium.
+//
+// The working directory must be the copy that settle() prepared. Queries run in single-user mode, which applies no
+// settings of roles or databases and fires no event triggers. Errors are those of run_single_user(). The process must
+// be single-threaded and must not run as root.
+
+#pragma once
+
+#include <filesystem>
+#include <string>
+#include <vector>
+
+#include "common/base/result.h"
+
+namespace helium::transfer {
+
+struct ImportReport {
+  std::string catalog_json;        // one line, as the agent's GET /v1/catalog would return it
+  std::vector<std::string> notes;  // for the user, one line each
+};
+Result<ImportReport> report_on_copy(const std::filesystem::path& postgres);
+
+}  // namespace helium::transfer

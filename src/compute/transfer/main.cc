@@ -1,0 +1,115 @@
+// helium_transfer does the work of 'helium timeline import' and 'helium timeline export', which run it with these
+// arguments:
+//
+//   stage path|server SOURCE PGDATA PG_DISTRIB_DIR
+//       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
+//       JSON with its roles and databases, then notes for the user. On failure, prints the error and exits with 1.
+//   export FOLDER PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
+//       Exports a timeline. Its output goes directly to the user.
+
+#include <fmt/format.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+
+#include <csignal>
+
+#include "common/auth/identity.h"
+#include "common/base/log.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_distribution.h"
+#include "common/io/privileges.h"
+#include "common/pg/files/data_folder.h"
+#include "compute/transfer/export.h"
+#include "compute/transfer/import_report.h"
+#include "compute/transfer/settle.h"
+#include "compute/transfer/sources.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+std::atomic<bool> interrupted{false};
+
+Status copy_path(const fs::path& source, const CheckVersion& check_version, ScratchCopy& copy) {
+  if (::access(source.c_str(), R_OK) != 0) {
+    return fail(ErrorCode::kInvalid, fmt::format("read '{}': {}: name a data directory or backup that this user can read, or use "
+                                                 "--from-server", source.string(), std::strerror(errno)));
+  }
+  return is_there(source / "PG_VERSION") ? copy_folder(source, check_version, copy) : copy_tars(source, copy);
+}
+
+Status enter_as_postgres_user(const fs::path& pgdata) {
+  if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("enter '{}'", pgdata.string()), errno);
+  HELIUM_ASSIGN(const auto user, choose_user());
+  if (!user) return {};
+  HELIUM_TRY(give_folder(".", *user));
+  HELIUM_TRY(step_down(*user));
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Changing the user clears this setting.
+  ::prctl(PR_SET_DUMPABLE, 0);         // The environment contains root's passwords and keys.
+  return {};
+}
+
+Status stage(bool from_server, const std::string& source, const fs::path& pgdata, const fs::path& distrib_dir) {
+  fs::path bin_dir;
+  const auto find_programs = [&](int pg_version) -> Status {
+    HELIUM_ASSIGN(bin_dir, find_pg_bin_dir(distrib_dir, pg_version));
+    return {};
+  };
+  ScratchCopy copy(pgdata);
+  HELIUM_TRY(from_server ? copy_server(source, find_programs, copy) : copy_path(source, find_programs, copy));
+  HELIUM_ASSIGN(const Locations locations, copy.finish());
+  HELIUM_ASSIGN(const std::string version, read_text_file(pgdata / "PG_VERSION"));
+  HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version));
+  HELIUM_TRY(find_programs(pg_version));
+  HELIUM_TRY(enter_as_postgres_user(pgdata));
+  HELIUM_ASSIGN(const auto notes, settle(bin_dir / "postgres", pg_version, locations));
+  HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
+  fmt::print("{}\n", report.catalog_json);
+  for (const auto& part : {report.notes, notes, notes_on_config(copy.config())}) {
+    for (const std::string& note : part) fmt::print("- {}\n", note);
+  }
+  return {};
+}
+
+Status export_to(const std::vector<std::string>& words) {
+  HELIUM_TRY(auth::adopt_credentials(words[9]));
+  ExportSource source;
+  HELIUM_ASSIGN(source.page_service, parse_host_port(words[2]));
+  HELIUM_ASSIGN(source.http, parse_host_port(words[3]));
+  HELIUM_ASSIGN(source.timeline.tenant, parse_tenant_id(words[4]));
+  HELIUM_ASSIGN(source.timeline.timeline, parse_timeline_id(words[5]));
+  HELIUM_ASSIGN(source.pg_version, pg::parse_version_file(words[6]));
+  HELIUM_ASSIGN(source.lsn, parse_lsn(words[7]));
+  HELIUM_ASSIGN(source.renewal_lsn, parse_lsn(words[8]));
+  for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
+  HELIUM_ASSIGN(const std::string owner, export_timeline(source, words[1], interrupted));
+  fmt::print("Exported timeline '{0}' at Lsn {1} to '{2}'\n"
+             "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
+             words[5], to_string(source.lsn), words[1], owner, source.pg_version);
+  return {};
+}
+
+int run(const std::vector<std::string>& words) {
+  if (words.size() == 5 && words[0] == "stage") {
+    const Status done = stage(words[1] == "server", words[2], words[3], words[4]);
+    if (!done) fmt::print("{}", done.error().full_text());
+    return done ? 0 : 1;
+  }
+  if (words.size() == 10 && words[0] == "export") {
+    const Status done = export_to(words);
+    if (!done) fmt::print(stderr, "error: {}\n", done.error().full_text());
+    return done ? 0 : 1;
+  }
+  fmt::print(stderr, "error: this program is run by 'helium timeline import' and 'helium timeline export'\n");
+  return 2;
+}
+
+}  // namespace
+}  // namespace helium::transfer
+
+int main(int argc, char** argv) {
+  ::umask(0077);
+  helium::log::set_level(helium::log::Level::kError);
+  return helium::transfer::run({argv + 1, argv + argc});
+}

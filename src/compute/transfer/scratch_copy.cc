@@ -1,0 +1,127 @@
+#include "compute/transfer/scratch_copy.h"
+
+#include <fcntl.h>
+
+#include <fstream>
+
+#include "common/base/check.h"
+#include "common/base/crc32c.h"
+#include "common/io/durable_file.h"
+#include "compute/transfer/progress.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+bool is_all_zero(ByteView bytes) { return bytes[0] == std::byte{0} && std::memcmp(bytes.data(), bytes.data() + 1, bytes.size() - 1) == 0; }
+
+Result<bool> is_as_listed(const fs::path& pgdata, const ManifestFile& file, Progress& progress) {
+  std::error_code error;
+  if (fs::file_size(pgdata / file.path, error) != file.bytes || error) return false;
+  if (!file.crc32c) return true;
+  HELIUM_ASSIGN(const NextBytes next, pieces_of_file(pgdata / file.path));
+  for (Crc32c sum;;) {
+    HELIUM_ASSIGN(const ByteView piece, next());
+    if (piece.empty()) return sum.value() == *file.crc32c;
+    sum.add(piece);
+    progress.add(piece.size());
+  }
+}
+
+}  // namespace
+
+bool is_there(const fs::path& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+Error missing_tablespace(uint32_t oid) {
+  return {ErrorCode::kInvalid,
+          fmt::format("the files of tablespace {0} are missing: put {0}.tar beside base.tar, or let pg_tblspc/{0} lead to them", oid)};
+}
+
+Result<NextBytes> pieces_of_file(const fs::path& path, int more_flags) {
+  HELIUM_ASSIGN(Fd opened, open_file(path, O_RDONLY | more_flags));
+  return pieces_of(std::move(opened), path);
+}
+
+NextBytes pieces_of(Fd opened, const fs::path& path) {
+  return NextBytes([path, file = std::make_shared<Fd>(std::move(opened)), buffer = Bytes(kPieceBytes)]() mutable -> Result<ByteView> {
+    const ssize_t got = ::read(file->get(), buffer.data(), buffer.size());
+    if (got < 0) return fail_errno(fmt::format("read '{}'", path.string()), errno);
+    return ByteView(buffer).first(static_cast<size_t>(got));
+  });
+}
+
+Status ScratchCopy::add_folder(const std::string& path) {
+  CHECK(compute::is_safe_relative_path(path));
+  std::error_code error;
+  fs::create_directories(pgdata_ / path, error);
+  if (error) return fail_errno(fmt::format("create folder '{}'", (pgdata_ / path).string()), error.value());
+  return {};
+}
+
+Status ScratchCopy::add_file(const std::string& path, const NextBytes& next) {
+  CHECK(compute::is_safe_relative_path(path));
+  if (path.contains('/')) HELIUM_TRY(add_folder(path.substr(0, path.rfind('/'))));
+  HELIUM_ASSIGN(const Fd file, open_file(pgdata_ / path, O_CREAT | O_TRUNC | O_WRONLY, 0600));
+  uint64_t size = 0;
+  while (true) {
+    HELIUM_ASSIGN(const ByteView piece, next());
+    if (piece.empty()) break;
+    if (!is_all_zero(piece)) {
+      HELIUM_TRY(check_room_for(pgdata_, piece.size()));
+      HELIUM_TRY(pwrite_all(file, piece, size));
+    }
+    size += piece.size();
+  }
+  if (::ftruncate(file.get(), static_cast<off_t>(size)) != 0) return fail_errno(fmt::format("set the size of '{}'", path), errno);
+  return {};
+}
+
+Status ScratchCopy::add_config_file(const std::string& name, const NextBytes& next) {
+  std::string text;
+  while (text.size() < kConfigFileBytes) {
+    HELIUM_ASSIGN(const ByteView piece, next());
+    if (piece.empty()) break;
+    text += as_text(piece);
+  }
+  config_.files[name] = std::move(text);
+  return {};
+}
+
+Status ScratchCopy::check_manifest() const {
+  std::vector<ManifestFile> files;
+  uint64_t bytes = 0;
+  std::ifstream manifest(pgdata_ / "backup_manifest");
+  for (std::string line; std::getline(manifest, line);) {
+    if (auto file = parse_manifest_line(line); file && is_needed(file->path)) bytes += files.emplace_back(std::move(*file)).bytes;
+  }
+  Progress progress("Comparing with backup_manifest", bytes);
+  for (const ManifestFile& file : files) {
+    HELIUM_ASSIGN(const bool is_right, is_as_listed(pgdata_, file, progress));
+    if (is_right) continue;
+    return fail(ErrorCode::kCorrupt, fmt::format("'{}' is missing, or not what backup_manifest says: take the backup again", file.path));
+  }
+  return {};
+}
+
+Result<Locations> ScratchCopy::finish() {
+  if (!is_there(pgdata_ / "PG_VERSION") || !is_there(pgdata_ / "global/pg_control")) {
+    return fail(ErrorCode::kInvalid, "the source lacks PG_VERSION or global/pg_control at its top: name a whole data directory, "
+                                     "a finished backup's base.tar, or a tar made by 'tar -C DATADIR -cf FILE .'");
+  }
+  const fs::path map = pgdata_ / "tablespace_map";
+  // Without a label, any tablespace map or manifest is left over from an earlier restore.
+  const bool is_backup = is_there(pgdata_ / "backup_label");
+  if (is_backup && is_there(map)) {
+    HELIUM_ASSIGN(const std::string text, read_text_file(map));
+    HELIUM_ASSIGN(Locations mapped, parse_tablespace_map(text));
+    locations_.merge(mapped);
+  }
+  for (const auto& [oid, location] : locations_)
+    if (!is_there(pgdata_ / "pg_tblspc" / std::to_string(oid))) return fail(missing_tablespace(oid));
+  if (is_backup && is_there(pgdata_ / "backup_manifest")) HELIUM_TRY(check_manifest());
+  if (::unlink(map.c_str()) != 0 && errno != ENOENT) return fail_errno("remove the copy of tablespace_map", errno);
+  return locations_;
+}
+
+}  // namespace helium::transfer

@@ -1,0 +1,79 @@
+#include "compute/transfer/single_user.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "compute/agent/postgres/log_tail.h"
+#include "compute/agent/postgres/postgres_process.h"
+#include "common/io/durable_file.h"
+
+namespace helium::transfer {
+namespace {
+
+constexpr const char* kSingleUserLog = "postgres.log";
+
+// Executes postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
+// lack access to its parent directories.
+[[noreturn]] void become_single_user(const char* postgres, const char* database, const Fd& script, const Fd& log, pid_t parent) {
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  ::setsid();  // Detach from the terminal, which may belong to root.
+  const std::string pgdata = fmt::format("/proc/self/fd/{}", ::open(".", O_RDONLY | O_DIRECTORY));
+  std::vector<std::string> environment = compute::clean_environment();
+  std::vector<char*> pointers;
+  for (std::string& each : environment) pointers.push_back(each.data());
+  pointers.push_back(nullptr);
+  if (::getppid() == parent && ::dup2(script.get(), STDIN_FILENO) >= 0 && ::dup2(::open("/dev/null", O_WRONLY), STDOUT_FILENO) >= 0 &&
+      ::dup2(log.get(), STDERR_FILENO) >= 0 && ::chdir("/") == 0)
+    ::execle(postgres, postgres, "--single", "-j", "-D", pgdata.c_str(), "--", database, static_cast<char*>(nullptr),
+             pointers.data());
+  std::perror(postgres);
+  ::_exit(127);
+}
+
+Result<int> wait_and_tell(pid_t child) {
+  constexpr int kLooksPerSecond = 100;
+  for (int looks = 1;; ++looks) {
+    int status = 0;
+    const pid_t ended = ::waitpid(child, &status, WNOHANG);
+    if (ended < 0) return fail_errno("wait for postgres", errno);
+    if (ended == child) return status;
+    std::this_thread::sleep_for(std::chrono::milliseconds(1000 / kLooksPerSecond));
+    if (looks % (10 * kLooksPerSecond) == 0) fmt::print(stderr, "PostgreSQL has been at it for {} s ...\n", looks / kLooksPerSecond);
+  }
+}
+
+// Returns PostgreSQL's last error as one line. The hint is omitted, because it would refer to the copy.
+std::string last_complaint(int status) {
+  std::string text = compute::last_lines(kSingleUserLog, 30);
+  if (const size_t at = std::min(text.find("FATAL:"), text.find("PANIC:")); at != text.npos) text.erase(0, at);
+  text = text.substr(0, std::min(text.find("\nHINT:"), text.find("\nCONTEXT:")));
+  while (text.ends_with('\n')) text.pop_back();
+  std::ranges::replace(text, '\n', ' ');
+  return text.empty() && WIFSIGNALED(status) ? fmt::format("signal {}", WTERMSIG(status)) : text;
+}
+
+}  // namespace
+
+Status run_single_user(const std::filesystem::path& postgres, const std::string& database, const std::string& script) {
+  HELIUM_ASSIGN(const Fd input, open_file("script.sql", O_CREAT | O_TRUNC | O_RDWR, 0600));
+  HELIUM_TRY(pwrite_all(input, as_bytes(script), 0));
+  HELIUM_ASSIGN(const Fd log, open_file(kSingleUserLog, O_CREAT | O_TRUNC | O_WRONLY, 0600));
+  const pid_t parent = ::getpid(), child = ::fork();
+  if (child < 0) return fail_errno("start a process for postgres", errno);
+  if (child == 0) become_single_user(postgres.c_str(), database.c_str(), input, log, parent);
+  HELIUM_ASSIGN(const int status, wait_and_tell(child));
+  if (status == 0) return {};
+  const std::string complaint = last_complaint(status);
+  const bool is_absent = complaint.contains(fmt::format("database \"{}\" does not exist", database));
+  return fail(is_absent ? ErrorCode::kNotFound : ErrorCode::kInvalid,
+              fmt::format("stock PostgreSQL fails on a copy of the source ({}): import one that starts on this machine, with its "
+                          "locales installed and all its WAL in pg_wal", complaint));
+}
+
+}  // namespace helium::transfer

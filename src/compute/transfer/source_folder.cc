@@ -1,0 +1,136 @@
+// Imports from a directory. The directory is listed before and after the copy to detect a running server, because the
+// process of a server in another container is not visible.
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include "common/io/durable_file.h"
+#include "common/pg/files/data_folder.h"
+#include "compute/transfer/progress.h"
+#include "compute/transfer/sources.h"
+#include "compute/vfs/shared/process_identity.h"
+
+namespace helium::transfer {
+namespace {
+
+namespace fs = std::filesystem;
+
+struct FolderListing {
+  struct Entry {
+    bool is_folder = false;
+    uint64_t bytes = 0;
+    int64_t modified_seconds = 0, modified_ns = 0;
+    friend bool operator==(const Entry&, const Entry&) = default;
+  };
+
+  fs::path top;
+  int pg_version = 0;
+  std::map<std::string, Entry> entries = {};
+  Locations locations = {};
+
+  Status add_all_in(const std::string& folder) {
+    // A tablespace's location may serve clusters of other versions, too.
+    const std::string prefix = tablespace_of(folder) ? fmt::format("PG_{}_", pg_version) : "";
+    std::error_code error;
+    for (fs::directory_iterator it(top / folder, error), end; !error && it != end; it.increment(error)) {
+      const std::string name = it->path().filename().string(), path = (fs::path(folder) / name).string();
+      if (name.starts_with(prefix) && is_needed(path) && compute::is_safe_relative_path(path)) HELIUM_TRY(add(path));
+    }
+    if (error) return fail_errno(fmt::format("list '{}'", (top / folder).string()), error.value());
+    return {};
+  }
+
+  // Follows only the symlinks that PostgreSQL itself creates. Other links could let the source's owner make root read
+  // any file.
+  Status add(const std::string& path) {
+    const fs::path whole = top / path;
+    struct stat status {};
+    if (::lstat(whole.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", whole.string()), errno);
+    if (S_ISREG(status.st_mode)) {
+      entries[path] = {false, static_cast<uint64_t>(status.st_size), status.st_mtim.tv_sec, status.st_mtim.tv_nsec};
+      return {};
+    }
+    if (const auto tablespace = tablespace_of(path); tablespace && S_ISLNK(status.st_mode)) {
+      std::error_code error;
+      locations[*tablespace] = fs::canonical(whole, error).string();
+      if (error) return fail(missing_tablespace(*tablespace));
+    } else if (!S_ISDIR(status.st_mode) && path != "pg_wal") {
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' is no plain file or folder: put what it stands for in its place", whole.string()));
+    }
+    // A tablespace gets no entry of its own, so an empty location (such as an unmounted disk) counts as missing.
+    if (!tablespace_of(path)) entries[path].is_folder = true;
+    return add_all_in(path);
+  }
+};
+
+Status check_no_server(const fs::path& folder) {
+  const std::string lock = read_text_file(folder / "postmaster.pid").value_or("");
+  const size_t from = lock.starts_with('-') ? 1 : 0;  // The pid is negative in single-user mode.
+  const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
+  if (pid <= 0 || vfs::has_ended({static_cast<uint32_t>(pid), 0})) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("a server runs in '{}' (process {}, says postmaster.pid): stop it, or use --from-server",
+                                               folder.string(), pid));
+}
+
+// Opens a file and, when run as root, checks its owner. The check uses the open descriptor, because the source's owner
+// controls its symlinks and can replace a directory with one at any time.
+Result<NextBytes> pieces_of_owned_file(const fs::path& path, uid_t owner) {
+  HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
+  struct stat status {};
+  if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::geteuid() != 0 || owner == 0 || status.st_uid == owner) return pieces_of(std::move(file), path);
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user than the source's folder: if it is a part of that "
+                                               "cluster, give both the same owner", path.string()));
+}
+
+Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
+  struct stat top {};
+  if (::stat(listing.top.c_str(), &top) != 0) return fail_errno(fmt::format("look at '{}'", listing.top.string()), errno);
+  uint64_t bytes = 0;
+  for (const auto& [path, entry] : listing.entries) bytes += entry.bytes;
+  HELIUM_TRY(check_room_for(copy.path(), bytes));
+  Progress progress("Copying", bytes);
+  for (const auto& [path, entry] : listing.entries) {
+    if (entry.is_folder) {
+      HELIUM_TRY(copy.add_folder(path));
+      continue;
+    }
+    HELIUM_ASSIGN(const NextBytes next, pieces_of_owned_file(listing.top / path, top.st_uid));
+    HELIUM_TRY(copy.add_file(path, next));
+    progress.add(entry.bytes);
+  }
+  for (const auto& [oid, location] : listing.locations) copy.add_location(oid, location);
+  return {};
+}
+
+// Reads the configuration and slot names. They are needed only for the report, so unreadable files are skipped.
+void read_source_config(const fs::path& folder, ScratchCopy& copy) {
+  struct stat top {};
+  if (::stat(folder.c_str(), &top) != 0) return;
+  for (const char* name : kConfigFiles) {
+    if (const Result<NextBytes> next = pieces_of_owned_file(folder / name, top.st_uid))
+      (void)copy.add_config_file(name, *next);
+  }
+  std::error_code error;
+  if (fs::is_symlink(folder / "pg_replslot", error)) return;
+  for (fs::directory_iterator it(folder / "pg_replslot", error), end; !error && it != end; it.increment(error))
+    copy.config().slots.insert(it->path().filename());
+}
+
+}  // namespace
+
+Status copy_folder(const fs::path& folder, const CheckVersion& check_version, ScratchCopy& copy) {
+  HELIUM_ASSIGN(const std::string version, read_text_file(folder / "PG_VERSION"));
+  HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version));
+  HELIUM_TRY(check_version(pg_version));
+  HELIUM_TRY(check_no_server(folder));
+  FolderListing before{folder, pg_version}, after = before;
+  HELIUM_TRY(before.add_all_in(""));
+  HELIUM_TRY(copy_listed(before, copy));
+  read_source_config(folder, copy);
+  HELIUM_TRY(after.add_all_in(""));
+  if (before.entries == after.entries) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' changed while it was copied: stop its server, or use --from-server", folder.string()));
+}
+
+}  // namespace helium::transfer

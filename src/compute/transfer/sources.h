@@ -1,0 +1,26 @@
+// The sources of an import. Each function writes the needed files (see backup_files.h) into the copy and never modifies
+// its source. Progress is printed to stderr, and error messages are meant for the user. Not thread safe.
+
+#pragma once
+
+#include "compute/transfer/scratch_copy.h"
+
+namespace helium::transfer {
+
+// Called as soon as the major version is known, so that an unsupported source fails before the long copy.
+using CheckVersion = std::function<Status(int pg_version)>;
+
+// Copies a data directory with no running server, or a plain-format backup.
+Status copy_folder(const std::filesystem::path& folder, const CheckVersion& check_version, ScratchCopy& copy);
+
+// Unpacks one tar of a whole data directory, or pg_basebackup's tars. For the latter, `source` is their directory or
+// base.tar.
+Status copy_tars(const std::filesystem::path& source, ScratchCopy& copy);
+// Unpacks one tar, which may be compressed, to `place` (see place_of_tar()). Returns whether the tar had an
+// end-of-archive marker. PostgreSQL 14 does not send one.
+Result<bool> unpack_tar(const NextBytes& next, const std::string& place, ScratchCopy& copy);
+
+// Takes a base backup, including its WAL, over one replication connection.
+Status copy_server(const std::string& connection_string, const CheckVersion& check_version, ScratchCopy& copy);
+
+}  // namespace helium::transfer

@@ -1,0 +1,99 @@
+// BlockFetcher fetches blocks from storage into the cache. It serves blocks that a process waits for, and prefetches
+// blocks that are likely to be read soon.
+//
+// Concurrent reads of one block share one request. Prefetching is best effort: its volume is bounded, and its errors do
+// not fail a read. If a prefetch is overdue, a process that waits for one of its blocks gets a separate request. See
+// docs/operations/cache.md, "Cold reads".
+//
+// Ownership: The objects passed in must outlive the fetcher. It must be idle when it is destroyed.
+// Errors: An error is logged and becomes the waiter's errno.
+// Threads: Thread-safe. No method waits for storage. Fills run on the PageSource's threads.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <memory>
+#include <mutex>
+#include <span>
+#include <unordered_map>
+#include <vector>
+
+#include "compute/vfs/cache/cache_files.h"
+#include "compute/vfs/cache/mailboxes.h"
+#include "compute/vfs/cache/read_streams.h"
+
+namespace helium::vfs {
+
+class BlockFetcher {
+ public:
+  static constexpr std::chrono::milliseconds kOverdue{100};
+
+  BlockFetcher(Arena arena, CacheFiles& files, const DiskRoom& room, Mailboxes& mail)
+      : arena_(arena), files_(files), room_(room), mail_(mail) {}
+  void start(PageSource* source) { source_ = source; }
+  bool is_idle() const { return owed_.load() == 0; }
+
+  // Fetches the blocks of `read`. Replies to the waiter when it should check the first block again.
+  void fetch(const Waiter& waiter, const Arena::Named& file, BlockRange read);
+  void take_hints(const Arena::Named& file, std::vector<BlockRange> hints);
+  // Makes the waiters of overdue prefetches retry. Call it every kOverdue while the fetcher is not idle.
+  void release_overdue();
+
+  void add_metrics(CacheMetrics& metrics) const;
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  using BlockId = uint64_t;
+  static BlockId block_id(uint32_t entry, uint32_t blkno) { return uint64_t{entry} << 32 | blkno; }
+  static BlockId block_id(const FillTicket& ticket) { return block_id(ticket.file.ref.index, ticket.blkno); }
+
+  struct Flight {  // One request to storage. It is immutable once it has been sent.
+    Priority priority{};
+    Clock::time_point started = Clock::now();
+    std::vector<FillTicket> tickets;
+    std::vector<uint32_t> middles;  // Middle blocks of readahead windows.
+
+    bool is_overdue() const { return priority == Priority::kAhead && Clock::now() - started >= kOverdue; }
+  };
+  using Flights = std::vector<std::shared_ptr<Flight>>;
+  struct Unread {
+    BlockId block;
+    uint32_t slot;
+    Clock::time_point since;
+  };
+  using Replies = std::vector<std::pair<Waiter, int>>;
+
+  // These methods require mutex_.
+  bool is_cramped() const;
+  uint32_t ahead_max() const;
+  uint32_t room_ahead();
+  uint32_t window_max();
+  ReadStreams& streams_of(const Arena::Named& file);
+  // Adds a block to `flights`. Returns false if the block need not be fetched or has no cell.
+  bool board(Flights& flights, const Arena::Named& file, uint32_t blkno, Priority priority);
+  void board_window(Flights& flights, const Arena::Named& file, BlockRange window);
+  void settle(const Flight& flight, const Fill& fill, Replies& replies);
+
+  void send(const Flights& flights);
+  std::vector<Fill> fills_of(const Flight& flight, std::span<const FetchedPage> pages);
+  void land(const Flight& flight, std::span<const FetchedPage> pages);
+
+  const Arena arena_;
+  CacheFiles& files_;
+  const DiskRoom& room_;
+  Mailboxes& mail_;
+  PageSource* source_ = nullptr;
+  std::atomic<size_t> owed_ = 0;  // Requested blocks that the source has not returned yet.
+
+  mutable std::mutex mutex_;                            // Guards the members below.
+  std::unordered_map<BlockId, const Flight*> flights_;  // The latest request for each block.
+  std::unordered_multimap<BlockId, Waiter> waiters_;    // Processes that wait for blocks in flights_.
+  std::unordered_map<uint32_t, ReadStreams> streams_;   // Keyed by entry index.
+  uint32_t ahead_in_flight_ = 0;
+  std::vector<Unread> unread_;  // Prefetched blocks. Some may have been read since.
+  Clock::time_point cramped_until_;
+  uint64_t wanted_ = 0, ahead_ = 0, filled_ = 0, void_ = 0, errors_ = 0;
+};
+
+}  // namespace helium::vfs

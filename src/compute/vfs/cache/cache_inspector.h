@@ -1,0 +1,59 @@
+// CacheInspector gives read-only access to the contents of the cache, for verification and for saving the cache at a
+// clean stop. It never fetches a block.
+//
+// Threads: Thread-safe, also while PostgreSQL runs.
+
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+
+#include "compute/vfs/shared/arena.h"
+#include "compute/vfs/cache/blocks_file.h"
+#include "compute/vfs/page_source.h"
+
+namespace helium::vfs {
+
+struct CachedBlock {
+  uint32_t blkno = 0;        // Within the fork or the SLRU segment.
+  BlockState state{};
+  bool written = false;      // PostgreSQL has written the block since it was fetched.
+};
+
+// One segment file in the cache.
+struct CachedFile {
+  BlockFile what;            // The SLRU segment or relation fork.
+  uint32_t segno = 0;        // Segment number within a fork.
+  uint32_t nblocks = 0;      // Current size of this segment file.
+  uint32_t first_blkno = 0;  // segno * 131072
+  bool local = false;        // Created here. Storage learns of it through WAL, or never if it is unlogged.
+  bool unlogged = false;     // A main fork that was created from an init fork in storage.
+};
+
+class CacheInspector {
+ public:
+  CacheInspector(Arena arena, const BlocksFile& file) : arena_(arena), file_(file) {}
+
+  // visit_files() visits the known files that currently exist. `file` is valid only during the callback. visit_blocks()
+  // visits the blocks whose state is not kUntouched.
+  void visit_files(const std::function<void(const CachedFile& file)>& visit) const;
+  void visit_blocks(const BlockFile& what, const std::function<void(const CachedBlock&)>& visit) const;
+  // Returns whether the cache has looked up this relation or segment in storage, so that its local files are
+  // authoritative.
+  bool is_known(const BlockFile& what) const;
+  // Returns the fork's size over all segments, as PostgreSQL currently sees it. Returns nothing if the fork does not
+  // exist locally or is not known.
+  std::optional<uint32_t> nblocks(const BlockFile& what) const;
+  // Returns the contents of a present or zero block. The read is atomic with respect to fills and evictions, but not to
+  // a concurrent write by PostgreSQL. Returns kNotFound if the block is not in the cache.
+  Result<Bytes> read_block(const BlockFile& what, uint32_t blkno) const;
+
+ private:
+  std::optional<uint32_t> blocks_of(EntryRef file) const;
+
+  const Arena arena_;
+  const BlocksFile& file_;
+};
+
+}  // namespace helium::vfs

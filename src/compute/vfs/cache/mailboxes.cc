@@ -1,0 +1,138 @@
+#include "compute/vfs/cache/mailboxes.h"
+
+#include <errno.h>
+#include <fmt/format.h>
+#include <signal.h>
+
+#include <algorithm>
+
+#include "compute/vfs/shared/file_names.h"
+
+namespace helium::vfs {
+namespace {
+
+constexpr std::chrono::milliseconds kAsksAgainWithin{250};
+
+}  // namespace
+
+std::optional<MailRequest> Mailboxes::take() {
+  ArenaHeader& header = arena_.header();
+  const uint32_t words = (header.slots_used.load() + 63) / 64;
+  for (uint32_t word = 0; word < words; ++word) {
+    uint64_t bits = header.mail_bits[word].load();
+    while (bits != 0) {
+      const auto index = static_cast<uint32_t>(__builtin_ctzll(bits));
+      const uint64_t bit = uint64_t{1} << index;
+      bits &= ~bit;
+      if ((header.mail_bits[word].fetch_and(~bit) & bit) == 0) continue;  // Another worker took it.
+      const uint32_t slot_index = word * 64 + index;
+      ProcessSlot& slot = arena_.slot(slot_index);
+      uint32_t raw = slot.mail.load();
+      const MailWord posted{raw};
+      // The request was withdrawn. The next one sets the bit again.
+      if (posted.state() != MailState::kPosted) continue;
+      const auto kind = static_cast<MailKind>(slot.kind.load());
+      const bool is_backup = kind == MailKind::kFetchForBackup;
+      const MailRequest request{{slot_index, posted.ticket(), is_backup},
+                                is_backup ? MailKind::kFetch : kind,
+                                {slot.entry.load(), slot.life.load()},
+                                slot.blkno.load()};
+      // The fields read above are consistent only if the mail word has not changed.
+      if (!slot.mail.compare_exchange_strong(raw, MailWord::make(posted.ticket(), MailState::kTaken).raw)) continue;
+      if (bits != 0 && header.workers_asleep.load() != 0) futex_wake(header.doorbell, 1);
+      note_taken(request);
+      return request;
+    }
+  }
+  return std::nullopt;
+}
+
+void Mailboxes::note_taken(const MailRequest& request) {
+  const std::lock_guard lock(mutex_);
+  const Clock::time_point now = Clock::now();
+  ++requests_;
+  if (waits_.size() <= request.from.slot) waits_.resize(request.from.slot + 1);
+  Wait& wait = waits_[request.from.slot];
+  const bool goes_on = now < wait.goes_on_until && request.kind == wait.request.kind && request.blkno == wait.request.blkno;
+  wait = {request, arena_.slot(request.from.slot).pid.load(), goes_on ? wait.since : now, {}};
+}
+
+std::map<uint32_t, std::vector<BlockRange>> Mailboxes::take_hints() {
+  ArenaHeader& header = arena_.header();
+  std::map<uint32_t, std::vector<BlockRange>> by_entry;
+  for (auto& place : header.hints) {
+    if (place.load(std::memory_order_relaxed) == 0) continue;
+    const uint64_t hint = place.exchange(0);
+    const auto entry = static_cast<uint32_t>(hint >> 32);
+    if (entry != 0 && entry < header.entries_used.load())
+      by_entry[entry].push_back(BlockRange::unpack(static_cast<uint32_t>(hint)));
+  }
+  return by_entry;
+}
+
+void Mailboxes::reply(const Waiter& waiter, int error) {
+  ProcessSlot& slot = arena_.slot(waiter.slot);
+  uint32_t taken = MailWord::make(waiter.ticket, MailState::kTaken).raw;
+  const uint32_t done = MailWord::make(waiter.ticket, MailState::kDone, static_cast<uint8_t>(error)).raw;
+  {
+    const std::lock_guard lock(mutex_);
+    if (!slot.mail.compare_exchange_strong(taken, done)) return;
+    Wait& wait = waits_[waiter.slot];
+    if (error == EAGAIN) wait.goes_on_until = Clock::now() + kAsksAgainWithin;
+    else if (wait.request.kind == MailKind::kFetch)
+      fetches_.add(static_cast<uint64_t>((Clock::now() - wait.since) / std::chrono::microseconds(1)));
+  }
+  futex_wake(slot.mail, 1);
+}
+
+int Mailboxes::errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
+
+// The cheap kill() check is enough here, because no process waits for a slot. One that finds no free slot uses
+// has_ended().
+void Mailboxes::reap_dead_processes() {
+  const uint32_t used = arena_.header().slots_used.load();
+  for (uint32_t i = 0; i < used; ++i) {
+    const uint32_t pid = arena_.slot(i).pid.load();
+    if (pid != 0 && kill(static_cast<pid_t>(pid), 0) != 0 && errno == ESRCH) arena_.slot(i).release(pid);
+  }
+}
+
+ProcessWait Mailboxes::describe(const Wait& wait, Clock::time_point now) const {
+  const MailRequest& request = wait.request;
+  const auto is = [&](WaitKind kind, std::string what) {
+    return ProcessWait{wait.pid, kind, std::move(what), wait.since, std::chrono::duration<double>(now - wait.since).count()};
+  };
+  const EntryKey key =
+      request.entry.index < arena_.header().entries_used.load() ? arena_.named(request.entry.index).key : EntryKey();
+  switch (request.kind) {
+    case MailKind::kResolve: return is(WaitKind::kPage, fmt::format("the size of relation {}/{}", key.dbnode, key.relnode));
+    case MailKind::kList: return is(WaitKind::kPage, fmt::format("the relations of database {}", key.dbnode));
+    case MailKind::kFetch:
+      return is(WaitKind::kPage, fmt::format("block {} of {}", BlockRange::unpack(request.blkno).first,
+                                             is_file(key) ? name_of(key) : "a removed file"));
+    case MailKind::kTemporary:
+    case MailKind::kRoom: return is(WaitKind::kRoom, "room on the disk");
+    case MailKind::kSlot: return is(WaitKind::kRoom, "room in the cache");
+    default: return is(WaitKind::kWal, "a segment of WAL");
+  }
+}
+
+void Mailboxes::add_metrics(CacheMetrics& metrics) const {
+  for (uint32_t i = 0; i < std::min(arena_.header().slots_used.load(), kProcessSlots); ++i) {
+    metrics.hits += arena_.slot(i).hits.load(std::memory_order_relaxed);
+    metrics.misses += arena_.slot(i).misses.load(std::memory_order_relaxed);
+  }
+  const std::lock_guard lock(mutex_);
+  const Clock::time_point now = Clock::now();
+  metrics.requests = requests_;
+  metrics.fetches = fetches_;
+  for (const Wait& wait : waits_) {
+    const ProcessSlot& slot = arena_.slot(wait.request.from.slot);
+    const bool is_open = slot.mail.load() == MailWord::make(wait.request.from.ticket, MailState::kTaken).raw;
+    if (wait.pid != 0 && slot.pid.load() == wait.pid && (is_open || now < wait.goes_on_until))
+      metrics.waits.push_back(describe(wait, now));
+  }
+  std::ranges::sort(metrics.waits, {}, &ProcessWait::since);
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,71 @@
+// Mailboxes is the agent's side of the process slots. It takes requests and prefetch hints, sends responses, and tracks
+// what each process is waiting for and since when.
+//
+// A response of EAGAIN makes the process retry, and the retry counts as the same wait. A response is dropped if the
+// process has exited or no longer waits for it.
+//
+// Ownership: It is a view of the arena.
+// Threads: Thread-safe.
+// The format is described in docs/formats/compute_shared_memory.md.
+
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <optional>
+#include <vector>
+
+#include "common/base/result.h"
+#include "compute/vfs/shared/arena.h"
+#include "compute/vfs/cache/cache_metrics.h"
+
+namespace helium::vfs {
+
+struct Waiter {
+  uint32_t slot = 0;
+  uint16_t ticket = 0;
+  bool is_backup = false;  // The request was kFetchForBackup.
+};
+
+// A request as a PostgreSQL process wrote it. Its fields must be validated before use.
+struct MailRequest {
+  Waiter from;
+  MailKind kind{};
+  EntryRef entry;
+  uint32_t blkno = 0;
+};
+
+class Mailboxes {
+ public:
+  explicit Mailboxes(Arena arena) : arena_(arena) {}
+
+  std::optional<MailRequest> take();
+  std::map<uint32_t, std::vector<BlockRange>> take_hints();  // Keyed by entry index.
+  void reply(const Waiter& waiter, int error);
+  static int errno_of(const Error& error);
+
+  void reap_dead_processes();
+  void add_metrics(CacheMetrics& metrics) const;
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Wait {
+    MailRequest request;
+    uint32_t pid = 0;
+    Clock::time_point since;
+    Clock::time_point goes_on_until;  // After EAGAIN, a retry before this time continues the same wait.
+  };
+  void note_taken(const MailRequest& request);
+  ProcessWait describe(const Wait& wait, Clock::time_point now) const;
+
+  const Arena arena_;
+
+  mutable std::mutex mutex_;  // Guards the members below.
+  std::vector<Wait> waits_;   // The latest wait of each process slot.
+  uint64_t requests_ = 0;
+  LatencyHistogram fetches_;
+};
+
+}  // namespace helium::vfs

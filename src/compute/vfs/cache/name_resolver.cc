@@ -1,0 +1,186 @@
+#include "compute/vfs/cache/name_resolver.h"
+
+#include <numeric>
+
+#include "common/base/log.h"
+
+namespace helium::vfs {
+namespace {
+
+constexpr int kRelationsPerJob = 64;  // After this many, the worker checks for new requests.
+
+uint64_t database_id(const EntryKey& key) { return uint64_t{key.spcnode} << 32 | key.dbnode; }
+uint32_t init_blocks(const ForkSizes& sizes) { return sizes[static_cast<size_t>(pg::Fork::kInit)].value_or(0); }
+
+}  // namespace
+
+template <typename Answer>
+std::function<void(Answer)> NameResolver::then(std::function<void(Answer)> next) {
+  ++owed_;
+  return [this, next](Answer answer) {
+    post_([next, kept = std::move(answer)]() mutable { next(std::move(kept)); });
+    --owed_;
+  };
+}
+
+void NameResolver::make_known(const Waiter& waiter, const Arena::Named& what) {
+  {
+    const std::lock_guard lock(mutex_);
+    const auto [place, is_first] = waiters_.try_emplace(what.ref);
+    place->second.push_back(waiter);
+    if (!is_first) return;
+  }
+  const Done done = [this, what](const Status& outcome) { answer_all(what, outcome); };
+  if (what.key.kind == EntryKind::kRelation) resolve(what, done);
+  else list(what.key, done);
+}
+
+void NameResolver::answer_all(const Arena::Named& what, const Status& outcome) {
+  if (!outcome && outcome.error().code != ErrorCode::kCanceled) {
+    ++errors_;
+    log::warn("cannot ask storage for relations",
+              {{"database", what.key.dbnode}, {"relation", what.key.relnode}, {"error", outcome.error()}});
+  }
+  std::unique_lock lock(mutex_);
+  const auto waiting = waiters_.extract(what.ref);
+  lock.unlock();
+  for (const Waiter& waiter : waiting.mapped()) mail_.reply(waiter, outcome ? 0 : Mailboxes::errno_of(outcome.error()));
+  if (what.key.kind == EntryKind::kRelation && outcome) learn_database(what.key);
+}
+
+// --- Relations ---
+
+// The order of the checks matters, because relation entries are freed once their whole database is known.
+bool NameResolver::is_known(const EntryKey& relation) const {
+  return (arena_.flags_of(relation) & kFlagResolved) != 0 || arena_.is_database_known(relation);
+}
+
+void NameResolver::resolve(const Arena::Named& relation, const Done& done) {
+  if (const std::optional<ForkSizes> sizes = learnt_sizes(relation.key)) return make_relation_known(relation, *sizes, done);
+  ++rel_infos_;
+  source_->ask_rel_info(relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
+                        then<Result<ForkSizes>>([this, relation, done](const Result<ForkSizes>& sizes) {
+                          if (sizes) make_relation_known(relation, *sizes, done);
+                          else done(fail(sizes.error()));
+                        }));
+}
+
+std::optional<ForkSizes> NameResolver::learnt_sizes(const EntryKey& relation) {
+  if (is_known(relation)) return ForkSizes{};  // The sizes are not needed.
+  const std::lock_guard lock(mutex_);
+  Learnt& learnt = learnt_[database_id(relation)];
+  ++learnt.questions;
+  if (!learnt.listing) return std::nullopt;
+  const auto known = learnt.listing->find(relation.relnode);
+  return known == learnt.listing->end() ? ForkSizes{} : known->second;
+}
+
+void NameResolver::make_relation_known(const Arena::Named& relation, const ForkSizes& sizes, const Done& done) {
+  if (init_blocks(sizes) == 0) return done(files_.make_relation_known(relation, sizes, {}));
+  const pg::RelTag init{relation.key.spcnode, relation.key.dbnode, relation.key.relnode, pg::Fork::kInit};
+  std::vector<uint32_t> blknos(init_blocks(sizes));
+  std::iota(blknos.begin(), blknos.end(), 0);
+  const auto go_on = then<PagesByBlock>([this, relation, sizes, init, done](PagesByBlock pages) {
+    Bytes fork;
+    for (auto& [blkno, page] : pages) {
+      if (page) {
+        fork.insert(fork.end(), page->begin(), page->end());
+      } else if (!is_known(relation.key)) {
+        // If it became known meanwhile, it may also have been dropped, so ignore the error.
+        return accept_if_dropped(relation, std::move(page).error().context("init fork " + pg::to_string(init)), done);
+      }
+    }
+    done(files_.make_relation_known(relation, sizes, fork));
+  });
+  collect_pages(*source_, init, blknos, Lsn(), Priority::kAwaited, go_on);
+}
+
+// PostgreSQL commits the drop of a relation before it touches the files, so storage may have dropped the init fork
+// since it reported the sizes. If storage confirms that, the relation becomes known as one without files.
+void NameResolver::accept_if_dropped(const Arena::Named& relation, const Error& error, const Done& done) {
+  if (error.code != ErrorCode::kNotFound) return done(fail(error));
+  ++rel_infos_;
+  source_->ask_rel_info(relation.key.spcnode, relation.key.dbnode, relation.key.relnode, Lsn(),
+                        then<Result<ForkSizes>>([this, relation, error, done](const Result<ForkSizes>& sizes) {
+                          if (!sizes) done(fail(sizes.error()));
+                          else if (*sizes != ForkSizes{}) done(fail(error));
+                          else done(files_.make_relation_known(relation, {}, {}));
+                        }));
+}
+
+// --- Databases ---
+
+void NameResolver::list(const EntryKey& database, const Done& done) {
+  if (arena_.is_database_known(database)) return done({});
+  ask_for_listing(database, [this, database, done](const Result<Listing>& listing) {
+    if (listing) make_rest_known(database, *listing, (*listing)->begin(), done);
+    else done(fail(listing.error()));
+  });
+}
+
+// A session that works in a database looks up one relation after another. After a few lookups, this fetches the
+// database's relation list, which serves further lookups. When there have been more lookups than the list has
+// relations, many of them are for new relations. Then this makes all listed relations known, which costs about as much
+// as the lookups so far. Afterwards the database needs no more lookups and no relation entries.
+void NameResolver::learn_database(const EntryKey& relation) {
+  const EntryKey database = database_key(relation.spcnode, relation.dbnode);
+  const uint64_t id = database_id(relation);
+  Listing known;
+  {
+    const std::lock_guard lock(mutex_);
+    Learnt& learnt = learnt_[id];
+    if (learnt.questions < learnt.next_at) return;
+    learnt.next_at = learnt.questions * 2;  // If this step fails, lookups continue one by one until then.
+    known = learnt.listing;
+  }
+  if (known) {
+    return make_rest_known(database, known, known->begin(), [this, id](const Status& outcome) {
+      const std::lock_guard lock(mutex_);
+      if (outcome) learnt_.erase(id);
+    });
+  }
+  ask_for_listing(database, [this, id](const Result<Listing>& listing) {
+    if (!listing) return;
+    const std::lock_guard lock(mutex_);
+    learnt_[id].next_at = (*listing)->size() + 1;
+    learnt_[id].listing = *listing;
+  });
+}
+
+void NameResolver::ask_for_listing(const EntryKey& database, const std::function<void(Result<Listing>)>& done) {
+  source_->ask_rels(database.spcnode, database.dbnode, then<Result<RelSizes>>([this, done](const Result<RelSizes>& rels) {
+    if (!rels) return done(fail(rels.error()));
+    Relations relations;
+    for (const auto& [rel, nblocks] : *rels) relations[rel.relnode][static_cast<size_t>(rel.forknum)] = nblocks;
+    done(std::make_shared<const Relations>(std::move(relations)));
+    ++listings_;
+  }));
+}
+
+void NameResolver::make_rest_known(const EntryKey& database, const Listing& listing, Relations::const_iterator next,
+                                   const Done& done) {
+  for (int made = 0; next != listing->end(); ++next, ++made) {
+    if (made == kRelationsPerJob) return post_([=, this] { make_rest_known(database, listing, next, done); });
+    const EntryKey key = relation_key(database.spcnode, database.dbnode, next->first);
+    if (is_known(key)) continue;
+    const Arena::Named relation{arena_.find_or_add(key), key};
+    if (!relation.ref) return done(fail(ErrorCode::kNoSpace, "the shared arena is full"));
+    if (init_blocks(next->second) != 0) {
+      return make_relation_known(relation, next->second, [=, this](const Status& outcome) {
+        if (outcome) make_rest_known(database, listing, std::next(next), done);
+        else done(outcome);
+      });
+    }
+    if (const Status known = files_.make_relation_known(relation, next->second, {}); !known) return done(known);
+  }
+  files_.finish_database(database);
+  done({});
+}
+
+void NameResolver::add_metrics(CacheMetrics& metrics) const {
+  metrics.rel_infos = rel_infos_.load();
+  metrics.list_rels = listings_.load();
+  metrics.fetch_errors += errors_.load();
+}
+
+}  // namespace helium::vfs

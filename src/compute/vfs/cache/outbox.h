@@ -1,0 +1,45 @@
+// Outbox lets the agent write to the WAL of a running primary. PostgreSQL's WAL writer executes each task
+// (preload/outbox.h). The WAL writer exits before the shutdown checkpoint begins, so no record is inserted after that
+// point, which would cause a PANIC.
+//
+// Ownership: The header and the cache directory's descriptor must outlive it.
+// Errors: kUnavailable if there is no WAL writer, the task failed, or there was no response within 60 seconds. Also
+// kCanceled, kIo and kNoSpace. An abandoned task may still be executed, but always before any later task.
+// Threads: Thread-safe. Tasks run one at a time.
+
+#pragma once
+
+#include <mutex>
+#include <span>
+#include <stop_token>
+
+#include "common/base/bytes.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "compute/vfs/shared/arena.h"
+
+namespace helium::vfs {
+
+class Outbox {
+ public:
+  Outbox(ArenaHeader& header, int cache_dir_fd) : header_(header), cache_dir_fd_(cache_dir_fd) {}
+
+  // Inserts one logical message record for each element, which is the record's main data. Returns a committed LSN after
+  // the last record.
+  Result<Lsn> deliver(std::span<const Bytes> messages, const std::stop_token& stop) { return run(OutboxTask::kDeliver, messages, stop); }
+  // Returns a committed LSN to use as copied_lsn (common/pg/page/page_message.h) for pages that are copied from now on.
+  Result<Lsn> copy_position(const std::stop_token& stop);
+  // Makes PostgreSQL write its statistics to files (preload/statistics.h).
+  Result<Lsn> write_statistics(const std::stop_token& stop) { return run(OutboxTask::kWriteStatistics, {}, stop); }
+
+ private:
+  Result<Lsn> run(OutboxTask task, std::span<const Bytes> messages, const std::stop_token& stop);
+  Status write(std::span<const Bytes> messages);
+  Status wait_done(const std::stop_token& stop);
+
+  ArenaHeader& header_;
+  const int cache_dir_fd_;
+  std::mutex mutex_;
+};
+
+}  // namespace helium::vfs

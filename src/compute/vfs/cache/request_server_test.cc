@@ -1,0 +1,182 @@
+// Tests of cold reads. ReadStreams is tested alone first, and then with a program that simulates PostgreSQL and a
+// storage that holds back its responses.
+
+#include <fmt/format.h>
+
+#include <set>
+
+#include "compute/vfs/cache/read_streams.h"
+#include "compute/vfs/testing/preload_fixture.h"
+
+namespace helium::vfs {
+namespace {
+
+TEST(ReadStreams, TheNextWindowIsDueAtTheMiddleAndTwiceAsLarge) {
+  ReadStreams streams;
+  EXPECT_EQ(streams.on_miss({0, 1}, 20).count, 0u);
+  EXPECT_EQ(streams.on_miss({1, 1}, 20), (BlockRange{2, 8}));
+  EXPECT_EQ(streams.on_reached(5, 20).count, 0u);
+  EXPECT_EQ(streams.on_reached(6, 20), (BlockRange{10, 16}));
+  EXPECT_EQ(streams.on_reached(7, 20).count, 0u);
+  EXPECT_EQ(streams.on_reached(18, 0).count, 0u);
+  EXPECT_EQ(streams.on_miss({30, 1}, 20), (BlockRange{31, 20})) << "over a gap";
+}
+
+TEST(ReadStreams, PointReadsBeginNoStreamAndEndNone) {
+  ReadStreams streams;
+  streams.on_miss({0, 1}, 64);
+  streams.on_miss({1, 1}, 64);
+  for (uint32_t blkno = 1000; blkno < 2000; blkno += 2) ASSERT_EQ(streams.on_miss({blkno, 1}, 64).count, 0u);
+  EXPECT_EQ(streams.on_reached(6, 64).count, 16u);
+}
+
+TEST(ReadStreams, WorkersOfAParallelScanSeldomMiss) {
+  constexpr uint32_t kWorkers = 3, kBlocks = 8 * kWorkers * 1024;
+  for (const uint32_t chunk : {1u, 8u, 32u, 128u, 1024u}) {
+    ReadStreams streams;
+    std::vector<bool> asked(2 * kBlocks), marked(2 * kBlocks);
+    uint32_t misses = 0;
+    for (uint32_t step = 0; step < kBlocks; ++step) {
+      const uint32_t own = step / kWorkers, blkno = (own / chunk * kWorkers + step % kWorkers) * chunk + own % chunk;
+      BlockRange window;
+      if (!asked[blkno]) window = streams.on_miss({blkno, 1}, 256);
+      else if (marked[blkno]) window = streams.on_reached(blkno, 256);
+      misses += !asked[blkno];
+      asked[blkno] = true;
+      uint32_t middle = window.middle();
+      while (middle < window.end() && asked[middle]) ++middle;
+      if (middle < window.end()) marked[middle] = true;
+      for (uint32_t each = window.first; each < window.end(); ++each) asked[each] = true;
+    }
+    EXPECT_LT(misses, kBlocks / 50) << "chunks of " << chunk;
+  }
+}
+
+TEST(LatencyHistogram, PercentilesAreBoundsOfBuckets) {
+  LatencyHistogram waits;
+  EXPECT_EQ(waits.percentile_micros(50), 0u);
+  for (const uint64_t micros : {10u, 100u, 101u, 60'000'000u}) waits.add(micros);
+  EXPECT_EQ(waits.percentile_micros(50), 100u);
+  EXPECT_EQ(waits.percentile_micros(75), 200u);
+  EXPECT_EQ(waits.percentile_micros(99), 60'000'000u);
+}
+
+class ColdReads : public Preload {
+ protected:
+  using Question = DirectorySource::Question;
+
+  ColdReads() {
+    options_.workers = 1;  // If the only worker ever waited, all requests would stall.
+    options_.budget_bytes = 4 << 20;
+  }
+  void SetUp() override {
+    Preload::SetUp();
+    put_remote("base/5/400", 1000, 'a');
+    source_->schedule = [this](Question question, const DirectorySource::Answer& answer) {
+      std::unique_lock lock(mutex_);
+      if (stalled_.contains(question)) return held_.push_back(answer);
+      lock.unlock();
+      answer();
+    };
+    // The lock in metrics() also orders the change above before the worker's use.
+    EXPECT_EQ(cache_->metrics().requests, 0u);
+  }
+  void TearDown() override {
+    release();
+    Preload::TearDown();
+  }
+  void stall(std::set<Question> questions) {
+    const std::lock_guard lock(mutex_);
+    stalled_ = std::move(questions);
+  }
+  size_t held() {
+    const std::lock_guard lock(mutex_);
+    return held_.size();
+  }
+  void release() {
+    stall({});
+    for (const auto& answer : std::exchange(held_, {})) answer();
+  }
+  static bool soon(const std::function<bool()>& condition) {
+    for (int i = 0; i < 30'000; ++i, usleep(1000))
+      if (condition()) return true;
+    return false;
+  }
+  static void read(Program& p, const std::string& fd, int from, int to) {
+    for (int i = from; i < to; ++i) ASSERT_EQ(p(fmt::format("read {} {}", fd, i)), fmt::format("8192 {}", 'a' + i % 20));
+  }
+
+ private:
+  std::mutex mutex_;
+  std::set<Question> stalled_;
+  std::vector<DirectorySource::Answer> held_;
+};
+
+TEST_F(ColdReads, TheNextWindowComesBeforeAnybodyMissesIt) {
+  Program p = program();
+  const std::string fd = opened(p, "base/5/400");
+  read(p, fd, 0, 2);
+  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_filled == 10; }));
+  read(p, fd, 2, 7);
+  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_filled == 26; }));
+  read(p, fd, 0, 3);
+  const CacheMetrics metrics = cache_->metrics();
+  EXPECT_EQ(metrics.fetches.count(), 2u);
+  EXPECT_EQ(metrics.misses, 7u);
+  EXPECT_EQ(metrics.hits, 3u);
+  read(p, fd, 7, 1000);
+  EXPECT_LT(cache_->metrics().blocks_wanted, 250u);
+}
+
+TEST_F(ColdReads, ACallAsksOnceAndItsFillSparesWhatWasWrittenMeanwhile) {
+  Program reader = program(), writer = program();
+  const std::string r = opened(reader, "base/5/400"), w = opened(writer, "base/5/400");
+  stall({Question::kAwaited});
+  reader.send("read " + r + " 0 5");
+  EXPECT_TRUE(soon([&] { return held() == 1; }));
+  EXPECT_EQ(writer("write " + w + " 2 77"), "8192");
+  release();
+  EXPECT_EQ(reader.receive(), "40960 97 98 77 100 101");
+  EXPECT_EQ(cache_->metrics().fetches.count(), 1u);
+}
+
+TEST_F(ColdReads, WhatIsFetchedAheadIsBoundedAndHoldsNobodyUp) {
+  Program p = program();
+  const std::string fd = opened(p, "base/5/400");
+  stall({Question::kAhead});
+  for (int i = 0; i < 100; ++i) p(fmt::format("advise {} {}", fd, 2 * i));
+  read(p, fd, 900, 901);
+  read(p, fd, 0, 1);
+  EXPECT_TRUE(soon([&] { return cache_->metrics().blocks_readahead >= 64; }));
+  EXPECT_EQ(cache_->metrics().blocks_readahead, 64u) << "an eighth of the cache";
+  failing_ = true;
+  release();
+  failing_ = false;
+  read(p, fd, 2, 3);
+}
+
+TEST_F(ColdReads, StalledQuestionsDelayNobodyElseAndAreShown) {
+  Program lister = program(), unlogged = program(), sizer = program(), other = program();
+  stall({Question::kListing, Question::kAwaited});
+  lister.send("ls base/5");
+  EXPECT_TRUE(soon([&] { return held() == 1; }));
+  unlogged.send("stat base/5/200");  // This needs the init fork.
+  EXPECT_TRUE(soon([&] { return held() == 2; }));
+  stall({Question::kSizes});
+  sizer.send("stat base/5/300");
+  EXPECT_TRUE(soon([&] { return held() == 3; }));
+  stall({});
+  read(other, opened(other, "base/5/400"), 5, 6);
+
+  std::string waits;
+  for (const ProcessWait& wait : cache_->metrics().waits) waits += wait.what + "; ";
+  EXPECT_EQ(waits, "the relations of database 5; the size of relation 5/200; the size of relation 5/300; ");
+  release();
+  EXPECT_NE(lister.receive().find("200_init"), std::string::npos);
+  EXPECT_EQ(unlogged.receive(), "16384");
+  EXPECT_EQ(sizer.receive(), "0");
+  EXPECT_TRUE(cache_->metrics().waits.empty());
+}
+
+}  // namespace
+}  // namespace helium::vfs

@@ -1,0 +1,189 @@
+// The functions of blocks.h that modify files.
+
+#include <errno.h>
+#include <string.h>
+
+#include "compute/vfs/preload/blocks.h"
+#include "compute/vfs/preload/hook.h"
+#include "compute/vfs/preload/io_vector.h"
+#include "compute/vfs/preload/real.h"
+#include "compute/vfs/preload/room.h"
+
+namespace helium::vfs {
+namespace {
+
+constexpr off_t kFileBytesMax = off_t{kSegmentBlocks} * kBlockSize;
+constexpr std::byte kZeros[kBlockSize] = {};
+constexpr int kLookAgain = -1, kNoSlot = -2;  // Results that are distinct from all errno values.
+
+struct BlockWrite {
+  EntryRef file;
+  uint32_t blkno;
+  const std::byte* page;
+  uint32_t size;  // Minimum size of the file after the write.
+};
+
+// Stamps a held block with the current epoch. The fence ensures that the sample for any later epoch sees the
+// transaction that produced these bytes.
+void stamp(BlockCell& cell) {
+  const std::atomic<uint32_t>& epoch = g_process.arena.header().epoch;
+  std::atomic_thread_fence(std::memory_order_seq_cst);
+  for (uint32_t now = epoch.load();; now = epoch.load()) {
+    cell.stamp.store(now);
+    if (epoch.load() == now) return;  // Otherwise the store may have replaced another writer's later stamp.
+  }
+}
+
+int write_slot(const BlockWrite& write, const SeenBlock& seen, WriteStep step, Need need) {
+  const BlockSlots slots = g_process.arena.block_slots();
+  const bool is_new = step.plan == WritePlan::kNewSlot;
+  const HeldSignals held;
+  const std::optional<uint32_t> slot = is_new ? slots.take(need, {write.file.index, write.blkno}, kCold) : seen.slot;
+  if (!slot) return kNoSlot;
+  if (!seen.swap_in(step.next)) {
+    if (is_new) slots.give(*slot);
+    return kLookAgain;
+  }
+  const ssize_t put = REAL(pwrite)(slots_fd(), write.page, kBlockSize, off_t{*slot} * kBlockSize);
+  const int error = put == ssize_t{kBlockSize} ? 0 : put < 0 ? errno : EIO;
+  if (error != 0 && is_new) {
+    seen.cell->word.store(abort_write(seen.word).raw);
+    slots.give(*slot);
+    return error;
+  }
+  seen.cell->slot.store(*slot);
+  slots.heat(*slot).fetch_and(static_cast<uint8_t>(~kTriedMark), std::memory_order_relaxed);
+  stamp(*seen.cell);
+  g_process.arena.raise_size(write.file, write.size);
+  uint64_t raw = seen.cell->word.load();
+  while (!seen.cell->word.compare_exchange_weak(raw, end_write({raw}).raw)) {
+  }
+  return error;
+}
+
+// Returns 0 or an errno.
+int write_block(const BlockWrite& write, bool is_whole = true) {
+  const Arena& arena = g_process.arena;
+  Entry& entry = arena.entry(write.file.index);
+  const EntryKey key = entry.key.load();
+  // An unlogged relation gets its slots when it is extended, even for zeros. If the write failed later, the dirty
+  // buffer could never be flushed and would block other sessions.
+  const pg::PageClass page = is_whole && !arena.is_unlogged(key)
+                                 ? pg::page_class({write.page, kBlockSize}, first_blkno(key) + write.blkno)
+                                 : pg::PageClass::kBesideItsLog;
+  // Index builds and unlogged relations grow without bound. Other pages that cannot be evicted are few.
+  const bool piles_up = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
+  Need need = need_of_write(key, key.sub == 0 && piles_up && is_kept(page, side_of(write.blkno, entry.limit.load())));
+  for (int pauses = 0; arena.is_alive(write.file);) {
+    const SeenBlock seen = arena.touch(entry, write.blkno);
+    if (!arena.is_alive(write.file)) break;  // Checked after reading the word, to be sure that it was this file's.
+    if (seen.cell == nullptr) return ENOSPC;
+    const WriteStep step = begin_write(seen.word, seen.side, page);
+    if (step.plan == WritePlan::kWait) {
+      pause_briefly(pauses++);
+    } else if (step.plan == WritePlan::kZeros) {
+      if (!seen.swap_in(step.next)) continue;
+      arena.raise_size(write.file, write.size);
+      return 0;
+    } else if (const int outcome = write_slot(write, seen, step, need); outcome == kNoSlot) {
+      if (const int error = wait_for_slot(need)) return error;
+    } else if (outcome != kLookAgain) {
+      return outcome;
+    }
+  }
+  return 0;  // The file was removed, so the write is dropped.
+}
+
+// Writes `bytes` bytes of `from`, starting after the first `done`, within one block. PostgreSQL writes whole blocks.
+// For a partial write, the block is read first.
+int write_within_block(int fd, const IoVector& from, size_t done, uint32_t offset, uint32_t bytes) {
+  std::byte page[kBlockSize];
+  BlockWrite write{g_process.file(fd).ref(), offset / kBlockSize, page, offset + bytes};
+  if (bytes < kBlockSize) {
+    memset(page, 0, sizeof page);
+    const iovec whole{page, sizeof page};
+    if (read_blocks(fd, &whole, 1, off_t{write.blkno} * kBlockSize) < 0) return g_process.arena.is_alive(write.file) ? errno : 0;
+  }
+  void* to = page + offset % kBlockSize;
+  from.visit(done, bytes, [&](const std::byte* at, size_t size) {
+    if (size == kBlockSize) write.page = at;
+    else to = mempcpy(to, at, size);
+  });
+  return write_block(write, bytes == kBlockSize);
+}
+
+int write_zeros(int fd, off_t from, off_t to) {
+  while (from < to) {
+    const iovec zeros{const_cast<std::byte*>(kZeros), static_cast<size_t>(std::min(to - from, kBlockSize - from % kBlockSize))};
+    if (write_blocks(fd, &zeros, 1, from) < 0) return errno;
+    from += static_cast<off_t>(zeros.iov_len);
+  }
+  return 0;
+}
+
+}  // namespace
+
+ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset) {
+  if (!g_process.file(fd).is_writable) return refuse(EBADF);
+  if (offset < 0 || count < 0) return refuse(EINVAL);
+  const IoVector from(iov, count);
+  if (offset > kFileBytesMax || from.size() > static_cast<size_t>(kFileBytesMax - offset)) return refuse(EFBIG);
+  size_t done = 0;
+  while (done < from.size()) {
+    const auto at = static_cast<uint32_t>(static_cast<size_t>(offset) + done);
+    const auto bytes = static_cast<uint32_t>(std::min<size_t>(from.size() - done, kBlockSize - at % kBlockSize));
+    if (const int error = write_within_block(fd, from, done, at, bytes))
+      return done == 0 ? refuse(error) : static_cast<ssize_t>(done);
+    done += bytes;
+  }
+  return static_cast<ssize_t>(done);
+}
+
+void discard_from(Entry& entry, uint32_t from) {
+  const Arena& arena = g_process.arena;
+  if (entry.limit.load() > from) entry.limit.store(from);
+  int pauses = 0;
+  for (uint32_t blkno = from; blkno < kSegmentBlocks;) {
+    const SeenBlock seen = arena.look(entry, blkno);
+    if (seen.cell == nullptr) {
+      if (!arena.forget_folded(entry, blkno / kChunkBlocks)) continue;
+      if (entry.directory.load() == 0) return;
+      blkno = (blkno / kChunkBlocks + 1) * kChunkBlocks;
+    } else if (const std::optional<BlockWord> next = discard(seen.word); !next) {
+      pause_briefly(pauses++);
+    } else if (seen.swap_in(*next)) {
+      if (seen.word.state() == BlockState::kPresent) arena.block_slots().give(seen.slot);
+      ++blkno;
+    }
+  }
+}
+
+int truncate_blocks(int fd, off_t length) {
+  const Arena& arena = g_process.arena;
+  const EntryRef file = g_process.file(fd).ref();
+  if (length < 0 || !g_process.file(fd).is_writable) return refuse(EINVAL);
+  if (length > kFileBytesMax) return refuse(EFBIG);
+  const auto blocks = static_cast<uint32_t>((length + kBlockSize - 1) / kBlockSize);
+  if (const int error = write_zeros(fd, length, std::min(blocks * kBlockSize, arena.size(file)))) return refuse(error);
+  Entry& entry = arena.entry(file.index);
+  const ShapeLock lock(entry);
+  if (!arena.is_alive(file)) return 0;
+  if (blocks % kChunkBlocks != 0 && arena.touch_cell(entry, blocks) == nullptr) return refuse(ENOSPC);
+  const ShapeChange change(entry);
+  if (length < arena.size(file)) discard_from(entry, blocks);
+  arena.set_size(file, static_cast<uint32_t>(length));
+  return 0;
+}
+
+int allocate_blocks(int fd, off_t offset, off_t length) {
+  const Arena& arena = g_process.arena;
+  const EntryRef file = g_process.file(fd).ref();
+  if (!g_process.file(fd).is_writable) return EBADF;
+  if (offset < 0 || length <= 0) return EINVAL;
+  if (length > kFileBytesMax - offset) return EFBIG;
+  if (arena.is_unlogged(arena.entry(file.index).key.load())) return write_zeros(fd, arena.size(file), offset + length);
+  arena.raise_size(file, static_cast<uint32_t>(offset + length));  // Blocks after the old end read as zeros.
+  return 0;
+}
+
+}  // namespace helium::vfs

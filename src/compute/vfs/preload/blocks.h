@@ -1,0 +1,47 @@
+// Reads, writes and truncates relation and SLRU files, using the block states of block_state.h. The files on disk are
+// empty: their sizes are in the arena, and their contents in slots. blocks.cc has the reads, and block_writes.cc the
+// modifications.
+//
+// Errors: Those of the system call, and two more. EIO means that storage could not return the block, or that the
+// descriptor belongs to a removed file. ECANCELED means that the wait was ended by a query cancel or termination. A
+// base backup that reads a removed file gets end-of-file instead of EIO.
+
+#pragma once
+
+#include <sys/stat.h>
+#include <sys/types.h>
+#include <sys/uio.h>
+
+#include "compute/vfs/preload/process.h"
+
+namespace helium::vfs {
+
+// If `caller` is given, a cancel may raise PostgreSQL's ERROR from inside this call instead of returning ECANCELED. See
+// ask().
+ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const void* caller = nullptr);
+ssize_t write_blocks(int fd, const iovec* iov, int count, off_t offset);
+int truncate_blocks(int fd, off_t length);
+// Extends a file with zero blocks up to offset + length, and keeps its existing contents.
+int allocate_blocks(int fd, off_t offset, off_t length);
+void advise_blocks(int fd, off_t offset, off_t length);
+// Replaces the size in a stat result from the kernel with the file's size from the arena.
+void tell_size(EntryRef file, struct stat& result);
+
+// Discards all blocks from `from` on, so that they read as zeros if the file grows again. The caller must hold the
+// file's ShapeLock. If `from` lies inside a chunk, that chunk must have cells.
+void discard_from(Entry& entry, uint32_t from);
+
+// Makes readers of a file wait while it is truncated or removed, because discarded blocks look like zeros before the
+// size has changed. Use it under the file's ShapeLock, around discard_from() and the change of size or the removal.
+class ShapeChange {
+ public:
+  explicit ShapeChange(Entry& entry) : entry_(entry) { entry_.shape.fetch_add(1); }
+  ~ShapeChange() { entry_.shape.fetch_add(1); }
+  ShapeChange(const ShapeChange&) = delete;
+  ShapeChange& operator=(const ShapeChange&) = delete;
+
+ private:
+  Entry& entry_;
+};
+
+}  // namespace helium::vfs

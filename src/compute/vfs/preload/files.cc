@@ -1,0 +1,404 @@
+#include "compute/vfs/preload/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "compute/vfs/preload/blocks.h"
+#include "compute/vfs/preload/fd_place.h"
+#include "compute/vfs/preload/postgres/new_files.h"
+#include "compute/vfs/preload/read_only.h"
+#include "compute/vfs/preload/real.h"
+#include "compute/vfs/preload/room.h"
+#include "compute/vfs/shared/tablespace_files.h"
+#include "compute/vfs/shared/temporary_path.h"
+
+namespace helium::vfs {
+namespace {
+
+int fail_with(int error) {
+  errno = error;
+  return -1;
+}
+
+// The result of looking up a file, after the agent has resolved its relation. A file has no entry if it was removed, or
+// if it was neither in storage nor created locally. Such a file is known not to exist without a system call.
+struct Found {
+  EntryRef entry;
+  int error = 0;
+  char name[kCachePathMax];
+};
+Found find_file(const MappedPath& path, Cancel cancel) {
+  Found found;
+  const EntryKey key = file_key(path);
+  found.error = resolve(key, cancel);
+  if (found.error == 0) {
+    found.entry = g_process.arena.find(key);
+    if (!found.entry) found.error = ENOENT;
+  }
+  format_cache_path(path, found.name);
+  return found;
+}
+
+int create_file(EntryRef ref, const MappedPath& path, const char* name, int flags, mode_t mode) {
+  Entry& entry = g_process.arena.entry(ref.index);
+  ShapeLock lock(entry);
+  if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);  // It existed when this entry was found.
+  int fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
+  if (fd < 0 && errno == ENOENT) {
+    // So far, the database's directory exists only in pgdata. (In a tablespace it exists in both places from the
+    // start.)
+    MappedPath folder = path;
+    folder.kind = path.kind == PathKind::kSlruFile ? PathKind::kSlruDir : PathKind::kRelDir;
+    char folder_name[kCachePathMax];
+    format_cache_path(folder, folder_name);
+    if (path.kind == PathKind::kRelFile && REAL(access)(folder_name, F_OK) == 0)
+      REAL(syscall)(SYS_mkdirat, g_process.cache_fd, folder_name, 0700);
+    fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
+  }
+  if (fd >= 0) {
+    entry.flags.fetch_or(kFlagLocal | kFlagNamed);
+    return fd;
+  }
+  const int saved = errno;
+  // The file may never be created, so free its entry.
+  if (REAL(faccessat)(g_process.cache_fd, name, F_OK, 0) != 0 && errno == ENOENT) {
+    entry.life.fetch_add(1);
+    g_process.arena.free(ref.index);
+  }
+  errno = saved;
+  return fd;
+}
+
+int track(int fd, FdKind kind, uint32_t entry, uint32_t life) {
+  // Between vfork and exec, the descriptor table in memory belongs to the parent.
+  const bool borrowed = static_cast<uint32_t>(getpid()) != g_process.pid;
+  if (fd >= Process::kFds || borrowed) {
+    REAL(close)(fd);
+    return fail_with(borrowed ? EOPNOTSUPP : EMFILE);
+  }
+  g_process.fds[fd] = {kind, entry, life};
+  return fd;
+}
+
+struct MergedStream {
+  DIR* first = nullptr;
+  DIR* second = nullptr;
+  bool in_second = false;
+};
+constexpr int kMergedStreams = 64;
+MergedStream g_merged[kMergedStreams];
+int g_merged_count = 0;
+
+MergedStream* merged(DIR* stream) {
+  if (g_merged_count == 0 || stream == nullptr) return nullptr;
+  for (MergedStream& candidate : g_merged)
+    if (candidate.first == stream) return &candidate;
+  return nullptr;
+}
+
+DIR* open_cache_folder(const MappedPath& path) {
+  char name[kCachePathMax];
+  format_cache_path(path, name);
+  const int fd = REAL(openat)(g_process.cache_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (fd < 0) return nullptr;
+  DIR* stream = fdopendir(fd);
+  if (stream == nullptr) REAL(close)(fd);
+  return stream;
+}
+
+// Makes all relations of the database known, unless they already are.
+int list_database(const MappedPath& path) {
+  const EntryKey key = database_key(path.spcnode, path.dbnode);
+  while (!g_process.arena.is_database_known(key)) {
+    const EntryRef database = g_process.arena.find_or_add(key);
+    if (!database) return ENOSPC;
+    if (const int error = ask(MailKind::kList, database, 0, Cancel::kAllowed)) return error;
+  }
+  return 0;
+}
+
+// Marks the database as local, so that this compute ignores whatever storage has of it.
+void make_database_local(const MappedPath& path) {
+  if (const EntryRef database = g_process.arena.find(database_key(path.spcnode, path.dbnode)))
+    g_process.arena.entry(database.index).flags.fetch_or(kFlagLocal);
+}
+
+}  // namespace
+
+int open_blocks(const MappedPath& path, int flags, mode_t mode, Cancel cancel) {
+  const bool is_writable = (flags & O_ACCMODE) != O_RDONLY;
+  // If the file layer is bypassed, a read gets end-of-file and a write fails.
+  flags = (flags & ~O_ACCMODE) | O_RDONLY | O_CLOEXEC;
+  if (flags & O_APPEND) return fail_with(EOPNOTSUPP);
+  const bool may_create = flags & O_CREAT;
+  if (may_create) note_creating_file(path);
+  for (int round = 0;; ++round) {
+    Found found = find_file(path, may_create ? Cancel::kNever : cancel);
+    if (found.error == ENOENT && may_create) {
+      found.entry = g_process.arena.find_or_add(file_key(path));
+      found.error = found.entry ? 0 : ENOSPC;
+    }
+    if (found.error != 0) return fail_with(found.error);
+    if (found.entry.life % 2 != 0) {  // Another process is removing the file.
+      pause_briefly(round);
+      continue;
+    }
+    int fd = REAL(openat)(g_process.cache_fd, found.name, flags & ~(O_CREAT | O_EXCL | O_TRUNC));
+    if (fd >= 0 && may_create && (flags & O_EXCL)) {
+      REAL(close)(fd);
+      return fail_with(EEXIST);
+    }
+    if (fd < 0 && errno == ENOENT && may_create) {
+      fd = create_file(found.entry, path, found.name, flags, mode);
+      if (fd < 0 && errno == EEXIST) continue;
+    }
+    if (fd < 0) return -1;
+    if (!g_process.arena.is_alive(found.entry)) {  // The file was removed meanwhile, so this inode is unlinked.
+      REAL(close)(fd);
+      continue;
+    }
+    fd = track(fd, FdKind::kBlocks, found.entry.index, found.entry.life);
+    if (fd >= 0) g_process.fds[fd].is_writable = is_writable;
+    if (fd >= 0 && is_writable && (flags & O_TRUNC) && truncate_blocks(fd, 0) != 0) {
+      REAL(close)(fd);
+      g_process.fds[fd] = {};
+      return -1;
+    }
+    return fd;
+  }
+}
+
+namespace {
+// Returns the kind of a block file or WAL file, and kPlain for all other files.
+PathKind kind_of(const FdName& name) {
+  const PathKind kind = name.place == FdPlace::kElsewhere ? PathKind::kPlain : map_path(name.below).kind;
+  const bool blocks = kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
+  const bool wal = kind == PathKind::kWalFile || kind == PathKind::kWalTemp;
+  return (blocks && name.place == FdPlace::kCache) || (wal && name.place == FdPlace::kDataDirectory) ? kind : PathKind::kPlain;
+}
+bool means_blocks(const FdName& name) {
+  const PathKind kind = kind_of(name);
+  return kind == PathKind::kRelFile || kind == PathKind::kSlruFile;
+}
+}  // namespace
+
+bool is_block_file(int fd) { return means_blocks(name_of_fd(fd)); }
+
+PathKind kind_behind(const char* name) {
+  const int fd = REAL(open)(name, O_PATH | O_CLOEXEC);
+  if (fd < 0) return PathKind::kPlain;
+  const PathKind kind = kind_of(name_of_fd(fd));
+  REAL(close)(fd);
+  return kind;
+}
+
+int open_plain(int directory, const char* name, int flags, mode_t mode) {
+  if (!g_process.active() || (flags & (O_PATH | O_DIRECTORY)) != 0) return REAL(openat)(directory, name, flags, mode);
+  // Delay O_TRUNC until the kind of file is known.
+  const bool cuts = (flags & O_TRUNC) && (flags & O_ACCMODE) != O_RDONLY;
+  const int fd = REAL(openat)(directory, name, cuts ? flags & ~O_TRUNC : flags, mode);
+  if (fd < 0) return fd;
+  if (fd < Process::kFds && static_cast<uint32_t>(getpid()) == g_process.pid) g_process.fds[fd] = {};
+  const FdName found = name_of_fd(fd);
+  if (means_blocks(found)) {
+    REAL(close)(fd);
+    return found.removed ? fail_with(ESTALE) : open_blocks(map_path(found.below), flags, mode);
+  }
+  if (kind_of(found) != PathKind::kPlain && !found.removed && (flags & O_ACCMODE) != O_RDONLY) {
+    char link[32];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    const int wal = open_wal(link, map_path(found.below), flags & ~(O_CREAT | O_EXCL), mode);
+    const int saved = errno;
+    REAL(close)(fd);
+    errno = saved;
+    return wal;
+  }
+  struct stat opened;
+  if (cuts && fstat(fd, &opened) == 0 && S_ISREG(opened.st_mode) && REAL(ftruncate)(fd, 0) != 0) {
+    const int saved = errno;
+    REAL(close)(fd);
+    return fail_with(saved);
+  }
+  if ((flags & O_ACCMODE) != O_RDONLY && is_temporary_path(found.below) && fd < Process::kFds &&
+      static_cast<uint32_t>(getpid()) == g_process.pid)
+    g_process.fds[fd].is_temporary = true;
+  return fd;
+}
+
+int open_wal(const char* name, const MappedPath& path, int flags, mode_t mode) {
+  const int fd = write_with_reserve(0, [&] { return REAL(open)(name, flags, mode); });
+  if (fd < 0) return fd;
+  if (path.kind == PathKind::kWalTemp) return track(fd, FdKind::kWalTemp, 0, 0);
+  const uint64_t per_log = (uint64_t{1} << 32) / g_process.arena.header().wal_segment_bytes;
+  const uint64_t segment = uint64_t{path.wal_log} * per_log + path.segno;
+  return track(fd, FdKind::kWal, static_cast<uint32_t>(segment), static_cast<uint32_t>(segment >> 32));
+}
+
+int stat_blocks(const MappedPath& path, struct stat* result) {
+  const Found found = find_file(path, Cancel::kAllowed);
+  if (found.error != 0) return fail_with(found.error);
+  if (REAL(fstatat)(g_process.cache_fd, found.name, result, 0) != 0) return -1;
+  tell_size(found.entry, *result);
+  return 0;
+}
+
+int access_blocks(const MappedPath& path, int mode) {
+  // The wait must not be canceled, because PostgreSQL takes any failure to mean that the name is unused.
+  const Found found = find_file(path, Cancel::kNever);
+  if (found.error != 0) return fail_with(found.error);
+  return REAL(faccessat)(g_process.cache_fd, found.name, mode, 0);
+}
+
+// The file's relation stays known, so it is never looked up in storage again, and a file without an entry does not
+// exist.
+int unlink_blocks(const MappedPath& path) {
+  for (;;) {
+    const Found found = find_file(path, Cancel::kNever);
+    if (found.error != 0) return fail_with(found.error);
+    Entry& entry = g_process.arena.entry(found.entry.index);
+    ShapeLock lock(entry);
+    if (!g_process.arena.is_alive(found.entry)) continue;  // Another process removed it.
+    if ((entry.flags.load() & kFlagNamed) == 0) return fail_with(ENOENT);
+    entry.life.fetch_add(1);  // Now odd: open() waits, and existing descriptors are stale.
+    int result, saved;
+    {
+      const ShapeChange change(entry);
+      discard_from(entry, 0);
+      g_process.arena.set_size({found.entry.index, found.entry.life + 2}, 0);
+      result = REAL(unlinkat)(g_process.cache_fd, found.name, 0);
+      saved = errno;
+    }
+    if (result == 0) {
+      g_process.arena.free(found.entry.index);
+    } else {
+      entry.flags.fetch_and(~(kFlagUnlogged | kFlagStored));
+      entry.flags.fetch_or(kFlagLocal);  // The file still exists, but has lost its blocks.
+      entry.life.fetch_add(1);
+    }
+    errno = saved;
+    return result;
+  }
+}
+
+int make_database(const char* name, const MappedPath& path, mode_t mode) {
+  note_creating_database(path);
+  if (REAL(mkdir)(name, mode) != 0) return -1;
+  make_database_local(path);
+  return make_cache_folder(g_process.cache_fd, path.spcnode, path.dbnode, mode);
+}
+
+int remove_database(const char* name, const MappedPath& path) {
+  if (REAL(rmdir)(name) != 0) return -1;
+  note_removed_database(path);
+  make_database_local(path);
+  char cache_name[kCachePathMax];
+  format_cache_path(path, cache_name);
+  // Remove any remaining files, so that a later database with this OID does not inherit their entries.
+  if (DIR* stream = open_cache_folder(path)) {
+    while (const dirent* item = REAL(readdir)(stream)) {
+      char full[kCachePathMax + 260];
+      snprintf(full, sizeof full, "%s/%s", cache_name, item->d_name);
+      const MappedPath file = map_path(full);
+      if (file.kind == PathKind::kRelFile) unlink_blocks(file);
+    }
+    REAL(closedir)(stream);
+  }
+  if (REAL(unlinkat)(g_process.cache_fd, cache_name, AT_REMOVEDIR) != 0 && errno != ENOENT) return -1;
+  return 0;
+}
+
+namespace {
+char g_version_folder[64];
+}  // namespace
+
+int note_version_folder(const char* folder) {
+  if (strlen(folder) >= sizeof g_version_folder) return fail_with(ENAMETOOLONG);
+  strcpy(g_version_folder, folder);
+  return 0;
+}
+
+int link_tablespace(const char* location, const char* name, const MappedPath& path) {
+  const HeldSignals held;
+  const int result = make_tablespace(g_process.cache_fd, path.spcnode, location,
+                                     g_version_folder[0] != 0 ? g_version_folder : nullptr, name);
+  g_version_folder[0] = 0;
+  return result;
+}
+
+ssize_t read_tablespace_link(const char* name, const MappedPath& path, char* buffer, size_t size) {
+  const long length = tablespace_location(g_process.cache_fd, path.spcnode, buffer, size);
+  return length >= 0 ? length : REAL(readlink)(name, buffer, size);
+}
+
+int unlink_tablespace(const char* name, const MappedPath& path) {
+  if (REAL(unlink)(name) != 0) return -1;
+  forget_tablespace(g_process.cache_fd, path.spcnode);
+  return 0;
+}
+
+int remove_tablespace_folder(const char* name, const MappedPath& path) {
+  if (REAL(rmdir)(name) != 0) return -1;
+  forget_tablespace(g_process.cache_fd, path.spcnode);
+  return 0;
+}
+
+DIR* open_merged(const char* name, const MappedPath& path) {
+  note_listing_database(path);
+  DIR* stream = REAL(opendir)(name);
+  // The postmaster only searches for temporary files, which are in pgdata.
+  if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;
+  const int error = list_database(path);
+  DIR* second = error == 0 ? open_cache_folder(path) : nullptr;
+  MergedStream* place = nullptr;
+  for (MergedStream& candidate : g_merged)
+    if (candidate.first == nullptr && place == nullptr) place = &candidate;
+  if (error == 0 && second == nullptr && errno == ENOENT) return stream;  // The database has no block files.
+  if (second == nullptr || place == nullptr) {
+    if (second != nullptr) REAL(closedir)(second);
+    REAL(closedir)(stream);
+    errno = error != 0 ? error : EMFILE;
+    return nullptr;
+  }
+  *place = {stream, second, false};
+  ++g_merged_count;
+  return stream;
+}
+
+DIR* open_slru_folder(const MappedPath& path) { return open_cache_folder(path); }
+
+dirent* read_merged(DIR* stream) {
+  MergedStream* both = merged(stream);
+  if (both == nullptr) return REAL(readdir)(stream);
+  if (!both->in_second) {
+    errno = 0;
+    if (dirent* item = REAL(readdir)(stream)) return item;
+    if (errno != 0) return nullptr;
+    both->in_second = true;
+  }
+  dirent* item = REAL(readdir)(both->second);
+  while (item != nullptr && item->d_name[0] == '.') item = REAL(readdir)(both->second);
+  return item;
+}
+
+int close_merged(DIR* stream) {
+  if (MergedStream* both = merged(stream)) {
+    REAL(closedir)(both->second);
+    *both = {};
+    --g_merged_count;
+  }
+  return REAL(closedir)(stream);
+}
+
+void rewind_merged(DIR* stream) {
+  if (MergedStream* both = merged(stream)) {
+    REAL(rewinddir)(both->second);
+    both->in_second = false;
+  }
+  REAL(rewinddir)(stream);
+}
+
+}  // namespace helium::vfs

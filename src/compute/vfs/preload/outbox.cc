@@ -1,0 +1,67 @@
+#include "compute/vfs/preload/outbox.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+
+#include "compute/vfs/shared/futex.h"
+#include "compute/vfs/preload/auxiliary.h"
+#include "compute/vfs/preload/postgres/errand.h"
+#include "compute/vfs/preload/process.h"
+#include "compute/vfs/preload/real.h"
+#include "compute/vfs/preload/postgres/statistics.h"
+
+namespace helium::vfs {
+namespace {
+
+bool insert_messages(size_t bytes) {
+  if (bytes == 0) return true;
+  const int fd = REAL(openat)(g_process.cache_fd, kOutboxFileName, O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return false;
+  void* const content = REAL(mmap)(nullptr, bytes, PROT_READ, MAP_PRIVATE | MAP_POPULATE, fd, 0);
+  REAL(close)(fd);
+  if (content == MAP_FAILED) return false;
+  ByteReader in({static_cast<const std::byte*>(content), bytes});
+  for (ByteView message; !(message = in.blob()).empty();) insert_logical_message({message});
+  munmap(content, bytes);
+  return true;
+}
+
+// Returns whether a truncation may be between its WAL record and the truncation of its files. Only such a truncation
+// delays the completion of checkpoints.
+bool may_be_truncating() {
+  constexpr int kDelayComplete = 2;  // DELAY_CHKPT_COMPLETE. PostgreSQL 14 has a separate function for it.
+  void* (*delaying)(int* count, int type);
+  void (*release)(void*);
+  symbol(delaying, "GetVirtualXIDsDelayingChkptEnd");
+  if (delaying == nullptr) symbol(delaying, "GetVirtualXIDsDelayingChkpt");
+  symbol(release, "pfree");
+  int count = 1;
+  if (delaying != nullptr && release != nullptr) release(delaying(&count, kDelayComplete));
+  return count != 0;
+}
+
+uint64_t do_task(const OutboxWords& outbox) {
+  const OutboxTask task = outbox.task.load();
+  if (!may_write_wal() || !insert_messages(outbox.bytes.load())) return 0;
+  if (task == OutboxTask::kWriteStatistics) write_statistics();
+  const uint64_t lsn = end_of_last_record();
+  if (task == OutboxTask::kCopyPosition && may_be_truncating()) return 0;
+  flush_wal(lsn);
+  return lsn;
+}
+
+}  // namespace
+
+void empty_outbox() {
+  static uint32_t begun = 0;
+  OutboxWords& outbox = g_process.arena.header().outbox;
+  const uint32_t asked = outbox.asked.load();
+  if (asked == outbox.done.load()) return;
+  const bool was_left_by_error = begun == asked;
+  begun = asked;
+  outbox.lsn.store(was_left_by_error ? 0 : do_task(outbox));
+  outbox.done.store(asked);
+  futex_wake(outbox.done, 1);
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,124 @@
+#include "compute/vfs/preload/postgres/cancellation.h"
+
+#include "compute/vfs/preload/process.h"
+#include "compute/vfs/preload/real.h"
+#include "compute/vfs/preload/postgres/wait_event.h"
+
+namespace helium::vfs {
+namespace {
+
+constexpr int kErrorLevel = 21;  // ERROR
+constexpr int kInternalError = ('X' - '0') | ('X' - '0') << 6;  // SQLSTATE XX000, which PostgreSQL gives ECANCELED
+constexpr int kExitWaitMillis = 200;
+
+// PostgreSQL's ErrorContextCallback.
+struct ErrorCallback {
+  ErrorCallback* previous;
+  void (*callback)(void*);
+  void* argument;
+};
+
+struct ErrorSymbols {
+  ErrorCallback** callbacks;
+  int (*sqlstate)();
+  int* (*copy_error)();  // an ErrorData, whose first field is the level
+  void (*free_error)(int*);
+  void **current_context, **top_context;
+  volatile uint32_t *critical_sections, *holdoffs, *cancel_holdoffs;
+  void (*process_interrupts)();
+  bool is_complete;
+};
+
+const ErrorSymbols& error_symbols() {
+  static const ErrorSymbols found = [] {
+    ErrorSymbols pg{};
+    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
+    pg.is_complete = has(pg.callbacks, "error_context_stack") && has(pg.sqlstate, "geterrcode") &&
+                     has(pg.copy_error, "CopyErrorData") && has(pg.free_error, "FreeErrorData") &&
+                     has(pg.current_context, "CurrentMemoryContext") && has(pg.top_context, "TopMemoryContext") &&
+                     has(pg.critical_sections, "CritSectionCount") && has(pg.holdoffs, "InterruptHoldoffCount") &&
+                     has(pg.cancel_holdoffs, "QueryCancelHoldoffCount") &&
+                     has(pg.process_interrupts, "ProcessInterrupts");
+    return pg;
+  }();
+  return found;
+}
+
+bool g_has_canceled_call = false;
+
+int level_of_report(const ErrorSymbols& pg) {
+  void* const context = *pg.current_context;
+  *pg.current_context = *pg.top_context;  // CopyErrorData() must not allocate in ErrorContext
+  int* const error = pg.copy_error();
+  const int level = *error;
+  pg.free_error(error);
+  *pg.current_context = context;
+  return level;
+}
+
+// PostgreSQL calls this for every report, just before it throws an ERROR. It allows a callback to raise another error.
+void raise_interrupt_instead(void*) {
+  const ErrorSymbols& pg = error_symbols();
+  if (!g_has_canceled_call || *pg.critical_sections != 0 || level_of_report(pg) != kErrorLevel) return;
+  g_has_canceled_call = false;
+  if (pg.sqlstate() != kInternalError || !is_wanted_out()) return;
+  // The ERROR in progress is about to reset both counts, and its abort releases the locks that they stand for.
+  *pg.holdoffs = 0;
+  *pg.cancel_holdoffs = 0;
+  pg.process_interrupts();
+}
+
+ErrorCallback g_error_callback{nullptr, raise_interrupt_instead, nullptr};
+
+// The only wait for I/O after an exiting backend has aborted its transaction is the one for its leftover reads.
+bool waits_for_reads_at_exit() {
+  static const auto is_exiting = static_cast<const bool*>(dlsym(RTLD_DEFAULT, "proc_exit_inprogress"));
+  if (is_exiting == nullptr || !*is_exiting || !is_in_io_wait("AioIoCompletion")) return false;
+  bool (*in_transaction)();
+  symbol(in_transaction, "IsTransactionOrTransactionBlock");
+  return in_transaction != nullptr && !in_transaction();
+}
+
+// I/O workers need nothing of the process that issued a read: the handles and the buffer pins are in shared memory,
+// and the next backend with the same process number reclaims the handles. A nested proc_exit() continues with the next
+// exit callback, as it does after a FATAL inside of one.
+void finish_exit() {
+  void** aio_state;
+  void (*end_process)(int);
+  symbol(aio_state, "pgaio_my_backend");
+  symbol(end_process, "proc_exit");
+  if (aio_state == nullptr || end_process == nullptr) return;
+  *aio_state = nullptr;
+  end_process(1);
+}
+
+}  // namespace
+
+uint32_t critical_sections_of_aio() {
+  static const auto aio_state = static_cast<void* const*>(dlsym(RTLD_DEFAULT, "pgaio_my_backend"));
+  static const auto is_submitting = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "pgaio_have_staged"));
+  if (aio_state == nullptr || is_submitting == nullptr || !is_in_io_wait("DataFileRead")) return 0;
+  // When the workers' queue is full, a backend does its reads itself, inside the section in which it submits them.
+  return *aio_state != nullptr && is_submitting() ? 2 : 1;
+}
+
+void report_failure_as_interrupt() {
+  const ErrorSymbols& pg = error_symbols();
+  if (!pg.is_complete) return;
+  g_has_canceled_call = true;
+  // The callback goes to the bottom of the stack, where the callers between here and the report do not pop it.
+  ErrorCallback** link = pg.callbacks;
+  while (*link != nullptr && *link != &g_error_callback) link = &(*link)->previous;
+  *link = &g_error_callback;
+}
+
+bool has_canceled_call() { return g_has_canceled_call; }
+
+int epoll_wait_or_finish_exit(int set, epoll_event* events, int most, int timeout) {
+  if (timeout >= 0 || !waits_for_reads_at_exit()) return REAL(epoll_wait)(set, events, most, timeout);
+  if (const int ready = REAL(epoll_wait)(set, events, most, kExitWaitMillis); ready != 0) return ready;
+  finish_exit();
+  return REAL(epoll_wait)(set, events, most, timeout);
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,34 @@
+#include "compute/vfs/preload/postgres/launcher.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "compute/vfs/preload/process.h"
+#include "compute/vfs/preload/real.h"
+
+namespace helium::vfs {
+
+// Each process opens pg_internal.init once, before it reads any catalog and with no lock held.
+void hold_launcher(const char* name) {
+  if (name == nullptr || strcmp(name, "global/pg_internal.init") != 0) return;
+  bool (*is_launcher)();
+  void (*process_interrupts)();
+  symbol(is_launcher, "IsLogicalLauncher");
+  symbol(process_interrupts, "ProcessInterrupts");
+  const bool *is_walsender, *has_database;
+  symbol(is_walsender, "am_walsender");
+  symbol(has_database, "am_db_walsender");
+  const bool reads_tables = is_walsender != nullptr && has_database != nullptr && (!*is_walsender || *has_database);
+  while (reads_tables && REAL(access)(kBackendHold, F_OK) == 0) {
+    usleep(2'000);
+    check_alive();
+    process_interrupts();
+  }
+  while (is_launcher != nullptr && is_launcher() && REAL(access)(kLauncherHold, F_OK) == 0) {
+    usleep(50'000);
+    check_alive();
+    process_interrupts();
+  }
+}
+
+}  // namespace helium::vfs

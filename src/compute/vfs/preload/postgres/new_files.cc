@@ -1,0 +1,178 @@
+#include "compute/vfs/preload/postgres/new_files.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <new>
+
+#include "common/pg/rel.h"
+#include "compute/vfs/preload/auxiliary.h"
+#include "compute/vfs/preload/postgres/errand.h"
+#include "compute/vfs/preload/postgres/new_sequences.h"
+#include "compute/vfs/preload/process.h"
+
+namespace helium::vfs {
+namespace {
+
+// PostgreSQL's XactEvent.
+enum class TransactionEvent : int { kCommit = 0, kAbort = 2, kPrepare = 4, kPreCommit = 5, kPrePrepare = 7 };
+
+struct TransactionFunctions {
+  void (*register_callback)(void (*callback)(TransactionEvent, void*), void* argument);
+  bool (*in_transaction)();
+  bool (*in_parallel_mode)();
+  uint32_t (*current_xid)();  // 0 if the subtransaction has none
+  uint32_t (*assign_xid)();
+  void* (*allocate)(void* context, size_t size);
+  const char* (*setting)(const char* name, bool missing_ok, bool restrict_privileged);
+  void (*begin_insert)();
+  void (*register_data)(const void*, uint32_t);
+  uint64_t (*insert)(uint8_t rmgr, uint8_t info);
+  void* const* transaction_context;
+  const uint64_t* last_record_end;  // End LSN of this transaction's last record.
+  bool is_complete;
+};
+
+const TransactionFunctions& transaction_functions() {
+  static const TransactionFunctions found = [] {
+    TransactionFunctions pg{};
+    const auto has = [](auto& target, const char* name) { return symbol(target, name), target != nullptr; };
+    pg.is_complete = has(pg.register_callback, "RegisterXactCallback") &&
+                     has(pg.in_transaction, "IsTransactionState") && has(pg.in_parallel_mode, "IsInParallelMode") &&
+                     has(pg.current_xid, "GetCurrentTransactionIdIfAny") &&
+                     has(pg.assign_xid, "GetCurrentTransactionId") && has(pg.allocate, "MemoryContextAlloc") &&
+                     has(pg.setting, "GetConfigOption") && has(pg.begin_insert, "XLogBeginInsert") &&
+                     has(pg.register_data, "XLogRegisterData") && has(pg.insert, "XLogInsert") &&
+                     has(pg.transaction_context, "TopTransactionContext") && has(pg.last_record_end, "XactLastRecEnd");
+    return pg;
+  }();
+  return found;
+}
+
+struct NewFile {
+  MappedPath path;
+  const NewFile* next;
+};
+
+// The database directory that the transaction created last. PostgreSQL copies a directory by creating the target and
+// then listing the source, so the first listing after the creation shows what the directory is for.
+struct NewDirectory {
+  enum class Use : uint8_t {
+    kNone,
+    kUnknown,  // PostgreSQL has listed nothing yet. With STRATEGY wal_log it never does.
+    kCopy,     // CREATE DATABASE with STRATEGY file_copy
+    kMove,     // ALTER DATABASE SET TABLESPACE
+  };
+  Use use = Use::kNone;
+  uint32_t spcnode = 0;
+  uint32_t dbnode = 0;
+  uint64_t last_record_end = 0;  // The value at the creation. In a move, the next record logs the copy.
+
+  bool contains(const MappedPath& path) const { return path.spcnode == spcnode && path.dbnode == dbnode; }
+  bool is_copied() const { return use == Use::kCopy || use == Use::kMove; }
+};
+
+struct TransactionFiles {
+  const NewFile* created = nullptr;
+  NewDirectory directory;
+  bool removed_database = false;
+};
+TransactionFiles g_transaction_files;
+
+void on_transaction_event(TransactionEvent event, void*) {
+  const TransactionFiles files = g_transaction_files;
+  switch (event) {
+    case TransactionEvent::kPreCommit:
+    case TransactionEvent::kPrePrepare:
+      for (const NewFile* file = files.created; file != nullptr; file = file->next) log_if_sequence(file->path);
+      return;
+    case TransactionEvent::kCommit:
+    case TransactionEvent::kAbort:
+    case TransactionEvent::kPrepare: {
+      g_transaction_files = {};
+      // PostgreSQL need not flush the record of a removal, because it has removed the files from its own disk.
+      const bool removes = files.removed_database || (event == TransactionEvent::kAbort && files.created != nullptr);
+      // The transaction still holds its locks, and PostgreSQL holds off interrupts, so the wait must be bounded.
+      if (removes) flush_wal_with_timeout();
+      return;
+    }
+  }
+}
+
+// Returns whether this process is in a transaction. If so, on_transaction_event will be called at its end.
+bool watch_transaction() {
+  static bool is_registered = false;
+  const TransactionFunctions& pg = transaction_functions();
+  if (!pg.is_complete || !pg.in_transaction()) return false;
+  if (!is_registered) pg.register_callback(on_transaction_event, nullptr);
+  is_registered = true;
+  return true;
+}
+
+bool is_first_file_of_relation(const MappedPath& file) {
+  return file.kind == PathKind::kRelFile && file.sub == static_cast<uint8_t>(pg::Fork::kMain) && file.segno == 0;
+}
+
+// Inserts the record that PostgreSQL writes for the source directory after a successful move.
+void log_database_drop(const MappedPath& directory) {
+  constexpr uint8_t kRmgrDatabase = 4;
+  constexpr uint8_t kDropIn14 = 0x10, kDropFrom15 = 0x20;  // XLOG_DBASE_DROP
+  constexpr uint8_t kSpecialRelationUpdate = 0x01;         // XLR_SPECIAL_REL_UPDATE
+  const TransactionFunctions& pg = transaction_functions();
+  const uint8_t drop = atoi(pg.setting("server_version_num", false, false)) < 150000 ? kDropIn14 : kDropFrom15;
+  const uint32_t record[] = {directory.dbnode, 1, directory.spcnode};  // xl_dbase_drop_rec with one tablespace
+  pg.begin_insert();
+  pg.register_data(record, sizeof record);
+  pg.insert(kRmgrDatabase, drop | kSpecialRelationUpdate);
+}
+
+}  // namespace
+
+void note_unused_file_name(const MappedPath& file, const void* caller) {
+  const int saved = errno;
+  const TransactionFunctions& pg = transaction_functions();
+  if (is_first_file_of_relation(file) && watch_transaction() && pg.current_xid() == 0 && !pg.in_parallel_mode() &&
+      is_of_postgres(caller)) {
+    pg.assign_xid();
+  }
+  errno = saved;
+}
+
+void note_creating_file(const MappedPath& file) {
+  if (!is_first_file_of_relation(file) || !watch_transaction()) return;
+  // A copy of files follows a checkpoint, so the next nextval() on a copied sequence writes WAL anyway.
+  if (g_transaction_files.directory.is_copied() && g_transaction_files.directory.contains(file)) return;
+  const TransactionFunctions& pg = transaction_functions();
+  void* const memory = pg.allocate(*pg.transaction_context, sizeof(NewFile));
+  g_transaction_files.created = new (memory) NewFile{file, g_transaction_files.created};
+}
+
+void note_creating_database(const MappedPath& directory) {
+  if (!watch_transaction()) return;
+  g_transaction_files.directory = {NewDirectory::Use::kUnknown, directory.spcnode, directory.dbnode,
+                                   *transaction_functions().last_record_end};
+}
+
+void note_listing_database(const MappedPath& directory) {
+  NewDirectory& created = g_transaction_files.directory;
+  if (created.use != NewDirectory::Use::kUnknown) return;
+  const bool is_move = directory.dbnode == created.dbnode && directory.spcnode != created.spcnode;
+  created.use = is_move ? NewDirectory::Use::kMove : NewDirectory::Use::kCopy;
+}
+
+void note_removed_database(const MappedPath& directory) {
+  if (!watch_transaction()) return;
+  g_transaction_files.removed_database = true;
+  const NewDirectory& created = g_transaction_files.directory;
+  // A successful move removes its source in a second transaction that has no id. With an id, a commit record follows
+  // the drop record, so that a branch at a later time contains the drop.
+  if (created.use == NewDirectory::Use::kNone) transaction_functions().assign_xid();
+  // A standby that replays a drop discards the buffers of the whole database. That is safe only after the record of
+  // the copy, whose replay writes them out. Without that record, storage has nothing to remove either.
+  if (created.use == NewDirectory::Use::kMove && created.contains(directory) &&
+      *transaction_functions().last_record_end != created.last_record_end && may_write_wal()) {
+    log_database_drop(directory);
+  }
+}
+
+}  // namespace helium::vfs

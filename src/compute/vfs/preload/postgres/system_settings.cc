@@ -1,0 +1,142 @@
+#include "compute/vfs/preload/postgres/system_settings.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <string>
+
+#include "common/pg/files/system_settings.h"
+#include "compute/vfs/preload/process.h"
+#include "compute/vfs/preload/postgres/raise_error.h"
+#include "compute/vfs/preload/real.h"
+
+namespace helium::vfs {
+namespace {
+
+constexpr const char* kFile = "postgresql.auto.conf";
+constexpr const char* kTemporary = "postgresql.auto.conf.tmp";
+constexpr const char* kKept = "../postgresql.auto.conf";
+constexpr const char* kKeptTemporary = "../postgresql.auto.conf.new";
+constexpr off_t kSizeMax = 16 << 20;
+
+// Returns true if `fd`, whose path is `link_target`, is the file `name` in the data directory. A relative name is
+// enough, because that is PostgreSQL's working directory.
+bool names_file(int fd, const char* link_target, const char* name) {
+  const size_t size = strlen(link_target), length = strlen(name);
+  if (size <= length || link_target[size - length - 1] != '/' || strcmp(link_target + size - length, name) != 0) return false;
+  struct stat open_one, named;
+  return fstat(fd, &open_one) == 0 && REAL(stat)(name, &named) == 0 && open_one.st_dev == named.st_dev &&
+         open_one.st_ino == named.st_ino;
+}
+
+bool read_whole(const char* name, std::string& content) {
+  const int fd = REAL(open)(name, O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return false;
+  struct stat file;
+  bool good = fstat(fd, &file) == 0 && file.st_size <= kSizeMax;
+  if (good) {
+    content.resize(static_cast<size_t>(file.st_size));
+    good = REAL(pread)(fd, content.data(), content.size(), 0) == file.st_size;
+  }
+  const int error = good ? 0 : EIO;
+  REAL(close)(fd);
+  errno = error;
+  return good;
+}
+
+// The reason for refusing the first refused setting. It is empty if none is refused.
+struct Refusal {
+  char text[1024] = {};
+};
+Refusal look_for_refusal() {
+  Refusal refusal;
+  if (struct stat file; REAL(stat)(kTemporary, &file) == 0 && file.st_size > kSizeMax) {
+    snprintf(refusal.text, sizeof refusal.text,
+             "the settings of ALTER SYSTEM may take %d MB in total; shorten or reset some of them",
+             static_cast<int>(kSizeMax >> 20));
+    return refusal;
+  }
+  std::string content;
+  if (!read_whole(kTemporary, content)) return refusal;
+  for (const pg::SystemSetting& setting : pg::parse_system_settings(content)) {
+    const std::string why = pg::refuse_system_setting(setting.name, setting.value);
+    if (why.empty()) continue;
+    snprintf(refusal.text, sizeof refusal.text, "%s", why.c_str());
+    break;
+  }
+  return refusal;
+}
+
+int write_copy(const std::string& content) {
+  const int fd = REAL(open)(kKeptTemporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  if (fd < 0) return -1;
+  size_t done = 0;
+  int error = 0;
+  while (done < content.size() && error == 0) {
+    const ssize_t written = REAL(write)(fd, content.data() + done, content.size() - done);
+    if (written > 0) done += static_cast<size_t>(written);
+    else if (written == 0 || errno != EINTR) error = written == 0 ? EIO : errno;
+  }
+  if (error == 0 && REAL(fsync)(fd) != 0) error = errno;
+  REAL(close)(fd);
+  errno = error;
+  return error == 0 ? 0 : -1;
+}
+
+int publish_copy() {
+  if (REAL(rename)(kKeptTemporary, kKept) != 0) return -1;
+  const int folder = REAL(open)("..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (folder < 0) return -1;
+  const int result = REAL(fsync)(folder), error = errno;
+  REAL(close)(folder);
+  errno = error;
+  return result;
+}
+
+// Writes the copy before PostgreSQL renames its file. A failure here, most likely a full disk, is then an ERROR that
+// leaves no new setting in effect.
+int prepare_copy() {
+  std::string content;
+  return read_whole(kTemporary, content) ? write_copy(content) : -1;
+}
+
+int keep_file() {
+  // The file is about to be replaced, and was saved when it was written.
+  if (REAL(access)(kTemporary, F_OK) == 0) return 0;
+  std::string content, copy;
+  if (!read_whole(kFile, content)) return -1;
+  if (read_whole(kKept, copy) && copy == content) return 0;
+  if (!(read_whole(kKeptTemporary, copy) && copy == content) && write_copy(content) != 0) return -1;
+  return publish_copy();
+}
+
+}  // namespace
+
+bool sync_system_settings(int fd, int& result) {
+  if (g_process.arena.header().auxiliary_ready.load() == 0) return false;  // No agent would read the copy.
+  const int saved = errno;
+  char link[64], target[4096];
+  snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+  const ssize_t size = REAL(readlink)(link, target, sizeof target - 1);
+  target[size > 0 ? size : 0] = 0;
+  errno = saved;
+  if (names_file(fd, target, kTemporary)) {
+    const Refusal refusal = look_for_refusal();
+    if (refusal.text[0] == 0) {
+      result = prepare_copy();
+      if (result == 0) errno = saved;
+      return true;
+    }
+    raise_error("55P02", refusal.text);
+    errno = EPERM;
+    result = -1;
+    return true;
+  }
+  if (!names_file(fd, target, kFile)) return false;
+  result = keep_file();
+  if (result == 0) errno = saved;
+  return true;
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,502 @@
+#include "compute/vfs/preload/process.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <sched.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "compute/vfs/preload/postgres/cancellation.h"
+#include "compute/vfs/preload/fd_place.h"
+#include "compute/vfs/preload/real.h"
+
+namespace helium::vfs {
+
+Process g_process;
+
+namespace {
+
+constexpr uint32_t kTickMicros = 50'000;
+constexpr uint64_t kCancelAfterMicros = 200'000;
+constexpr uint64_t kAgentCheckMicros = 500'000;
+
+// The constructor copies these, because PostgreSQL overwrites the memory that environ points to.
+constexpr int kAliases = 8;
+char g_aliases[kAliases][PATH_MAX];
+int g_alias_count = 0;
+
+int g_slots_fd = -1;
+// False if other code has closed it.
+bool has_slots_fd() { return g_slots_fd >= 0 && g_process.fds[g_slots_fd].kind == FdKind::kSlots; }
+
+struct PostgresSymbols {
+  uint64_t (*insert_lsn)() = nullptr;
+  const int* backend_type = nullptr;
+  const char* (*describe_type)(int) = nullptr;
+  const bool* is_under_postmaster = nullptr;
+  const int* postmaster_pid = nullptr;
+  const volatile sig_atomic_t* query_cancel_pending = nullptr;
+  const volatile sig_atomic_t* proc_die_pending = nullptr;
+  const volatile sig_atomic_t* transaction_timeout_pending = nullptr;  // Since PostgreSQL 17.
+  const volatile sig_atomic_t* shutdown_request_pending = nullptr;
+  const volatile uint32_t* crit_section_count = nullptr;
+  const volatile uint32_t* interrupt_holdoff_count = nullptr;
+  const volatile uint32_t* query_cancel_holdoff_count = nullptr;
+  void (*process_interrupts)() = nullptr;
+  bool (*lwlock_held_by_me)(void*) = nullptr;
+  char* const* main_lwlocks = nullptr;
+  void (*request_checkpoint)(int) = nullptr;
+} g_postgres;
+
+[[noreturn]] void refuse(const char* what, const char* detail) {
+  dprintf(2, "libhelium_vfs: %s: %s\n", what, detail);
+  _exit(1);
+}
+
+bool take_free_slot() {
+  ArenaHeader& header = g_process.arena.header();
+  for (uint32_t index = 0; index < kProcessSlots; ++index) {
+    ProcessSlot& slot = g_process.arena.slot(index);
+    uint32_t owner = slot.pid.load(std::memory_order_relaxed);
+    if (owner != 0 || !slot.pid.compare_exchange_strong(owner, g_process.pid)) continue;
+    slot.start_ticks.store(own_identity().start_ticks);
+    g_process.slot = index;
+    uint32_t used = header.slots_used.load();
+    while (used < index + 1 && !header.slots_used.compare_exchange_weak(used, index + 1)) {
+    }
+    return true;
+  }
+  return false;
+}
+
+void take_slot() {
+  if (take_free_slot()) return;
+  for (uint32_t index = 0; index < kProcessSlots; ++index) {
+    ProcessSlot& slot = g_process.arena.slot(index);
+    if (const ProcessIdentity owner = slot.owner(); owner.pid != 0 && has_ended(owner)) slot.release(owner.pid);
+  }
+  if (!take_free_slot()) refuse("no process slot is free", "lower max_connections");
+}
+
+// Returns whether the holder of a file's lock has ended. A live holder is the agent or has a process slot.
+bool has_lock_owner_ended(uint32_t pid) {
+  const ArenaHeader& header = g_process.arena.header();
+  if (pid == header.agent_pid) return false;  // check_alive() monitors the agent.
+  for (uint32_t index = 0; index < header.slots_used.load(); ++index) {
+    if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_ended(owner))
+      return false;
+  }
+  return true;
+}
+
+// Returns true while PostgreSQL cleans up after a commit or an abort. It opens the files of dropped relations there,
+// and an ERROR after the commit record is a PANIC.
+bool is_ending_transaction() {
+  static const auto has_begun = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "IsTransactionOrTransactionBlock"));
+  static const auto is_in_progress = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "IsTransactionState"));
+  return has_begun != nullptr && is_in_progress != nullptr && has_begun() && !is_in_progress();
+}
+
+void add_alias(const char* name, size_t size) {
+  if (size == 0) return;
+  if (g_alias_count == kAliases || size >= sizeof g_aliases[0]) refuse("a name of the data directory is too long, or one too many", name);
+  memcpy(g_aliases[g_alias_count], name, size);
+  g_aliases[g_alias_count++][size] = 0;
+}
+
+// Records the names of the data directory. Without them, every file would count as outside of it, and replication slots
+// and ALTER SYSTEM settings would be lost.
+void learn_names(const char* data_directory, const char* aliases) {
+  struct stat folder;
+  if (data_directory == nullptr || *data_directory != '/' || (REAL(stat)(data_directory, &folder) != 0 && errno == ENOENT))
+    refuse("HELIUM_VFS_PGDATA does not name the data directory", "start postgres through compute_ctl");
+  add_alias(data_directory, strlen(data_directory));
+  learn_places(data_directory, g_process.cache_fd);
+  for (const char* at = aliases; at != nullptr && *at != 0;) {
+    const char* end = strchrnul(at, ':');
+    add_alias(at, static_cast<size_t>(end - at));
+    at = *end == 0 ? end : end + 1;
+  }
+}
+
+void find_postgres() {
+  symbol(g_postgres.insert_lsn, "GetXLogInsertRecPtr");
+  symbol(g_postgres.backend_type, "MyBackendType");
+  symbol(g_postgres.describe_type, "GetBackendTypeDesc");
+  symbol(g_postgres.is_under_postmaster, "IsUnderPostmaster");
+  symbol(g_postgres.postmaster_pid, "PostmasterPid");
+  symbol(g_postgres.query_cancel_pending, "QueryCancelPending");
+  symbol(g_postgres.proc_die_pending, "ProcDiePending");
+  symbol(g_postgres.transaction_timeout_pending, "TransactionTimeoutPending");
+  symbol(g_postgres.shutdown_request_pending, "ShutdownRequestPending");
+  symbol(g_postgres.crit_section_count, "CritSectionCount");
+  symbol(g_postgres.interrupt_holdoff_count, "InterruptHoldoffCount");
+  symbol(g_postgres.query_cancel_holdoff_count, "QueryCancelHoldoffCount");
+  symbol(g_postgres.process_interrupts, "ProcessInterrupts");
+  symbol(g_postgres.lwlock_held_by_me, "LWLockHeldByMe");
+  symbol(g_postgres.main_lwlocks, "MainLWLockArray");
+  symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
+  if (g_postgres.query_cancel_pending == nullptr || g_postgres.proc_die_pending == nullptr)
+    g_postgres.crit_section_count = nullptr;
+  // Without these symbols, a commit that follows an incomplete record would be acknowledged (docs/internals/file-layer.md,
+  // "WAL").
+  if (g_postgres.insert_lsn != nullptr && (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
+    refuse("this server does not say who holds WALWriteLock", "use a build that exports LWLockHeldByMe and MainLWLockArray");
+}
+
+// Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
+void prove_interception() {
+  // The union of what PostgreSQL 14 to 18 use: preadv from 17 on, copy_file_range from 18 on, link until 15, the __x…
+  // names in builds for an old libc, the others everywhere.
+  static constexpr const char* kNames[] = {
+      "open", "close", "read", "pread", "preadv", "__read_chk", "write", "pwrite", "pwritev", "copy_file_range",
+      "ftruncate", "truncate", "posix_fallocate", "fdatasync", "fsync", "sync_file_range", "posix_fadvise", "mmap",
+      "stat", "lstat", "__xstat", "__lxstat", "access", "unlink", "rename", "link", "mkdir", "rmdir", "opendir",
+      "readdir", "closedir", "fopen", "fork", "_exit", "lseek", "fstat", "__fxstat", "epoll_wait"};
+  Dl_info mine;
+  dladdr(reinterpret_cast<void*>(&prove_interception), &mine);
+  for (const char* name : kNames) {
+    Dl_info found;
+    void* address = dlsym(RTLD_DEFAULT, name);
+    if (address == nullptr || dladdr(address, &found) == 0 || found.dli_fbase != mine.dli_fbase)
+      refuse("calls are not intercepted (load this library first in LD_PRELOAD)", name);
+  }
+  g_process.arena.header().interception.store(1);
+}
+
+void die_with_parent(pid_t parent) {
+  if (!g_process.arena.header().expect_parent) return;
+  prctl(PR_SET_PDEATHSIG, SIGKILL);
+  if (getppid() != parent) die();  // The parent exited before prctl().
+}
+
+int environment_fd(const char* name) {
+  const char* text = getenv(name);
+  if (text == nullptr || *text < '0' || *text > '9') return -1;
+  const int fd = atoi(text);
+  if (REAL(fcntl)(fd, F_GETFD) < 0) refuse("an inherited file descriptor is closed", name);
+  REAL(fcntl)(fd, F_SETFD, FD_CLOEXEC);
+  return fd;
+}
+
+// Waits for the agent, which starts PostgreSQL before it has written the data directory (compute/agent/postgres/postgres_process.h).
+void wait_at_gate() {
+  const int gate_fd = environment_fd("HELIUM_VFS_GATE_FD");
+  if (gate_fd < 0) return;
+  for (uint64_t opened = 0; REAL(read)(gate_fd, &opened, sizeof opened) < 0;)
+    if (errno != EINTR) refuse("cannot wait for compute_ctl", strerror(errno));
+  REAL(close)(gate_fd);
+  unsetenv("HELIUM_VFS_GATE_FD");
+}
+
+__attribute__((constructor)) void start_process() {
+  real::look_up_all();
+  wait_at_gate();
+  const int arena_fd = environment_fd("HELIUM_VFS_FD");
+  if (arena_fd < 0) return;
+  g_process.cache_fd = environment_fd("HELIUM_VFS_CACHE_FD");
+  if (g_process.cache_fd < 0) refuse("HELIUM_VFS_CACHE_FD is not set", "start postgres through compute_ctl");
+  g_process.bell_fd = environment_fd("HELIUM_VFS_BELL_FD");
+  if (g_process.bell_fd < 0 || g_process.bell_fd >= Process::kFds)
+    refuse("HELIUM_VFS_BELL_FD is not set", "use programs and library of one build");
+  g_process.fds[g_process.bell_fd] = {FdKind::kBell};
+  g_process.segments_fd = environment_fd("HELIUM_VFS_SEGMENTS_FD");
+  learn_names(getenv("HELIUM_VFS_PGDATA"), getenv("HELIUM_VFS_PGDATA_ALIASES"));
+  for (const char* name : {"HELIUM_VFS_FD", "HELIUM_VFS_BELL_FD", "HELIUM_VFS_CACHE_FD", "HELIUM_VFS_PGDATA",
+                           "HELIUM_VFS_PGDATA_ALIASES", "HELIUM_VFS_SEGMENTS_FD", "LD_PRELOAD"})
+    unsetenv(name);
+
+  struct stat arena_stat;
+  fstat(arena_fd, &arena_stat);
+  void* base = REAL(mmap)(nullptr, static_cast<size_t>(arena_stat.st_size), PROT_READ | PROT_WRITE,
+                          MAP_SHARED | MAP_NORESERVE, arena_fd, 0);
+  if (base == MAP_FAILED) refuse("cannot map the shared arena", strerror(errno));
+  madvise(base, static_cast<size_t>(arena_stat.st_size), MADV_DONTDUMP);
+  const auto& header = *static_cast<const ArenaHeader*>(base);
+  if (header.magic != kArenaMagic || header.version != kArenaVersion)
+    refuse("the shared arena is of another version", "use programs and library of one build");
+  g_process.arena = Arena(base);
+  REAL(close)(arena_fd);
+
+  g_process.pid = static_cast<uint32_t>(getpid());
+  find_postgres();
+  prove_interception();
+  take_slot();
+  if (slots_fd() < 0) refuse("cannot open the cache's blocks", strerror(errno));
+  die_with_parent(getppid());
+  check_alive();
+}
+
+__attribute__((destructor)) void end_process() { leave(); }
+
+// Returns `path` relative to `directory`, or null if it is not in that directory.
+const char* below(const char* path, const char* directory, size_t size) {
+  if (strncmp(path, directory, size) != 0 || path[size] != '/') return nullptr;
+  path += size;
+  while (*path == '/') ++path;
+  return path;
+}
+
+// Returns the relative part of /proc/self/fd/N/… or /proc/PID/fd/N/… if descriptor N is the working directory, or else
+// null.
+const char* below_proc_fd(const char* path) {
+  if (strncmp(path, "/proc/", 6) != 0) return nullptr;
+  const char* p = path + 6;
+  if (strncmp(p, "self", 4) == 0) {
+    p += 4;
+  } else {
+    const char* digits = p;
+    while (*p >= '0' && *p <= '9') ++p;
+    if (p == digits) return nullptr;
+  }
+  if (strncmp(p, "/fd/", 4) != 0) return nullptr;
+  p += 4;
+  const char* digits = p;
+  while (*p >= '0' && *p <= '9') ++p;
+  char name[64];
+  const size_t size = static_cast<size_t>(p - path);
+  if (p == digits || *p != '/' || size >= sizeof name) return nullptr;
+  memcpy(name, path, size);
+  name[size] = 0;
+  struct stat named, here;
+  const int saved = errno;
+  const bool same = REAL(stat)(name, &named) == 0 && REAL(stat)(".", &here) == 0 && named.st_dev == here.st_dev &&
+                    named.st_ino == here.st_ino;
+  errno = saved;
+  return same ? below(path, name, size) : nullptr;
+}
+
+}  // namespace
+
+bool is_of_postgres(const void* address) {
+  Dl_info here, postgres;
+  return address != nullptr && dladdr(address, &here) != 0 &&
+         dladdr(reinterpret_cast<const void*>(g_postgres.process_interrupts), &postgres) != 0 && here.dli_fbase == postgres.dli_fbase;
+}
+
+void leave_by_interrupt(const void* caller) {
+  if (g_postgres.process_interrupts == nullptr || g_postgres.interrupt_holdoff_count == nullptr ||
+      g_postgres.query_cancel_holdoff_count == nullptr || *g_postgres.interrupt_holdoff_count != 0 ||
+      *g_postgres.query_cancel_holdoff_count != 0 || !is_of_postgres(caller))
+    return;
+  g_postgres.process_interrupts();
+}
+
+void die() {
+  kill(getpid(), SIGKILL);
+  for (;;) pause();
+}
+
+void check_alive() {
+  check_fence();
+  // Every commit comes here, and has_ended() is too slow for that.
+  static uint64_t next_check = 0;
+  const uint64_t now = now_micros();
+  if (now < next_check) return;
+  next_check = now + kAgentCheckMicros;
+  const ArenaHeader& header = g_process.arena.header();
+  if (has_ended({header.agent_pid, header.agent_start_ticks})) die();
+}
+
+MappedPath map(const char* path) {
+  if (path == nullptr) return {};
+  if (*path != '/') return map_path(path);
+  for (int i = 0; i < g_alias_count; ++i)
+    if (const char* rest = below(path, g_aliases[i], strlen(g_aliases[i]))) return map_path(rest);
+  if (const char* rest = below_proc_fd(path)) return map_path(rest);
+  return {};
+}
+
+int resolve(const EntryKey& file, Cancel cancel) {
+  if (file.kind == EntryKind::kSlruFile) return 0;  // All segments are known from the bootstrap.
+  const Arena& arena = g_process.arena;
+  const EntryKey key = relation_key(file.spcnode, file.dbnode, file.relnode);
+  for (;;) {
+    // The order of the checks matters, because relation entries are freed once their whole database is known.
+    if (arena.flags_of(key) & kFlagResolved) return 0;
+    if (arena.is_database_known(file)) return 0;
+    const EntryRef relation = arena.find_or_add(key);
+    if (!relation) return ENOSPC;
+    if (is_ending_transaction()) cancel = Cancel::kNever;
+    if (const int error = ask(MailKind::kResolve, relation, 0, cancel)) return error;
+  }
+}
+
+int ask(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller) {
+  ArenaHeader& header = g_process.arena.header();
+  ProcessSlot& slot = g_process.arena.slot(g_process.slot);
+
+  // A signal handler may post its own request while this one waits, or may abandon this one by never returning. The
+  // ticket shows whether the mail word still refers to this request.
+  MailWord posted;
+  {
+    HeldSignals held;
+    uint32_t raw = slot.mail.load(std::memory_order_acquire);
+    const MailWord before{raw};
+    const auto ticket = static_cast<uint16_t>(before.ticket() + 1);
+    // First set the word to idle under the new ticket, so that the agent discards any fields that it is reading.
+    while (!slot.mail.compare_exchange_weak(raw, MailWord::make(ticket, MailState::kIdle).raw)) {
+    }
+    slot.kind.store(static_cast<uint32_t>(kind), std::memory_order_relaxed);
+    slot.entry.store(entry.index, std::memory_order_relaxed);
+    slot.life.store(entry.life, std::memory_order_relaxed);
+    slot.blkno.store(blkno, std::memory_order_relaxed);
+    posted = MailWord::make(ticket, MailState::kPosted);
+    slot.mail.store(posted.raw, std::memory_order_release);
+    header.mail_bits[g_process.slot / 64].fetch_or(uint64_t{1} << (g_process.slot % 64));
+    g_process.arena.ring_doorbell();
+  }
+
+  uint64_t started = 0;
+  for (;;) {
+    const MailWord seen{slot.mail.load(std::memory_order_acquire)};
+    // A signal handler replaced the request. The caller checks again and retries.
+    if (seen.ticket() != posted.ticket()) return 0;
+    if (seen.state() == MailState::kDone) return seen.error();
+    futex_wait(slot.mail, seen.raw, kTickMicros);
+    check_fence();
+    if (slot.mail.load(std::memory_order_relaxed) != seen.raw) continue;
+    check_alive();
+    if (cancel == Cancel::kAllowed && is_wanted_out()) {
+      if (started == 0) started = now_micros();
+      // PostgreSQL 18 may try a whole batch of reads before it checks the result of the first.
+      if (now_micros() - started >= kCancelAfterMicros || has_canceled_call()) {
+        slot.mail.store(MailWord::make(posted.ticket(), MailState::kIdle).raw);  // Withdraw the request.
+        leave_by_interrupt(caller);
+        report_failure_as_interrupt();
+        return ECANCELED;
+      }
+    }
+  }
+}
+
+void hint(uint32_t entry, BlockRange blocks) {
+  ArenaHeader& header = g_process.arena.header();
+  auto& place = header.hints[header.hint_head.fetch_add(1, std::memory_order_relaxed) % ArenaHeader::kHints];
+  uint64_t empty = 0;
+  if (place.compare_exchange_strong(empty, uint64_t{entry} << 32 | blocks.packed())) g_process.arena.ring_doorbell();
+}
+
+bool is_wanted_out() {
+  if (g_postgres.crit_section_count == nullptr) return false;
+  const auto is_set = [](const volatile sig_atomic_t* flag) { return flag != nullptr && *flag != 0; };
+  const bool is_pending = is_set(g_postgres.query_cancel_pending) || is_set(g_postgres.proc_die_pending) ||
+                          is_set(g_postgres.transaction_timeout_pending) ||
+                          (is_set(g_postgres.shutdown_request_pending) && process_kind() == ProcessKind::kIoWorker);
+  return is_pending && *g_postgres.crit_section_count <= critical_sections_of_aio();
+}
+
+// Identifies the backend type by its description, because the numbers differ between versions.
+ProcessKind process_kind() {
+  static int known_type = -1;
+  static ProcessKind known = ProcessKind::kOther;
+  if (g_postgres.backend_type == nullptr || g_postgres.describe_type == nullptr || *g_postgres.backend_type == known_type)
+    return known;
+  known_type = *g_postgres.backend_type;
+  const auto is = [](const char* name) { return strcmp(g_postgres.describe_type(known_type), name) == 0; };
+  known = is("walwriter")           ? ProcessKind::kWalWriter
+          : is("background writer") ? ProcessKind::kBackgroundWriter
+          : is("checkpointer")      ? ProcessKind::kCheckpointer
+          : is("startup")           ? ProcessKind::kStartup
+          : is("archiver")          ? ProcessKind::kArchiver
+          : is("io worker")         ? ProcessKind::kIoWorker
+                                    : ProcessKind::kOther;
+  return known;
+}
+
+int slots_fd() {
+  if (has_slots_fd()) [[likely]] return g_slots_fd;
+  const int fd = REAL(openat)(g_process.cache_fd, kBlocksFileName, O_RDWR | O_CLOEXEC);
+  if (fd >= Process::kFds) {
+    REAL(close)(fd);
+    errno = EMFILE;
+    return -1;
+  }
+  if (fd >= 0) {
+    g_process.fds[fd] = {FdKind::kSlots};
+    REAL(fcntl)(fd, F_SETFL, O_NOATIME);
+  }
+  return g_slots_fd = fd;
+}
+
+uint64_t insert_position() { return g_postgres.insert_lsn != nullptr ? g_postgres.insert_lsn() : UINT64_MAX; }
+
+bool holds_wal_write_lock() {
+  // The lock is number 8 in lwlocknames.txt and lwlocklist.h of PostgreSQL 14 to 18. LWLOCK_PADDED_SIZE equals
+  // PG_CACHE_LINE_SIZE.
+  constexpr size_t kWalWriteLock = 8, kPaddedSize = 128;
+  return g_postgres.lwlock_held_by_me != nullptr && g_postgres.main_lwlocks != nullptr && *g_postgres.main_lwlocks != nullptr &&
+         g_postgres.lwlock_held_by_me(*g_postgres.main_lwlocks + kWalWriteLock * kPaddedSize);
+}
+
+void ask_for_checkpoint() {
+  constexpr int kImmediate = 4;  // CHECKPOINT_IMMEDIATE in xlog.h of 14 to 17, CHECKPOINT_FAST in 18
+  // A server without a postmaster would run the checkpoint inside this call.
+  if (g_postgres.request_checkpoint != nullptr && g_postgres.is_under_postmaster != nullptr && *g_postgres.is_under_postmaster)
+    g_postgres.request_checkpoint(kImmediate);
+}
+
+bool is_postmaster() {
+  return g_postgres.is_under_postmaster != nullptr && !*g_postgres.is_under_postmaster &&
+         g_postgres.postmaster_pid != nullptr && *g_postgres.postmaster_pid == static_cast<int>(g_process.pid);
+}
+
+uint64_t now_micros() {
+  timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return static_cast<uint64_t>(now.tv_sec) * 1000000 + static_cast<uint64_t>(now.tv_nsec) / 1000;
+}
+
+void pause_briefly(int round) {
+  if (round < 16) {
+    sched_yield();
+    return;
+  }
+  const timespec nap{0, 50'000};
+  nanosleep(&nap, nullptr);
+  if (round % 1000 == 999) check_alive();
+  else check_fence();
+}
+
+ShapeLock::ShapeLock(Entry& entry) : entry_(entry) {
+  sigset_t all;
+  sigfillset(&all);
+  for (int round = 0;; ++round) {
+    pthread_sigmask(SIG_SETMASK, &all, &before_);
+    uint32_t owner = 0;
+    if (entry_.lock.compare_exchange_strong(owner, g_process.pid, std::memory_order_acquire)) return;
+    pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+    // An owner that died with the lock may have left a change half done. PostgreSQL is about to be restarted anyway.
+    if (round % 100 == 99 && has_lock_owner_ended(owner) && entry_.lock.load() == owner) die();
+    pause_briefly(round);
+  }
+}
+
+ShapeLock::~ShapeLock() {
+  entry_.lock.store(0, std::memory_order_release);
+  pthread_sigmask(SIG_SETMASK, &before_, nullptr);
+}
+
+void become_child(pid_t parent) {
+  g_process.pid = static_cast<uint32_t>(getpid());
+  take_slot();
+  if (has_slots_fd()) close(g_slots_fd);
+  slots_fd();
+  die_with_parent(parent);
+}
+
+void leave() {
+  if (!g_process.active() || g_process.pid != static_cast<uint32_t>(getpid())) return;
+  g_process.arena.slot(g_process.slot).release(g_process.pid);
+}
+
+}  // namespace helium::vfs

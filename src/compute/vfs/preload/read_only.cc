@@ -1,0 +1,51 @@
+#include "compute/vfs/preload/read_only.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "compute/vfs/preload/process.h"
+#include "compute/vfs/preload/postgres/raise_error.h"
+
+namespace helium::vfs {
+namespace {
+
+bool g_read_only = false;
+
+__attribute__((constructor)) void learn_mode() {
+  g_read_only = getenv("HELIUM_VFS_READ_ONLY") != nullptr;
+  unsetenv("HELIUM_VFS_READ_ONLY");
+}
+
+}  // namespace
+
+bool is_read_only() { return g_read_only; }
+
+bool is_hidden(const char* name) { return g_read_only && (strcmp(name, "promote") == 0 || strcmp(name, "./promote") == 0); }
+
+void refuse_if_for_primary(const char* name) {
+  if (!g_read_only || name == nullptr) return;
+  if (is_hidden(name)) {
+    raise_error("0A000", "a read-only endpoint is not promoted: start a primary on the branch with 'helium endpoint create NAME "
+                         "--branch-name BRANCH' and 'helium endpoint start NAME --take-over', which loses no commit; to write on "
+                         "from an earlier point, make a branch there");
+  } else if (strcmp(name, "postgresql.auto.conf.tmp") == 0) {
+    raise_error("25006", "ALTER SYSTEM is refused on a read-only endpoint: use 'helium endpoint set NAME -c name=value'");
+  }
+}
+
+int sync_received_wal() {
+  if (!holds_wal_write_lock()) return 0;
+  dprintf(2, "libhelium_vfs: a read-only endpoint has left recovery, and is ended\n");
+  g_process.arena.header().fence.store(1);
+  die();
+}
+
+bool is_before_replay() {
+  if (!g_read_only || process_kind() != ProcessKind::kStartup) return false;
+  uint64_t (*replayed)(uint32_t*);
+  symbol(replayed, "GetXLogReplayRecPtr");
+  return replayed != nullptr && replayed(nullptr) == 0;
+}
+
+}  // namespace helium::vfs

@@ -1,0 +1,58 @@
+#include "compute/vfs/shared/block_slots.h"
+
+#include <algorithm>
+#include <bit>
+
+namespace helium::vfs {
+
+std::optional<uint32_t> BlockSlots::take(Need need, Owner owner, Heat first_heat) const {
+  uint32_t count = free();
+  do {
+    if (count <= left_by(need)) return {};
+  } while (!head().free.compare_exchange_weak(count, count - 1));
+  const uint32_t slot = take_bit();
+  assign(slot, owner, first_heat);
+  if (count == kLowMargins * head().margin.load(std::memory_order_relaxed)) call_keeper();
+  return slot;
+}
+
+void BlockSlots::assign(uint32_t slot, Owner owner, Heat first_heat) const {
+  heat(slot).store(first_heat, std::memory_order_relaxed);
+  owners()[slot].store(uint64_t{owner.entry} << 32 | owner.blkno, std::memory_order_relaxed);
+}
+
+// Claims a free bit. The caller has decremented the free count, so there is always one to find.
+uint32_t BlockSlots::take_bit() const {
+  for (uint32_t from = head().next.load(std::memory_order_relaxed);;) {
+    if (from >= std::min(head().end.load(), capacity_)) from = 0;
+    std::atomic<uint64_t>& word = bits()[from / 64];
+    const uint64_t ahead = word.load(std::memory_order_relaxed) >> from % 64;
+    if (ahead == 0) {
+      from = (from / 64 + 1) * 64;
+      continue;
+    }
+    from += static_cast<uint32_t>(std::countr_zero(ahead));
+    const uint64_t bit = uint64_t{1} << from % 64;
+    if ((word.fetch_and(~bit) & bit) == 0) continue;
+    head().next.store(from + 1, std::memory_order_relaxed);
+    return from;
+  }
+}
+
+void BlockSlots::give(uint32_t slot) const {
+  owners()[slot].store(0, std::memory_order_relaxed);
+  bits()[slot / 64].fetch_or(uint64_t{1} << slot % 64);
+  head().free.fetch_add(1);
+}
+
+BlockSlots::Owner BlockSlots::owner(uint32_t slot) const {
+  const uint64_t both = owners()[slot].load(std::memory_order_relaxed);
+  return {static_cast<uint32_t>(both >> 32), static_cast<uint32_t>(both)};
+}
+
+void BlockSlots::call_keeper() const {
+  head().bell.fetch_add(1);
+  futex_wake(head().bell, 1);
+}
+
+}  // namespace helium::vfs

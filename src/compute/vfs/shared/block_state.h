@@ -1,0 +1,162 @@
+// The state of one cached block is a 64-bit word. This file defines the word, and its legal transitions as pure
+// functions.
+//
+//   bits   field        meaning
+//   0..2   state        BlockState
+//   3..17  pins         number of processes that are writing the block in place (only in state present)
+//   18     kept         WAL replay would not reproduce the written page, so storage cannot replace it
+//   19     written      PostgreSQL has written the block since it was fetched
+//   20..63 generation   incremented by every transition that invalidates earlier observations
+//
+// Each function takes the observed word and returns the word to install by compare-and-swap, or nothing if the
+// transition is not allowed now. If the swap fails, the caller reads the word again. A word of zero means *untouched*.
+// Its meaning depends on the file's limit, which is the number of leading blocks that storage provides and which only
+// decreases. An untouched block below the limit is absent, and one at or above the limit is all zeros.
+//
+// The protocols are:
+// - Read: If the block is present, read its slot and then read the word again. Discard the bytes unless
+//   still_valid(before, after).
+// - Write: Call begin_write(), write the bytes, stamp the block, and call end_write().
+// - Fill: Save the word when the request is sent to storage. When the page arrives, call begin_fill() on exactly that
+//   word, check the limit again, write the bytes, and call end_fill(). So any write, truncation or removal in between
+//   cancels the fill.
+// - Evict: Call begin_evict() and decide whether the block may be evicted. Then either call end_evict() and free the
+//   slot, or call cancel_evict().
+// - Truncate: Increment the file's `shape` counter (while it is odd, readers wait and then retry), and lower the limit.
+//   Call discard() on each touched block after the new end and free its slot. Lower the size, and increment the counter
+//   again.
+//
+// A slot is freed only after a transition that increments the generation, so a reader of a freed slot always notices.
+//
+// block_state_test.cc explores every interleaving of these protocols. See also docs/internals/file-layer.md.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "common/pg/page/page_class.h"
+
+namespace helium::vfs {
+
+enum class BlockState : uint8_t {
+  kUntouched = 0,  // Absent or zero, depending on the file's limit.
+  kAbsent = 1,     // Evicted. Storage has the block.
+  kFilling = 2,    // One process owns the block and writes its bytes. All others wait.
+  kPresent = 3,    // The block's slot holds its contents.
+  kEvicting = 4,   // The agent is deciding whether to evict the block.
+  kZero = 5,       // All zeros, without a slot. It is never filled from storage.
+};
+
+struct BlockWord {
+  uint64_t raw = 0;
+
+  static constexpr int kPinShift = 3;
+  static constexpr uint64_t kPinOne = uint64_t{1} << kPinShift;
+  static constexpr uint32_t kPinsMax = 0x7FFF;
+  static constexpr uint64_t kPinMask = uint64_t{kPinsMax} << kPinShift;
+  static constexpr uint64_t kKeptBit = uint64_t{1} << 18;
+  static constexpr uint64_t kWrittenBit = uint64_t{1} << 19;
+  static constexpr int kGenerationShift = 20;
+
+  constexpr BlockState state() const { return static_cast<BlockState>(raw & 7); }
+  constexpr uint32_t pins() const { return static_cast<uint32_t>((raw & kPinMask) >> kPinShift); }
+  constexpr bool written() const { return raw & kWrittenBit; }
+  constexpr bool kept() const { return raw & kKeptBit; }
+  constexpr uint64_t generation() const { return raw >> kGenerationShift; }
+  constexpr BlockWord with(BlockState state) const { return {(raw & ~uint64_t{7}) | static_cast<uint64_t>(state)}; }
+  constexpr BlockWord unwritten() const { return {raw & ~(kWrittenBit | kKeptBit)}; }
+  constexpr BlockWord next_generation() const { return {raw + (uint64_t{1} << kGenerationShift)}; }
+  friend constexpr bool operator==(BlockWord, BlockWord) = default;
+};
+
+// The side of the file's limit on which a block lies at the time of the check.
+enum class Side : uint8_t { kStorageProvides, kLocal };  // blkno < limit, blkno >= limit
+constexpr Side side_of(uint32_t blkno, uint32_t limit) { return blkno < limit ? Side::kStorageProvides : Side::kLocal; }
+
+enum class ReadPlan : uint8_t {
+  kRead,   // Read the slot, then check still_valid().
+  kZeros,
+  kFetch,  // Request the block from the agent, then check again.
+  kWait,   // Another process owns the block for the duration of one system call.
+};
+constexpr ReadPlan plan_read(BlockWord word, Side side) {
+  switch (word.state()) {
+    case BlockState::kUntouched: return side == Side::kStorageProvides ? ReadPlan::kFetch : ReadPlan::kZeros;
+    case BlockState::kAbsent: return ReadPlan::kFetch;
+    case BlockState::kPresent: return ReadPlan::kRead;
+    case BlockState::kZero: return ReadPlan::kZeros;
+    case BlockState::kFilling:
+    case BlockState::kEvicting: break;
+  }
+  return ReadPlan::kWait;
+}
+
+// Returns whether bytes that were read between these two observations of the word belong to the block. It ignores
+// concurrent writes in place, which PostgreSQL's page locks take care of.
+constexpr bool still_valid(BlockWord before, BlockWord after) {
+  return after.state() == BlockState::kPresent && before.generation() == after.generation();
+}
+
+// Returns whether a write of this page sets the kept bit. Below the limit, a page without an LSN is storage's page plus
+// hint bits, so it does not.
+constexpr bool is_kept(pg::PageClass page, Side side) {
+  return page == pg::PageClass::kNeverLogged ? side == Side::kLocal : page != pg::PageClass::kLogged;
+}
+
+enum class WritePlan : uint8_t {
+  kInPlace,  // Swap in `next`, write the bytes, and call end_write().
+  kNewSlot,  // Like kInPlace, but into a free slot, which stays invisible until it is written.
+  kZeros,    // Only swap in `next`.
+  kWait,
+};
+struct WriteStep {
+  WritePlan plan = WritePlan::kWait;
+  BlockWord next;
+};
+// Plans the write of a whole block.
+constexpr WriteStep begin_write(BlockWord word, Side side, pg::PageClass page) {
+  const BlockWord mine{word.unwritten().raw | BlockWord::kWrittenBit | (is_kept(page, side) ? BlockWord::kKeptBit : 0)};
+  const ReadPlan now = plan_read(word, side);
+  if (now == ReadPlan::kWait || word.pins() == BlockWord::kPinsMax) return {};
+  if (now == ReadPlan::kRead) return {WritePlan::kInPlace, {mine.raw + BlockWord::kPinOne}};
+  if (page == pg::PageClass::kZeros) return {WritePlan::kZeros, word.with(BlockState::kZero).next_generation()};
+  return {WritePlan::kNewSlot, mine.with(BlockState::kFilling).next_generation()};
+}
+// Completes a write. `now` must be the current word.
+constexpr BlockWord end_write(BlockWord now) {
+  return now.state() == BlockState::kFilling ? now.with(BlockState::kPresent) : BlockWord{now.raw - BlockWord::kPinOne};
+}
+// Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
+constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
+
+// Returns whether the block should be requested from storage. If so, `word` is the ticket for begin_fill().
+constexpr bool fetchable(BlockWord word, Side side) { return plan_read(word, side) == ReadPlan::kFetch; }
+constexpr BlockWord begin_fill(BlockWord ticket) { return ticket.with(BlockState::kFilling).next_generation(); }
+constexpr BlockWord end_fill(BlockWord filling) { return filling.with(BlockState::kPresent); }
+// Cancels a fill because the bytes could not be written, or because the limit fell below the block, which then becomes
+// zero.
+constexpr BlockWord abort_fill(BlockWord filling, Side side) {
+  return filling.with(side == Side::kLocal ? BlockState::kZero : BlockState::kAbsent).next_generation();
+}
+
+constexpr std::optional<BlockWord> begin_evict(BlockWord word) {
+  if (word.state() != BlockState::kPresent || word.pins() != 0) return std::nullopt;
+  return word.with(BlockState::kEvicting).next_generation();
+}
+constexpr BlockWord end_evict(BlockWord evicting) { return evicting.unwritten().with(BlockState::kAbsent).next_generation(); }
+constexpr BlockWord cancel_evict(BlockWord evicting) { return evicting.with(BlockState::kPresent); }
+
+// Makes a block zero for a truncation or removal. Returns nothing while another process holds the block, in which case
+// the caller waits and retries. The caller must have lowered the limit first.
+constexpr std::optional<BlockWord> discard(BlockWord word) {
+  if (word.state() == BlockState::kFilling || word.state() == BlockState::kEvicting || word.pins() != 0)
+    return std::nullopt;
+  return word.unwritten().with(BlockState::kZero).next_generation();
+}
+
+// Resets the word for reuse by another file, with a new generation so that no value repeats. The block's file must have
+// been removed, and no process may hold the block.
+constexpr BlockWord forget(BlockWord word) { return BlockWord{word.generation() << BlockWord::kGenerationShift}.next_generation(); }
+
+}  // namespace helium::vfs

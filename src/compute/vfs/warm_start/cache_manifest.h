@@ -1,0 +1,97 @@
+// The manifest of a cache that was saved at a clean stop. It records which blocks are in which slots. The format is
+// described in docs/formats/cache_manifest.md.
+//
+//   head     magic, version, seal, unloggedLSN, counts, holes, checksum
+//   index    28 bytes for each relation, ascending: its id, the position of its body, checksum
+//   bodies   sizes of an unlogged relation's forks, runs of blocks, checksum
+// Each part is verified only when it is read, so the cost of opening does not depend on the number of relations.
+//
+// Units: Blocks and slots.
+// Errors: kCorrupt, kTooNew. The functions do no I/O.
+
+#pragma once
+
+#include <compare>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "compute/vfs/page_source.h"
+
+namespace helium::vfs {
+
+// Identifies one state of one timeline. The token is a random number that is also stored in the last WAL before `lsn`.
+// It is needed because storage that was rebuilt without its newest WAL may reach the same LSN by a different history.
+struct CacheSeal {
+  TimelineId timeline;
+  Lsn lsn;
+  uint64_t token = 0;
+  friend bool operator==(const CacheSeal&, const CacheSeal&) = default;
+};
+
+struct RelationId {
+  uint32_t dbnode = 0, spcnode = 0, relnode = 0;
+  pg::RelTag fork(pg::Fork which) const { return {spcnode, dbnode, relnode, which}; }
+  friend auto operator<=>(const RelationId&, const RelationId&) = default;
+};
+
+// Consecutive blocks that are stored in consecutive slots.
+struct KeptRun {
+  pg::Fork fork{};
+  bool is_hot = false;
+  uint32_t blkno = 0;  // First block, within the fork.
+  uint32_t count = 0;
+  uint32_t slot = 0;
+  friend bool operator==(const KeptRun&, const KeptRun&) = default;
+};
+
+struct KeptRelation {
+  RelationId id;
+  ForkSizes unlogged_sizes{};  // Set only for unlogged relations. Storage has the sizes of the others.
+  std::vector<KeptRun> runs{};
+
+  bool is_unlogged() const { return unlogged_sizes[0].has_value(); }
+  uint32_t slots() const;
+  friend bool operator==(const KeptRelation&, const KeptRelation&) = default;
+};
+
+// The layout of the blocks file. Each slot before `end` belongs to exactly one run or one hole.
+struct SlotLayout {
+  uint32_t end = 0;
+  std::map<uint32_t, uint32_t> holes{};  // Maps the first slot of each hole to its length.
+};
+
+// Encodes a manifest. `relations` must be sorted by id.
+Bytes encode_cache_manifest(const CacheSeal& seal, Lsn unlogged_lsn, const SlotLayout& layout,
+                            const std::vector<KeptRelation>& relations);
+
+// A view of an encoded manifest. The bytes must outlive it.
+class CacheManifest {
+ public:
+  struct Head {
+    CacheSeal seal;
+    Lsn unlogged_lsn;  // pg_control's counter, from which unlogged GiST pages take their LSNs.
+    uint32_t relations = 0;
+    uint32_t unlogged_slots = 0;
+    uint32_t unlogged_end = 0;  // All slots of unlogged relations lie before this slot.
+    SlotLayout layout;
+  };
+
+  static Result<CacheManifest> parse(ByteView bytes);
+  const Head& head() const { return head_; }
+  Result<std::optional<uint32_t>> find(const RelationId& id) const;
+  Result<KeptRelation> relation(uint32_t index) const;
+
+ private:
+  struct Place {
+    RelationId id;
+    ByteView body;
+  };
+  Result<Place> place(uint32_t index) const;
+
+  Head head_;
+  ByteView index_, bodies_;
+};
+
+}  // namespace helium::vfs

@@ -1,0 +1,89 @@
+// Handlers for the JWKS that a project trusts. Helium only stores the list, for an external service that verifies
+// tokens before clients reach the databases. It never fetches the URLs.
+#include <regex>
+
+#include "control/api/handlers/protection.h"
+#include "control/api/views.h"
+
+namespace helium::control_api {
+namespace {
+
+constexpr const char* kJwksKind = "jwks";  // The document's body is the API's view of the JWKS.
+constexpr size_t kJwksMax = 20;
+
+std::string read_short_text(const Input& wanted) {
+  std::string text = wanted.required().text();
+  if (text.empty() || text.size() > 1024) wanted.reject("must have 1 to 1024 bytes");
+  return text;
+}
+
+// Validates only the URL's syntax. Only the service that fetches it knows what the host name resolves to.
+std::string read_jwks_url(const Input& wanted) {
+  static const std::regex kNamed(R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
+  std::string url = read_short_text(wanted);
+  if (!std::regex_match(url, kNamed)) wanted.reject("must begin with https:// and the name of a host, not an address");
+  return url;
+}
+
+// Includes the creation time, because an operation id can recur after the old operation has been removed.
+std::string jwks_id(const Operation& operation) { return uuid_of(fmt::format("{} {}", operation.id, operation.created_at)); }
+
+json jwks_of(Call& call, const std::string& id) {
+  const Result<Document> found = call.cluster.state().find(kJwksKind, id);
+  if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
+  if (!found || found->owner != to_string(call.project().id)) refuse(ErrorCode::kNotFound, "JWKS not found");
+  return json::parse(found->body);
+}
+
+// A JWKS without a branch applies to all branches.
+void check_jwks_rights(Call& call, const json& view) {
+  for (const TimelineConfig& each : call.project().timelines) {
+    if (view.value("branch_id", each.branch.id) == each.branch.id) require_owner_if_protected(call, each);
+  }
+}
+
+json list_jwks(Call& call) {
+  json views = json::array();
+  for (const Document& each : must(call.cluster.state().list(kJwksKind, to_string(call.project().id))))
+    views.push_back(json::parse(each.body));
+  return {{"jwks", views}};
+}
+
+void add_jwks(Call& call) {
+  call.body["role_names"].unsupported();
+  call.submit([&](Operation& operation, Instant now) {
+    if (list_jwks(call)["jwks"].size() >= kJwksMax)
+      refuse(kNotAllowed, fmt::format("the limit of {} JWKS is reached: delete one", kJwksMax));
+    json view{{"id", jwks_id(operation)},
+              {"project_id", to_string(operation.tenant)},
+              {"jwks_url", read_jwks_url(call.body["jwks_url"])},
+              {"provider_name", read_short_text(call.body["provider_name"])},
+              {"created_at", rfc3339(now.at)},
+              {"updated_at", rfc3339(now.at)}};
+    if (const Input branch = call.body["branch_id"]) view["branch_id"] = call.branch(branch.text()).branch.id;
+    if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
+    check_jwks_rights(call, view);
+    call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), json_text(view)});
+  });
+}
+
+json added_jwks_answer(Call& call) { return with_operation(call, "jwks", jwks_of(call, jwks_id(call.operation))); }
+
+json delete_jwks(Call& call) {
+  json view = jwks_of(call, call.path["jwks"]);
+  check_jwks_rights(call, view);
+  must(call.cluster.state().put({{kJwksKind, call.path["jwks"]}}));
+  return view;
+}
+
+}  // namespace
+
+Routes jwks_routes() {
+  return {
+      {"GET", "P/jwks", list_jwks},
+      {"POST", "P/jwks", added_jwks_answer, add_jwks, 201},
+      {"DELETE", "P/jwks/:jwks", delete_jwks},
+  };
+}
+
+}  // namespace helium::control_api

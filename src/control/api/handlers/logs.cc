@@ -1,0 +1,133 @@
+// Handlers for the PostgreSQL logs of a branch's endpoints. The log files are read again for each request.
+#include "common/base/log_file.h"
+#include "common/base/quantity.h"
+#include "control/core/foreign_file.h"
+#include "control/core/endpoints/postgres_log.h"
+#include "control/core/operations/turn.h"
+#include "control/api/views.h"
+
+namespace helium::control_api {
+namespace {
+
+constexpr const char* kLogSource = "pg_endpoint";
+constexpr size_t kLogPageBytes = 256 << 10;  // Total size of the messages, before JSON escaping.
+constexpr UnixMillis kLogWindowMax = 7 * 86'400'000;
+
+struct LogWindow {
+  UnixMillis from, upto;  // `upto` is exclusive.
+};
+
+LogWindow read_log_window(const Input& wanted, const char* usual_length) {
+  const Input since = wanted["since"], start = wanted["start_time"];
+  if (since && start) since.reject("excludes start_time");
+  const std::string length = since.text(usual_length);
+  const Result<uint64_t> seconds = parse_duration(length.ends_with('m') ? length + "in" : length);
+  if (!seconds || *seconds > kLogWindowMax / 1000) since.reject("must be like 30m, 6h or 7d, and no more than that");
+  const UnixMillis upto = wanted["end_time"].time(unix_millis() + 1);
+  const LogWindow window{start.time(upto - 1000 * static_cast<UnixMillis>(*seconds)), upto};
+  if (window.from > upto || upto - window.from > kLogWindowMax) start.reject("must lie within seven days before the end");
+  return window;
+}
+
+// Calls `visit` for each record in the requested window. Its key sorts by time and is stable across requests.
+void visit_logs(Call& call, const Input& wanted, const char* usual_length,
+                const std::function<void(const std::string& key, const Endpoint&, const PostgresRecord&)>& visit) {
+  const LogWindow window = read_log_window(wanted, usual_length);
+  const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
+  if (wanted["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
+  // Run one search at a time, because each may use 60 MB and a full CPU.
+  const Turn turn("logs", std::chrono::seconds(1));
+  if (!turn) refuse(kLocked, "other logs are being searched: try again");
+  for (const Endpoint& endpoint : endpoints) {
+    const std::string path = call.cluster.endpoint_files(endpoint.name).folder / "postgres.log", id = endpoint.id();
+    std::string text;
+    for (int age = kLogFiles - 1; age >= 0; --age)
+      text += read_foreign_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes, window.from / 1000 - 2);
+    std::map<UnixMillis, int> seen;
+    visit_postgres_log(text, [&](const PostgresRecord& record) {
+      if (record.time >= window.from && record.time < window.upto)
+        visit(fmt::format("{:015}.{}.{:06}", record.time, id, seen[record.time]++), endpoint, record);
+    });
+  }
+}
+
+json log_view(const Endpoint& endpoint, const PostgresRecord& record) {
+  return {{"timestamp", rfc3339(record.time)}, {"source", kLogSource},           {"service_name", "postgres"},
+          {"entity_id", endpoint.id()},        {"severity_text", record.severity}, {"severity_number", record.severity_number},
+          {"message", record.message},         {"attributes", {{"pid", record.pid}}}};
+}
+
+using LogPage = std::map<std::string, std::pair<Endpoint, PostgresRecord>, std::function<bool(const std::string&, const std::string&)>>;
+
+// Returns as much of the page as fits into one response.
+json log_page_view(const LogPage& page, bool is_truncated) {
+  json answer{{"logs", json::array()}, {"is_truncated", false}};
+  size_t bytes = 0;
+  for (const auto& [key, each] : page) {
+    answer["logs"].push_back(log_view(each.first, each.second));
+    bytes += each.second.message.size();
+    const bool is_last = key == page.rbegin()->first;
+    if (is_last ? is_truncated : bytes >= kLogPageBytes) {
+      answer.update({{"is_truncated", true}, {"next_cursor", key}});
+      break;
+    }
+  }
+  return answer;
+}
+
+json query_logs(Call& call) {
+  const Input wanted = call.body;
+  for (const char* name : {"logql", "scope_name", "trace_id"}) wanted[name].unsupported();
+  const std::map<std::string, int> numbers{{"trace", 1}, {"debug", 5}, {"info", 9}, {"warn", 13}, {"error", 17}, {"fatal", 21}};
+  const int least = numbers.at(wanted["minimum_severity"].one_of({"trace", "debug", "info", "warn", "error", "fatal"}));
+  const std::string severity = wanted["severity_text"].text(), part = wanted["body_contains"].text(), cursor = wanted["cursor"].text();
+  const bool is_ours = wanted["service_name"].text("postgres") == "postgres", rises = wanted["sort_order"].one_of({"desc", "asc"}) == "asc";
+  const size_t limit = wanted["limit"].integer(1, 1000, 100);
+  const auto comes_before = [&](const std::string& a, const std::string& b) { return rises ? a < b : b < a; };
+  LogPage page(comes_before);
+  bool is_truncated = false;
+  visit_logs(call, wanted, "1h", [&](const std::string& key, const Endpoint& endpoint, const PostgresRecord& record) {
+    if (!is_ours || record.severity_number < least || (!severity.empty() && record.severity != severity)) return;
+    if (!record.message.contains(part) || (!cursor.empty() && !comes_before(cursor, key))) return;
+    page.emplace(key, std::pair(endpoint, record));
+    if (page.size() <= limit) return;
+    page.erase(std::prev(page.end()));
+    is_truncated = true;
+  });
+  return log_page_view(page, is_truncated);
+}
+
+json list_log_fields(Call& call) {
+  call.branch();
+  return {{"fields", {"entity_id", "service_name", "severity_text", "source"}}};
+}
+
+json list_log_values(Call& call) {
+  const std::string field = call.path["field"];
+  if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
+    refuse(ErrorCode::kInvalid, fmt::format("logs have no such field, but {}", json_text(known)));
+  const size_t limit = call.query["limit"].integer(1, 1000, 100);
+  // Records with the same endpoint and severity agree in all listable fields.
+  std::set<std::pair<std::string, std::string_view>> kinds;
+  std::set<std::string> values;
+  visit_logs(call, call.query, "6h", [&](const std::string&, const Endpoint& endpoint, const PostgresRecord& record) {
+    if (kinds.emplace(endpoint.name, record.severity).second) values.insert(log_view(endpoint, record)[field].get<std::string>());
+  });
+  const bool is_truncated = values.size() > limit;
+  if (is_truncated) values.erase(std::next(values.begin(), limit), values.end());
+  return {{"values", values}, {"is_truncated", is_truncated}};
+}
+
+}  // namespace
+
+// Reading log contents needs an owner key, because logs quote the cluster owner's statements and settings, including
+// passwords.
+Routes log_routes() {
+  return {
+      {"POST", "B/logs/query", query_logs, nullptr, 200, Needs::kAllProjects},
+      {"GET", "B/logs/fields", list_log_fields},
+      {"GET", "B/logs/fields/:field/values", list_log_values, nullptr, 200, Needs::kAllProjects},
+  };
+}
+
+}  // namespace helium::control_api

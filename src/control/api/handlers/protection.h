@@ -1,0 +1,29 @@
+// Restricts what a key that is limited to one project may do with a protected branch. Such a key may list the branch's
+// objects, start its endpoints and, unless the project forbids it, copy it. Everything else needs an owner key, which
+// is neither read-only nor limited to a project.
+//
+// The functions reject a request with kForbidden. docs/guides/api.md has the rules, and
+// docs/decisions/0025-tenant-boundaries.md has the reasons.
+#pragma once
+
+#include "control/api/call.h"
+
+namespace helium::control_api {
+
+// A project setting. If it is false, project keys cannot make branches and snapshots of protected branches, or restore
+// from them. The default is true.
+inline constexpr const char* kCopySetting = "project_keys_copy_protected_branches";
+
+void require_owner_if_protected(Call& call, const TimelineConfig& timeline);
+
+// Checks the branch, endpoint or snapshot in the request's path. An object that does not exist is left to the handler.
+void check_protected_target(Call& call, const Route& route);
+
+// Checks that the key may copy `source` at `lsn`. An LSN before the start of a branch counts as a copy of its ancestor.
+void check_may_copy(Call& call, const TimelineConfig& source, Lsn lsn);
+
+// Fails if the password is also valid on a protected branch. A branch shares passwords with a protected one if it was
+// created before the protection was set.
+Status check_password_not_protected(Call& call, const std::string& name, const Role& role, const std::string& password);
+
+}  // namespace helium::control_api

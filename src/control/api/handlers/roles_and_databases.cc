@@ -1,0 +1,241 @@
+// Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
+// but changing them does.
+#include "control/state/names.h"
+#include "control/core/operations/effects.h"
+#include "control/core/endpoints/points_in_time.h"
+#include "control/core/catalog/schema_dump.h"
+#include "control/api/handlers/protection.h"
+#include "control/api/views.h"
+#include "common/wire/proxy_link.h"
+
+namespace helium::control_api {
+namespace {
+
+// Returns the catalog from PostgreSQL if it is running and responds, or else as it was when the endpoint suspended.
+Catalog current_catalog(Call& call) {
+  const TimelineId id = call.branch().id;
+  const std::vector<Endpoint> endpoints = call.endpoints_of(call.branch());
+  const Endpoint* primary = call.branch().awaits_catalog ? nullptr : primary_among(endpoints, id);
+  if (!primary || compute_state(call.cluster, *primary) != ComputeState::kRunning)
+    return must(observe_catalog(call.cluster, {call.project().id, id}));
+  (void)sync_catalog(call.cluster, *primary);
+  return must(load_catalog(call.cluster, id));
+}
+
+template <typename T>
+T entry_of(const std::map<std::string, T>& all, const std::string& name) {
+  if (!all.contains(name))
+    refuse(ErrorCode::kNotFound, fmt::format("{} '{}' not found", std::is_same_v<T, Role> ? "role" : "database", name));
+  return all.at(name);
+}
+
+void check_unused(const auto& all, const std::string& name) {
+  if (all.contains(name)) refuse(ErrorCode::kExists, fmt::format("'{}' already exists: choose another name", name));
+}
+
+void check_room(const auto& all, const char* what) {
+  if (all.size() >= wire::kCatalogEntries)
+    refuse(kNotAllowed, fmt::format("the API manages at most {} {} of a branch: delete one first",
+                                    wire::kCatalogEntries, what));
+}
+
+// Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
+void order_changes(Call& call, const std::function<std::vector<CatalogChange>(const Catalog&)>& plan) {
+  Status seen = wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
+  if (seen) seen = sync_catalog(call.cluster, call.primary_of(call.branch()));
+  // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
+  if (!seen && seen.error().code == ErrorCode::kNotFound) seen.error().code = ErrorCode::kUnavailable;
+  must(seen);
+  call.patience = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
+  call.submit([&](Operation& operation, Instant) {
+    const Endpoint primary = call.primary_of(call.branch());
+    operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
+    operation.holds = {"catalog of " + primary.branch_id};
+    for (CatalogChange& change : plan(must(load_catalog(call.cluster, primary.timeline)))) {
+      change.id = hex(random_id_bytes());
+      operation.steps.push_back({.kind = StepKind::kChangeCatalog, .endpoint = primary.name, .input = encode_change(change)});
+    }
+  });
+}
+
+std::vector<CatalogChange> put_role(Call& call, const std::string& name, Role role) {
+  const std::string old_verifier = role.verifier;
+  if (role.can_login) call.new_password = must(give_new_password(call.cluster, call.project(), name, role));
+  return {{.op = "put_role", .name = name, .role = role, .oid = role.oid, .replaces = old_verifier}};
+}
+
+void create_role(Call& call) {
+  const std::string name = read_role_name(call.body["role"]["name"].required());
+  order_changes(call, [&](const Catalog& catalog) {
+    check_unused(catalog.roles, name);
+    check_room(catalog.roles, "roles");
+    return put_role(call, name, {.can_login = !call.body["role"]["no_login"].flag(), .created_at = unix_millis()});
+  });
+}
+
+void reset_password(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) {
+    const Role role = entry_of(catalog.roles, call.path["role"]);
+    if (!role.can_login) refuse(kNotAllowed, "this role cannot log in, and gets no password");
+    return put_role(call, call.path["role"], role);
+  });
+}
+
+void delete_role(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    const Role role = entry_of(catalog.roles, call.path["role"]);
+    return {{.op = "drop_role",
+             .name = call.path["role"],
+             .role = {.can_login = role.can_login, .created_at = role.created_at},
+             .oid = role.oid}};
+  });
+}
+
+json changed_role_answer(Call& call) {
+  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+  json view = role_view(call.branch(), change.name, change.role);
+  if (const auto password = password_of(call, change.name, change.role)) view["password"] = *password;
+  return with_operation(call, "role", view);
+}
+
+json get_role(Call& call) {
+  const Role role = entry_of(current_catalog(call).roles, call.path["role"]);
+  return {{"role", role_view(call.branch(), call.path["role"], role)}};
+}
+
+json reveal_password(Call& call) {
+  return {{"password", must(password_of(call, call.path["role"], entry_of(current_catalog(call).roles, call.path["role"])))}};
+}
+
+void create_database(Call& call) {
+  const Input wanted = call.body["database"];
+  const std::string name = read_database_name(wanted["name"].required()), owner = wanted["owner_name"].required().text();
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    check_unused(catalog.databases, name);
+    check_room(catalog.databases, "databases");
+    entry_of(catalog.roles, owner);
+    return {{.op = "put_database", .name = name, .owner = owner}};
+  });
+}
+
+void update_database(Call& call) {
+  const Input wanted = call.body["database"].required();
+  const std::string name = call.path["database"], new_name = read_database_name(wanted["name"], name);
+  order_changes(call, [&](const Catalog& catalog) {
+    const std::string owner = entry_of(catalog.databases, name).owner, new_owner = wanted["owner_name"].text(owner);
+    if (new_name != name) check_unused(catalog.databases, new_name);
+    const uint32_t oid = catalog.databases.at(name).oid;
+    std::vector<CatalogChange> changes{{"rename_database", name, new_name, owner, {}, oid}};
+    if (new_owner == owner) return changes;
+    entry_of(catalog.roles, new_owner);
+    changes.push_back({.op = "put_database", .name = new_name, .owner = new_owner, .oid = oid, .replaces = owner});
+    return changes;
+  });
+}
+
+void delete_database(Call& call) {
+  order_changes(call, [&](const Catalog& catalog) -> std::vector<CatalogChange> {
+    const Database database = entry_of(catalog.databases, call.path["database"]);
+    return {{.op = "drop_database", .name = call.path["database"], .owner = database.owner, .oid = database.oid}};
+  });
+}
+
+json changed_database_answer(Call& call) {
+  const CatalogChange change = must(decode_change(call.operation.steps.back().input));
+  const std::string& name = change.new_name.empty() ? change.name : change.new_name;
+  Catalog catalog = must(load_catalog(call.cluster, call.branch().id));
+  catalog.databases.emplace(name, Database{change.owner, call.operation.created_at});
+  return with_operation(call, "database", database_view(call.branch(), name, catalog.databases[name]));
+}
+
+json get_database(Call& call) {
+  const Database database = entry_of(current_catalog(call).databases, call.path["database"]);
+  return {{"database", database_view(call.branch(), call.path["database"], database)}};
+}
+
+json list_of_catalog(Call& call, const char* part) {
+  const Catalog catalog = current_catalog(call);
+  return {{part, catalog_view(call.branch(), catalog)[part]}};
+}
+
+json connection_uri(Call& call) {
+  const std::string role = call.query["role_name"].required().text(), database = call.query["database_name"].required().text();
+  const Input named = call.query["endpoint_id"], branch = call.query["branch_id"];
+  const Endpoint endpoint = named ? call.endpoint(named.text())
+                                  : call.primary_of(branch ? call.branch(branch.text()) : default_branch(call.project()));
+  if (branch.text(endpoint.branch_id) != endpoint.branch_id) named.reject("is of another branch");
+  call.path["branch"] = endpoint.branch_id;
+  require_owner_if_protected(call, call.branch());
+  const Catalog catalog = current_catalog(call);
+  if (database != "postgres") entry_of(catalog.databases, database);
+  const Role found = entry_of(catalog.roles, role);
+  const std::string password = found.sealed_password.empty() ? "" : must(password_of(call, role, found));
+  return {{"uri", connection_view(call, endpoint, role, password, database, call.query["pooled"].flag())["connection_uri"]}};
+}
+
+// Removes the psql commands \restrict and \unrestrict that pg_dump puts around its output. Their random key would make
+// any two dumps differ.
+std::string without_restrict_key(std::string dump) {
+  for (const size_t at : {dump.rfind("\n\\unrestrict "), dump.find("\n\\restrict ")}) {
+    if (at < dump.size()) dump.erase(at, dump.find('\n', at + 1) - at);
+  }
+  return dump;
+}
+
+// Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
+std::string wake_for_schema(Call& call) {
+  const Input lsn = call.query["lsn"], time = call.query["timestamp"];
+  if (lsn && time) lsn.reject("excludes a timestamp");
+  time.time();  // Rejects a value that is not RFC 3339.
+  if (!lsn.text().empty() || time)
+    return must(wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
+  const std::string name = call.primary_of(call.branch()).name;
+  must(wake_endpoint(call.cluster, name));
+  return name;
+}
+
+// A dump may hold secrets, for example in the bodies of functions.
+json dump_schema(Call& call) {
+  const std::string database = call.query["db_name"].required().text();
+  call.query["format"].one_of({"sql"});
+  const std::string name = wake_for_schema(call);
+  const Endpoint endpoint = must(find_endpoint(call.cluster, name));
+  return {{"sql", without_restrict_key(must(run_schema_dump(call.cluster, endpoint, database)))}};
+}
+
+}  // namespace
+
+std::string read_role_name(const Input& input, const std::string& otherwise) {
+  const std::string name = input.text(otherwise);
+  must(made_public(check_label("role", name, kNameLengthMax)));
+  if (name.starts_with("pg_") || wire::is_reserved_role(name) || name == "public" || name == "none")
+    input.reject("is reserved: choose another");
+  return name;
+}
+
+std::string read_database_name(const Input& input, const std::string& otherwise) {
+  const std::string name = input.text(otherwise);
+  must(made_public(check_label("database", name, kNameLengthMax)));
+  if (name == "postgres" || name == "template0" || name == "template1") input.reject("is reserved: choose another");
+  return name;
+}
+
+Routes catalog_routes() {
+  return {
+      {"GET", "B/roles", [](Call& call) { return list_of_catalog(call, "roles"); }},
+      {"POST", "B/roles", changed_role_answer, create_role, 201},
+      {"GET", "B/roles/:role", get_role},
+      {"DELETE", "B/roles/:role", changed_role_answer, delete_role},
+      {"POST", "B/roles/:role/reset_password", changed_role_answer, reset_password},
+      {"GET", "B/roles/:role/reveal_password", reveal_password, nullptr, 200, Needs::kPasswords},
+      {"GET", "B/databases", [](Call& call) { return list_of_catalog(call, "databases"); }},
+      {"POST", "B/databases", changed_database_answer, create_database, 201},
+      {"GET", "B/databases/:database", get_database},
+      {"PATCH", "B/databases/:database", changed_database_answer, update_database},
+      {"DELETE", "B/databases/:database", changed_database_answer, delete_database},
+      {"GET", "P/connection_uri", connection_uri, nullptr, 200, Needs::kPasswords},
+      {"GET", "B/schema", dump_schema, nullptr, 200, Needs::kPasswords},
+  };
+}
+
+}  // namespace helium::control_api

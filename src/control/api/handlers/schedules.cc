@@ -1,0 +1,128 @@
+// Handlers for backup schedules, and the Scheduler. Each branch with a schedule has one document in control.db.
+#include "control/api/handlers/schedules.h"
+
+#include "common/base/log.h"
+#include "control/core/schedule.h"
+#include "control/api/views.h"
+
+namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ScheduleItem, frequency, hour, day, month, retention_seconds)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Schedule, items, served_at, operation_id, served_before)
+
+}  // namespace helium::control
+
+namespace helium::control_api {
+namespace {
+
+constexpr const char* kScheduleKind = "schedule";  // The document id is the branch id.
+constexpr size_t kScheduleItemsMax = 10;
+
+// Loads the branch's schedule. If the last snapshot failed, it becomes due again.
+Schedule schedule_of(Call& call) {
+  Schedule schedule = must(load_document<Schedule>(call.cluster, kScheduleKind, call.branch().branch.id));
+  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
+  if (last && last->has_failed) schedule.served_at = schedule.served_before;
+  return schedule;
+}
+
+// Returns true if the last snapshot is still in progress, or failed less than a minute ago.
+bool rests(const Call& call, const Schedule& schedule) {
+  const Result<Operation> last = load_operation(call.cluster, schedule.operation_id);
+  return last && (last->is_open() || (last->has_failed && std::abs(unix_millis() - last->updated_at) < 60'000));
+}
+
+void stage_schedule(Call& call, const Schedule& schedule) {
+  call.cluster.stage({kScheduleKind, call.path["branch"], call.path["project"], schedule.items.empty() ? "" : json_text(schedule)});
+}
+
+json get_schedule(Call& call) {
+  json views = json::array();
+  for (const ScheduleItem& item : schedule_of(call).items) {
+    json& view = views.emplace_back(json{{"frequency", item.frequency}});
+    if (item.frequency != "hourly") view["hour"] = item.hour;
+    if (item.frequency != "hourly" && item.frequency != "daily") view["day"] = item.day;
+    if (item.frequency == "yearly") view["month"] = item.month;
+    if (item.retention_seconds != 0) view["retention_seconds"] = item.retention_seconds;
+  }
+  return {{"schedule", views}};
+}
+
+ScheduleItem read_schedule_item(const Input& wanted) {
+  wanted.has_only({"frequency", "hour", "day", "month", "retention_seconds"});
+  const std::string frequency = wanted["frequency"].required().one_of({"hourly", "daily", "weekly", "monthly", "yearly"});
+  return {frequency, static_cast<int>(wanted["hour"].integer(0, 23, 0)),
+          static_cast<int>(wanted["day"].integer(1, frequency == "weekly" ? 7 : 31, 1)),
+          static_cast<int>(wanted["month"].integer(1, 12, 1)), wanted["retention_seconds"].integer(3600, INT32_MAX, 0)};
+}
+
+void put_schedule(Call& call) {
+  call.submit([&](Operation& operation, Instant now) {
+    operation.shares = {operation.branch_id = call.branch().branch.id};
+    call.path["project"] = to_string(operation.tenant);
+    Schedule schedule = schedule_of(call);
+    if (!due_item(schedule, now.at)) schedule.served_at = now.at;  // A snapshot that is already due stays due.
+    schedule.items.clear();
+    for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
+      schedule.items.push_back(read_schedule_item(item));
+    if (!schedule.items.empty()) must(check_may_have_children(call.branch()));
+    stage_schedule(call, schedule);
+  });
+}
+
+// Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit.
+void take_if_due(Call& call) {
+  TenantConfig& project = call.project(true);
+  const TimelineConfig* timeline = timeline_of(project, call.path["branch"]);
+  // The branch was purged, so remove its schedule.
+  if (timeline == nullptr) return must(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
+  if (project.project.deleted || timeline->branch.deleted) return;
+  if (const Schedule seen = schedule_of(call); !due_item(seen, unix_millis()) || rests(call, seen)) return;
+  must(check_may_have_children(*timeline));
+  const Source source = choose_source(call, *timeline, call.body, call.body);
+  call.submit([&](Operation& operation, Instant now) {
+    Schedule schedule = schedule_of(call);
+    const std::optional<ScheduleItem> due = due_item(schedule, now.at);
+    if (!due) refuse(kLocked, "the schedule was changed this moment");
+    Branch& snapshot = order_snapshot(call, operation, source).branch;
+    snapshot.label = fmt::format("{} {}Z", due->frequency, rfc3339(now.at).substr(0, 16));
+    snapshot.annotation = json_text({{"schedule", due->frequency}});
+    if (due->retention_seconds != 0) snapshot.expires_at = now.at + 1000 * due->retention_seconds;
+    schedule.served_before = std::exchange(schedule.served_at, now.at);
+    schedule.operation_id = operation.id;
+    stage_schedule(call, schedule);
+  });
+}
+
+}  // namespace
+
+Status Scheduler::tick() {
+  HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, engine_.borrow_cluster());
+  HELIUM_ASSIGN(const std::vector<Document> schedules, cluster->state().list_all(kScheduleKind));
+  const auto before = std::exchange(complaints_, {});
+  for (const Document& each : schedules) {
+    const auto complain = [&](const std::string& why) {
+      if (!before.contains(each.id)) log::warn("a scheduled snapshot waits", {{"branch", each.id}, {"error", why}});
+      complaints_.insert(each.id);
+    };
+    try {
+      must(cluster->refresh());
+      Call call{engine_, *cluster, {}, {{"project", each.owner}, {"branch", each.id}}, {nullptr, ""}, {nullptr, ""}};
+      take_if_due(call);
+    } catch (const Error& error) {
+      complain(error.full_text());
+    } catch (const std::exception& surprise) {
+      complain(surprise.what());
+    }
+  }
+  return {};
+}
+
+Routes schedule_routes() {
+  return {
+      {"GET", "B/backup_schedule", get_schedule},
+      {"PUT", "B/backup_schedule", [](Call&) { return json::object(); }, put_schedule},
+  };
+}
+
+}  // namespace helium::control_api

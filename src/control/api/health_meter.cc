@@ -1,0 +1,49 @@
+#include "control/api/health_meter.h"
+
+#include <utility>
+
+#include "control/clients/health_check.h"
+
+namespace helium::control_api {
+namespace {
+
+prometheus::Family<prometheus::Gauge>& health_gauges(prometheus::Registry& registry, const std::string& name,
+                                                     const char* help) {
+  return prometheus::BuildGauge().Name("helium_control_" + name).Help(help).Register(registry);
+}
+
+}  // namespace
+
+HealthMeter::HealthMeter(prometheus::Registry& registry)
+    : daemon_up_(health_gauges(registry, "storage_daemon_up", "1 if the safekeeper or pageserver responds")),
+      wal_copies_(health_gauges(registry, "branch_wal_copies", "Safekeepers that have the branch's WAL")),
+      wal_quorum_(health_gauges(registry, "branch_wal_quorum", "1 if a majority of safekeepers can take WAL")),
+      ingest_stalled_(health_gauges(registry, "branch_ingest_stalled", "1 if the pageserver is down or stalled")) {}
+
+void HealthMeter::measure(const cluster::ClusterConfig& config) {
+  using Kind = storage_client::HealthFinding::Kind;
+  const storage_client::StorageHealth storage = storage_client::check_storage_health(config);
+  auto outdated = std::exchange(published_, {});
+  const auto publish = [&](Gauges& family, const std::map<std::string, std::string>& labels, double value) {
+    prometheus::Gauge& gauge = family.Add(labels, value);
+    gauge.Set(value);
+    published_[&gauge] = &family;
+    outdated.erase(&gauge);
+  };
+  for (const auto& [id, is_up] : storage.safekeepers_up)
+    publish(daemon_up_, {{"daemon", "safekeeper"}, {"id", std::to_string(id)}}, is_up);
+  for (const auto& [id, is_up] : storage.pageservers_up)
+    publish(daemon_up_, {{"daemon", "pageserver"}, {"id", std::to_string(id)}}, is_up);
+  for (const storage_client::BranchHealth& branch : storage.branches) {
+    if (!branch.has_wal) continue;
+    const std::map<std::string, std::string> labels{{"project", to_string(branch.id.tenant)},
+                                                    {"branch", branch.branch_id},
+                                                    {"timeline_id", to_string(branch.id.timeline)}};
+    publish(wal_copies_, labels, static_cast<double>(branch.health.wal_copies));
+    publish(wal_quorum_, labels, !branch.health.has(Kind::kNoQuorum));
+    publish(ingest_stalled_, labels, branch.health.has(Kind::kIngestStalled) || branch.health.has(Kind::kPageserverDown));
+  }
+  for (const auto& [gauge, family] : outdated) family->Remove(gauge);
+}
+
+}  // namespace helium::control_api

@@ -1,0 +1,104 @@
+#include "control/api/input.h"
+
+#include <charconv>
+#include <cmath>
+
+#include "common/base/timestamp.h"
+
+namespace helium::control_api {
+
+void Input::reject(std::string_view how) const { refuse(ErrorCode::kInvalid, fmt::format("{} {}", path_, how)); }
+
+Input Input::operator[](const std::string& field) const {
+  if (*this && !value_->is_object()) reject("must be an object");
+  return {*this && value_->contains(field) ? &value_->at(field) : nullptr, path_.empty() ? field : path_ + "." + field};
+}
+
+Input Input::required() const {
+  if (!*this) reject("is required");
+  return *this;
+}
+
+std::string Input::text(const std::string& otherwise) const {
+  if (!*this) return otherwise;
+  if (!value_->is_string() || value_->get<std::string>().contains('\0')) reject("must be a string without NUL");
+  return value_->get<std::string>();
+}
+
+bool Input::flag(bool otherwise) const {
+  if (!*this) return otherwise;
+  if (*value_ == true || *value_ == "true" || *value_ == "True") return true;
+  if (*value_ == false || *value_ == "false" || *value_ == "False") return false;
+  reject("must be true or false");
+}
+
+double Input::number(double least, double most, double otherwise) const {
+  if (!*this) return otherwise;
+  const json value = value_->is_string() ? json::parse(text(), nullptr, false) : *value_;
+  if (!value.is_number() || value.get<double>() < least || value.get<double>() > most)
+    reject(fmt::format("must be a number from {} to {}", least, most));
+  return value.get<double>();
+}
+
+int64_t Input::integer(int64_t least, int64_t most, int64_t otherwise) const {
+  if (!*this) return otherwise;
+  const double value = number(static_cast<double>(least), static_cast<double>(most), 0);
+  if (value != std::floor(value)) reject("must be a whole number");
+  return static_cast<int64_t>(value);
+}
+
+UnixMillis Input::time(UnixMillis otherwise) const {
+  if (!*this) return otherwise;
+  const Result<Timestamp> parsed = parse_timestamp(text());
+  if (!parsed) reject("must be a time like 2026-11-22T06:00:00Z");
+  return std::max<UnixMillis>(1, parsed->time_since_epoch().count() / 1000);
+}
+
+std::string Input::one_of(std::initializer_list<std::string_view> words) const {
+  std::string word = text(std::string(*words.begin()));
+  if (std::ranges::find(words, word) == words.end()) reject(fmt::format("must be {} on this server", fmt::join(words, " or ")));
+  return word;
+}
+
+std::vector<Input> Input::items(size_t count_max) const {
+  std::vector<Input> items;
+  if (!*this) return items;
+  if (!value_->is_array() || value_->size() > count_max) reject(fmt::format("must be an array of at most {}", count_max));
+  for (const json& item : *value_) items.emplace_back(&item, fmt::format("{}[{}]", path_, items.size()));
+  return items;
+}
+
+std::map<std::string, std::string> Input::texts() const {
+  std::map<std::string, std::string> texts;
+  if (!*this) return texts;
+  for (const auto& item : value_->items()) texts[item.key()] = (*this)[item.key()].text();
+  return texts;
+}
+
+void Input::has_only(std::initializer_list<std::string_view> fields) const {
+  for (const auto& item : required().value_->items()) {
+    if (std::ranges::find(fields, item.key()) == fields.end()) reject(fmt::format("may have only {}", fmt::join(fields, ", ")));
+  }
+}
+
+void Input::unsupported() const {
+  if (*this && !value_->empty() && *value_ != false && *value_ != 0) reject("is not available on this server: leave it out");
+}
+
+json parse_body(std::string_view text) {
+  constexpr int kDepthMax = 16;
+  const auto check_depth = [](int depth, json::parse_event_t, json&) {
+    if (depth > kDepthMax) refuse(ErrorCode::kInvalid, "the body is nested too deeply");
+    return true;
+  };
+  json body = text.empty() ? json::object() : json::parse(text, check_depth, false);
+  if (!body.is_object()) refuse(ErrorCode::kInvalid, "the body is no JSON object");
+  return body;
+}
+
+std::string rfc3339(UnixMillis time) {
+  const std::string whole = format_timestamp(Timestamp(std::chrono::seconds(time / 1000)));
+  return fmt::format("{}T{}.{:03}Z", whole.substr(0, 10), whole.substr(11, 8), time % 1000);
+}
+
+}  // namespace helium::control_api

@@ -1,0 +1,66 @@
+// Reads and validates the fields of a request. Does no I/O.
+//
+// The handlers in this directory consist mostly of checks, so they reject a request by throwing an Error. api.cc
+// converts it into the response.
+#pragma once
+
+#include "control/core/documents.h"
+#include "control/core/public_error.h"
+
+namespace helium::control_api {
+
+using namespace control;
+using nlohmann::json;
+
+// Rejects the request. The API's caller reads `message`, so it must not quote an error of a lower layer. That belongs
+// in `detail`, which is logged.
+[[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string detail = "") {
+  throw Error{public_code({code, "", ""}), std::move(message), std::move(detail)};
+}
+
+// Returns the value, or throws the error unchanged. The API's caller gets a fixed text for the error unless it is
+// public (public_error.h).
+template <typename T>
+T must(Result<T> result) {
+  if (!result) throw std::move(result).error();
+  if constexpr (!std::is_void_v<T>) return *std::move(result);
+}
+
+// A view of one field in a JSON value, which must outlive the view. Null counts as absent. A value of the wrong type is
+// rejected as invalid, and the error names its path.
+class Input {
+ public:
+  Input(const json* value, std::string path) : value_(value), path_(std::move(path)) {}
+
+  Input operator[](const std::string& field) const;
+  explicit operator bool() const { return value_ != nullptr && !value_->is_null(); }
+  bool is_null() const { return value_ != nullptr && value_->is_null(); }  // True only for an explicit null.
+  Input required() const;
+
+  std::string text(const std::string& otherwise = "") const;
+  // These functions also accept the value as a string, as in a query parameter.
+  bool flag(bool otherwise = false) const;
+  double number(double least, double most, double otherwise) const;
+  int64_t integer(int64_t least, int64_t most, int64_t otherwise) const;
+  UnixMillis time(UnixMillis otherwise = 0) const;
+  // Returns the value, which must be one of `words`. Defaults to the first word.
+  std::string one_of(std::initializer_list<std::string_view> words) const;
+  std::vector<Input> items(size_t count_max) const;
+  std::map<std::string, std::string> texts() const;  // Reads an object whose values are strings.
+  // Rejects unknown fields. Use it for objects in which a mistyped field would do harm.
+  void has_only(std::initializer_list<std::string_view> fields) const;
+  // Rejects an option that this server does not support, unless its value is false, 0 or empty.
+  void unsupported() const;
+
+  [[noreturn]] void reject(std::string_view how) const;
+
+ private:
+  const json* value_;
+  std::string path_;
+};
+
+// Parses a JSON object of limited depth. Empty text gives an empty object.
+json parse_body(std::string_view text);
+std::string rfc3339(UnixMillis time);
+
+}  // namespace helium::control_api

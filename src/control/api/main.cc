@@ -1,0 +1,25 @@
+// The entry point of helium_control, which serves the API, executes its operations, and wakes endpoints for the proxy.
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+#include <cstdio>
+#include <cstdlib>
+
+#include "common/base/daemon.h"
+#include "control/api/daemon.h"
+
+int main(int argc, char** argv) {
+  const std::string_view first = argc > 1 ? argv[1] : "";
+  if (argc != 3 || first != "--dir") {
+    std::puts("Usage: helium_control --dir FOLDER\nHelium's control plane, for the cluster in FOLDER. 'helium start' starts it.");
+    return first == "--help" || first == "-h" ? 0 : 2;
+  }
+  helium::block_stop_signals();
+  helium::raise_descriptor_limit();
+  ::umask(0077);
+  const rlimit none{0, 0};  // Disable core files, which would contain passwords.
+  ::setrlimit(RLIMIT_CORE, &none);
+  ::setenv("HELIUM_REPO_DIR", argv[2], 1);
+  std::fprintf(stderr, "helium_control: %s\n", helium::control_api::run_daemon().message.c_str());
+  return 1;
+}

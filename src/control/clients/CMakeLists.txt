@@ -1,0 +1,2 @@
+add_component(clients DEPS state node http pg wire walclient)
+target_compile_options(clients PRIVATE ${HELIUM_BARELY_OPTIMIZED})

@@ -1,0 +1,128 @@
+#include "control/clients/branch_point.h"
+
+#include <fmt/format.h>
+
+#include <thread>
+
+#include "common/base/timestamp.h"
+#include "control/state/notice.h"
+#include "common/pg/wal/wal_position.h"
+#include "control/clients/history_check.h"
+#include "control/clients/now.h"
+#include "control/clients/pageserver_call.h"
+
+namespace helium::storage_client {
+namespace {
+
+constexpr auto kIngestTimeout = std::chrono::seconds(30);
+constexpr auto kIngestStuck = std::chrono::seconds(60);  // Ingest counts as stalled after this long without progress.
+
+// Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
+Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
+  const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
+  const Notice notice(fmt::format("the pageserver to read WAL up to {}", to_string(lsn)));
+  while (true) {
+    HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
+    if (timeline.readable_lsn >= lsn) return {};
+    if (std::chrono::steady_clock::now() >= deadline) {
+      return fail(ErrorCode::kTimeout, fmt::format("the pageserver has read WAL up to {} only, not to {}: try again later",
+                                                   to_string(timeline.readable_lsn), to_string(lsn)));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+}
+
+Result<Lsn> lsn_at(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline, const std::string& text) {
+  HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
+  if (time > std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now())) {
+    return fail(ErrorCode::kInvalid, fmt::format("{} has not come yet: is the zone right?", format_timestamp(time)));
+  }
+  HELIUM_TRY(wait_until_current(config, tenant, timeline));
+  std::string in_url = format_timestamp(time);
+  in_url.replace(in_url.find(' '), 1, "T").replace(in_url.find('+'), 3, "Z");
+  HELIUM_ASSIGN(
+      const auto answer,
+      call_pageserver(config, "GET", timeline_path({tenant, timeline.id}) + "/get_lsn_by_timestamp?timestamp=" + in_url));
+  return lsn_field(answer, "lsn");
+}
+
+}  // namespace
+
+Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto) {
+  Lsn last;
+  auto moved = std::chrono::steady_clock::now();
+  auto told = moved;
+  while (true) {
+    HELIUM_ASSIGN(const PageserverTimeline now, pageserver_timeline(config, id));
+    if (now.readable_lsn >= upto) return {};
+    const auto time = std::chrono::steady_clock::now();
+    if (now.readable_lsn != last) {
+      last = now.readable_lsn;
+      moved = time;
+    }
+    if (time - moved > kIngestStuck)
+      return fail(ErrorCode::kTimeout, fmt::format("branch '{}' stays at {} of {}{}: its WAL is still there, see the pageserver's log",
+                                                   name, to_string(last), to_string(upto),
+                                                   now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"));
+    if (time - told > std::chrono::seconds(1)) {
+      told = time;
+      fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+  }
+}
+
+Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+  HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
+  // Safekeepers that were restored to an earlier state do not matter here, as long as the pageserver has all committed
+  // WAL.
+  HELIUM_ASSIGN(const PageserverHistory seen, pageserver_history(config, {tenant, timeline.id}));
+  if (seen.known_commit_lsn > std::max(now, seen.last_record_lsn)) HELIUM_TRY(check_one_history(config, tenant, timeline));
+  return wait_for_ingest(config, {tenant, timeline.id}, now);
+}
+
+Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
+                                        const Moment& moment) {
+  if (!moment.time.empty()) {
+    HELIUM_ASSIGN(const Lsn lsn, lsn_at(config, tenant, ancestor, moment.time));
+    return BranchPoint{ancestor.id, lsn, false, {}};
+  }
+  if (moment.lsn.empty()) {
+    HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
+    // Soon after a restart, the pageserver may have this branch's WAL but not yet its ancestors'. It cannot branch
+    // there until it does.
+    HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, {tenant, ancestor.id}));
+    if (now > std::max(seen.start_lsn, seen.readable_lsn) && now <= seen.last_record_lsn)
+      HELIUM_TRY(wait_for_ingest(config, {tenant, ancestor.id}, now));
+    return BranchPoint{ancestor.id, now, true, {}};
+  }
+  HELIUM_ASSIGN(const Lsn named, parse_lsn(moment.lsn));
+  const Lsn lsn = std::max(pg::as_record_end(named), std::min(named, ancestor.start_lsn));
+  const TenantTimelineId id{tenant, ancestor.id};
+  HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, id));
+  if (lsn > seen.last_record_lsn) {
+    HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
+    if (lsn > now) {
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one",
+                                                   to_string(named), ancestor.branch_name, to_string(now)));
+    }
+  }
+  HELIUM_TRY(wait_for_ingest(config, id, lsn));
+  return BranchPoint{ancestor.id, lsn, false, {}};
+}
+
+Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
+  HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, moment));
+  return lease_point(config, tenant, branch, point);
+}
+
+Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point) {
+  if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));  // An exact point may not be ingested yet.
+  HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
+                                                  nlohmann::json{{"lsn", to_string(point.lsn)}}));
+  HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));
+  return LeasedPoint{lsn, point.lsn < branch.start_lsn ? lsn : std::max(lsn, branch.start_lsn)};
+}
+
+}  // namespace helium::storage_client

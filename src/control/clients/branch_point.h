@@ -1,0 +1,38 @@
+// Resolves the point in a branch's history that a user means: its end, an LSN or a time. The functions make blocking
+// requests to the safekeepers and the pageserver.
+
+#pragma once
+
+#include "control/clients/storage_api.h"
+
+namespace helium::storage_client {
+
+// The user's input, with at most one field set. If both are empty, it means the end of everything acknowledged so far.
+struct Moment {
+  std::string lsn;
+  std::string time;
+};
+
+// Resolves `moment` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL.
+Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& ancestor,
+                                        const Moment& moment);
+
+// A resolved point that a lease retains for ten minutes.
+struct LeasedPoint {
+  Lsn lsn;          // The LSN to read at.
+  // The LSN for renewing the lease. It differs from `lsn` if the branch began inside a transaction and `lsn` belongs to
+  // its ancestor.
+  Lsn renewal_lsn;
+};
+// Resolves `moment` like choose_branch_point(), and leases the result.
+Result<LeasedPoint> lease_moment(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment);
+Result<LeasedPoint> lease_point(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& branch, const BranchPoint& point);
+
+// Waits until the pageserver has ingested WAL up to `upto`, and prints its progress. Returns kTimeout if ingest stalls.
+// `name` is the branch name.
+Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, const std::string& name, Lsn upto);
+
+// Waits until the pageserver has ingested all of the timeline's WAL that was acknowledged before the call.
+Status wait_until_current(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+
+}  // namespace helium::storage_client

@@ -1,0 +1,123 @@
+#include "control/clients/health.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace helium::storage_client {
+namespace {
+
+bool is_present_copy(const WalCopy& copy) { return copy.state == WalCopy::State::kPresent; }
+
+// A high flush_lsn proves nothing by itself: WAL of an older term may be a tail that was never committed.
+bool holds_committed_wal(const WalCopy& copy, const TimelineSample& sample) {
+  const Lsn committed = sample.commit_lsn();
+  if (copy.commit_lsn >= committed) return true;
+  return copy.flush_lsn >= committed && std::ranges::any_of(sample.copies, [&](const auto& member) {
+           return member.second.commit_lsn == committed && member.second.log_term <= copy.log_term;
+         });
+}
+
+bool is_copy_stalled(uint64_t safekeeper_id, const TimelineSample& first, const TimelineSample& latest) {
+  const auto before = first.copies.find(safekeeper_id);
+  const WalCopy& now = latest.copies.at(safekeeper_id);
+  if (before == first.copies.end() || !is_present_copy(before->second) || !is_present_copy(now)) return false;
+  return now.flush_lsn == before->second.flush_lsn && !holds_committed_wal(before->second, first) &&
+         !holds_committed_wal(now, latest);
+}
+
+bool is_ingest_stalled(const TimelineSample& first, const TimelineSample& latest) {
+  return first.ingest && latest.ingest && first.ingest->last_record_lsn < first.commit_lsn() &&
+         latest.ingest->last_record_lsn == first.ingest->last_record_lsn;
+}
+
+std::string describe_absent_copy(uint64_t id, WalCopy::State state) {
+  const std::string replace =
+      fmt::format("replace it with 'helium safekeeper add' and 'helium safekeeper replace {} NEW_ID'", id);
+  switch (state) {
+    case WalCopy::State::kUnreachable:
+      return fmt::format("safekeeper {0} does not respond (start it with 'helium safekeeper start {0}')", id);
+    case WalCopy::State::kMissing: return fmt::format("safekeeper {} has lost its copy ({})", id, replace);
+    case WalCopy::State::kDamaged: return fmt::format("the copy on safekeeper {} is damaged ({})", id, replace);
+    case WalCopy::State::kNotReady: return fmt::format("the copy on safekeeper {} is not ready yet", id);
+    case WalCopy::State::kPresent: break;
+  }
+  return fmt::format("safekeeper {} lacks committed WAL and does not catch up (check its disk and its log, then "
+                     "start or restart the branch's endpoint)", id);
+}
+
+TimelineHealth judge_wal_copies(const TimelineSample& first, const TimelineSample& latest) {
+  TimelineHealth health;
+  std::vector<std::string> reasons;
+  size_t voters = 0;
+  bool is_copy_lost = false;
+  for (const auto& [id, copy] : latest.copies) {
+    voters += is_present_copy(copy);
+    is_copy_lost |= copy.state == WalCopy::State::kMissing || copy.state == WalCopy::State::kDamaged;
+    if (is_present_copy(copy) && !is_copy_stalled(id, first, latest)) ++health.wal_copies;
+    else reasons.push_back(describe_absent_copy(id, copy.state));
+  }
+  const size_t members = latest.copies.size();
+  if (voters <= members / 2) {
+    health.findings.push_back({HealthFinding::Kind::kNoQuorum, true,
+                               fmt::format("no quorum, so commits wait: {} of {} safekeepers can take WAL; {}", voters,
+                                           members, fmt::join(reasons, "; "))});
+  } else if (!reasons.empty()) {
+    health.findings.push_back({HealthFinding::Kind::kFewCopies, is_copy_lost,
+                               fmt::format("only {} of {} copies of the WAL are available: {}", health.wal_copies,
+                                           members, fmt::join(reasons, "; "))});
+  } else if (members < kWantedWalCopies) {
+    health.findings.push_back(
+        {HealthFinding::Kind::kFewCopies, false,
+         fmt::format("the WAL has only {} because the cluster was created with fewer than {} safekeepers, so commits "
+                     "stop when one fails", members == 1 ? "1 copy" : "2 copies", kWantedWalCopies)});
+  }
+  return health;
+}
+
+}  // namespace
+
+Lsn TimelineSample::commit_lsn() const {
+  Lsn highest;
+  for (const auto& [id, copy] : copies) highest = std::max(highest, copy.commit_lsn);
+  return highest;
+}
+
+bool TimelineHealth::has(HealthFinding::Kind kind) const {
+  return std::ranges::count(findings, kind, &HealthFinding::kind) > 0;
+}
+
+bool awaits_progress(const TimelineSample& first, const TimelineSample& latest) {
+  return is_ingest_stalled(first, latest) || std::ranges::any_of(latest.copies, [&](const auto& member) {
+           return is_copy_stalled(member.first, first, latest);
+         });
+}
+
+TimelineHealth judge_timeline(const TimelineSample& first, const TimelineSample& latest) {
+  TimelineHealth health = judge_wal_copies(first, latest);
+  if (!latest.is_pageserver_up) {
+    health.findings.push_back({HealthFinding::Kind::kPageserverDown, true,
+                               "the pageserver does not respond, so reads of pages that are not cached wait (start "
+                               "it with 'helium start', or restart it if it is running)"});
+  } else if (is_ingest_stalled(first, latest)) {
+    const std::string& error = latest.ingest->error;
+    health.findings.push_back(
+        {HealthFinding::Kind::kIngestStalled, true,
+         fmt::format("ingest is stalled: the pageserver stays at {} although WAL is committed up to {}{} (see 'helium "
+                     "logs pageserver')", to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
+                     error.empty() ? "" : ": " + error)});
+  }
+  return health;
+}
+
+std::string_view to_string(HealthFinding::Kind kind) {
+  switch (kind) {
+    case HealthFinding::Kind::kFewCopies: return "few WAL copies";
+    case HealthFinding::Kind::kNoQuorum: return "no quorum";
+    case HealthFinding::Kind::kPageserverDown: return "pageserver down";
+    case HealthFinding::Kind::kIngestStalled: return "ingest stalled";
+  }
+  return "unknown";
+}
+
+}  // namespace helium::storage_client

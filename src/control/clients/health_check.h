@@ -1,0 +1,37 @@
+// Queries the safekeepers and pageservers about every branch and applies the rules of health.h.
+// `helium status`, `helium doctor` and the metrics of helium_control all report this one result.
+
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "control/state/config.h"
+#include "control/clients/health.h"
+
+namespace helium::storage_client {
+
+struct BranchHealth {
+  TenantTimelineId id;
+  std::string branch_id;
+  std::string branch_name;
+  // False if no endpoint has written to the branch yet. Such a branch has no WAL of its own, so it has no copies.
+  bool has_wal = false;
+  TimelineHealth health;
+};
+
+struct StorageHealth {
+  std::map<uint64_t, bool> safekeepers_up;  // By id. Retired safekeepers are left out.
+  std::map<uint64_t, bool> pageservers_up;  // By id.
+  std::vector<BranchHealth> branches;       // Every branch whose creation has finished.
+
+  // Returns true if no safekeeper and no pageserver responds, as after `helium stop`.
+  bool is_all_down() const;
+};
+
+// Never fails: a daemon that does not respond is part of the result. The call blocks for a few seconds if a daemon
+// hangs, and for up to five more while something that lacks committed WAL has not moved. Safe from any thread.
+StorageHealth check_storage_health(const cluster::ClusterConfig& config);
+
+}  // namespace helium::storage_client

@@ -1,0 +1,93 @@
+// Goal: every way in which a branch loses redundancy gives a finding, and ordinary lag gives none.
+// Method: two samples of a timeline with three members, written by hand.
+
+#include "control/clients/health.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+namespace helium::storage_client {
+namespace {
+
+using testing::HasSubstr;
+using FindingKind = HealthFinding::Kind;
+
+WalCopy copy_at(uint64_t flush_lsn, uint64_t commit_lsn, uint64_t log_term = 2) {
+  return {WalCopy::State::kPresent, log_term, Lsn(flush_lsn), Lsn(commit_lsn)};
+}
+
+TimelineSample healthy_sample() {
+  return {{{1, copy_at(800, 800)}, {2, copy_at(800, 800)}, {3, copy_at(800, 640)}}, true, IngestPosition{Lsn(800)}};
+}
+
+TEST(Health, AMemberThatHasTheWalButNotItsCommitLsnIsACopy) {
+  const TimelineSample sample = healthy_sample();
+  EXPECT_FALSE(awaits_progress(sample, sample));
+  EXPECT_EQ(judge_timeline(sample, sample).wal_copies, 3u);
+  EXPECT_TRUE(judge_timeline(sample, sample).findings.empty());
+}
+
+TEST(Health, ALostCopyIsAProblemAndAStoppedSafekeeperIsAWarning) {
+  using enum WalCopy::State;
+  for (const auto& [state, is_problem] :
+       {std::pair(kMissing, true), {kDamaged, true}, {kUnreachable, false}, {kNotReady, false}}) {
+    TimelineSample sample = healthy_sample();
+    sample.copies[2] = {state};
+    const TimelineHealth health = judge_timeline(sample, sample);
+    EXPECT_EQ(health.wal_copies, 2u);
+    ASSERT_EQ(health.findings.size(), 1u);
+    EXPECT_EQ(health.findings[0].kind, FindingKind::kFewCopies);
+    EXPECT_EQ(health.findings[0].is_problem, is_problem);
+    EXPECT_THAT(health.findings[0].text, HasSubstr("safekeeper 2"));
+  }
+}
+
+TEST(Health, TwoAbsentMembersOfThreeAreNoQuorum) {
+  TimelineSample sample = healthy_sample();
+  sample.copies[1] = {WalCopy::State::kMissing};
+  sample.copies[3] = {WalCopy::State::kUnreachable};
+  EXPECT_TRUE(judge_timeline(sample, sample).has(FindingKind::kNoQuorum));
+}
+
+TEST(Health, AMemberThatIsBehindCountsOnlyIfItMoves) {
+  TimelineSample first = healthy_sample();
+  first.copies[3] = copy_at(400, 400);
+  EXPECT_TRUE(awaits_progress(first, first));
+  EXPECT_EQ(judge_timeline(first, first).wal_copies, 2u);
+
+  TimelineSample latest = first;
+  latest.copies[3] = copy_at(480, 400);
+  EXPECT_FALSE(awaits_progress(first, latest));
+  EXPECT_TRUE(judge_timeline(first, latest).findings.empty());
+}
+
+TEST(Health, ALongTailOfAnOlderTermIsNoCopy) {
+  TimelineSample sample = healthy_sample();
+  sample.copies[3] = copy_at(1600, 400, 1);
+  EXPECT_EQ(judge_timeline(sample, sample).wal_copies, 2u);
+}
+
+TEST(Health, ASingleSafekeeperGivesAWarning) {
+  const TimelineSample sample{{{1, copy_at(800, 800)}}};
+  const TimelineHealth health = judge_timeline(sample, sample);
+  ASSERT_TRUE(health.has(FindingKind::kFewCopies));
+  EXPECT_FALSE(health.findings[0].is_problem);
+}
+
+TEST(Health, IngestIsStalledOnlyIfItWasBehindAndHasNotMoved) {
+  TimelineSample first = healthy_sample();
+  first.ingest = {Lsn(400), "no space left"};
+  ASSERT_TRUE(judge_timeline(first, first).has(FindingKind::kIngestStalled));
+  EXPECT_THAT(judge_timeline(first, first).findings[0].text, HasSubstr("no space left"));
+
+  TimelineSample moved = first;
+  moved.ingest->last_record_lsn = Lsn(408);
+  EXPECT_TRUE(judge_timeline(first, moved).findings.empty());
+
+  TimelineSample after_new_commit = healthy_sample();
+  after_new_commit.copies[1] = after_new_commit.copies[2] = copy_at(1600, 1600);
+  EXPECT_TRUE(judge_timeline(healthy_sample(), after_new_commit).findings.empty());
+}
+
+}  // namespace
+}  // namespace helium::storage_client

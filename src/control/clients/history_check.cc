@@ -1,0 +1,260 @@
+#include "control/clients/history_check.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+#include <thread>
+
+#include "control/state/notice.h"
+#include "control/clients/now.h"
+#include "control/clients/pageserver_call.h"
+#include "common/wire/quorum.h"
+
+namespace helium::storage_client {
+namespace {
+
+constexpr Timeout kTimelineRequestTimeout = std::chrono::seconds(2);  // The same timeout as in pageserver_timeline().
+constexpr Timeout kHistoryRequestTimeout = std::chrono::seconds(10);
+constexpr Timeout kStaleMajorityTimeout = std::chrono::seconds(20);
+constexpr const char* kRestoredStatePage = "See docs/concepts/restored-state.md";
+
+TermHistory committed_history_of(const SafekeeperTimeline& safekeeper) {
+  TermHistory history;
+  for (const TermStart& entry : safekeeper.term_history) history.push_back({entry.term, entry.lsn});
+  return cut_history(history, safekeeper.commit_lsn);
+}
+
+// Returns true if `other` has committed WAL that contradicts a log with `history` that is committed up to `commit_lsn`.
+bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Lsn commit_lsn) {
+  return fit_history(history, commit_lsn, committed_history_of(other), other.commit_lsn) == HistoryFit::kDisagrees;
+}
+
+// An outdated control.db may not know that a branch has WAL by now. Its members are then assumed to be the active
+// safekeepers.
+TimelineConfig with_assumed_members(const ClusterConfig& config, TimelineConfig timeline) {
+  if (timeline.members.empty()) timeline.members = config.active_safekeepers();
+  timeline.confirmed_by = timeline.members;
+  return timeline;
+}
+
+// Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
+bool majority_lacks_timeline(const ClusterConfig& config, const std::vector<uint64_t>& members, const TenantTimelineId& id) {
+  const std::vector<uint64_t> reachable = reachable_safekeepers(config);
+  const auto lacks = [&](uint64_t member) {
+    if (std::ranges::count(reachable, member) == 0) return false;
+    const Result<std::string> answer = get_from_safekeeper(config, member, timeline_path(id));
+    return !answer && answer.error().code == ErrorCode::kNotFound;
+  };
+  return static_cast<size_t>(std::ranges::count_if(members, lacks)) > members.size() / 2;
+}
+
+// Like judge_histories(), but a timeline with WAL also conflicts if most of its safekeepers do not have it at all.
+HistoryVerdict judge_timeline(const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline,
+                              const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers) {
+  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  if (answers.size() > members.size() / 2 || pageserver.known_commit_lsn <= timeline.start_lsn ||
+      !majority_lacks_timeline(config, members, id))
+    return judge_histories(pageserver, answers);
+  HistoryVerdict verdict;
+  verdict.kind = HistoryVerdict::Kind::kConflict;
+  verdict.commit_lsn = pageserver.known_commit_lsn;
+  verdict.safekeepers_end_lsn = timeline.start_lsn;
+  for (const SafekeeperTimeline& each : answers) verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
+  return verdict;
+}
+
+std::string tenant_option(const ClusterConfig& config, const TenantId& tenant) {
+  return config.default_tenant == tenant ? "" : " --tenant-id " + to_string(tenant);
+}
+
+std::string conflict_text(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline,
+                          const PageserverHistory& pageserver, const HistoryVerdict& verdict) {
+  const std::string end = to_string(verdict.safekeepers_end_lsn), kept = to_string(pageserver.last_record_lsn);
+  const std::string what =
+      verdict.commit_lsn > verdict.safekeepers_end_lsn
+          ? fmt::format("their WAL ends at {}, but WAL up to {} was committed", end, to_string(verdict.commit_lsn))
+          : fmt::format("their WAL up to {} is of another history than WAL that was committed earlier", end);
+  const std::string loss =
+      verdict.commit_lsn > pageserver.last_record_lsn
+          ? fmt::format("That LOSES the commits after {}, which reach at least to {}", kept, to_string(verdict.commit_lsn))
+          : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost", kept);
+  return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Put their newest directories "
+                     "back if you have them. Otherwise stop the branch's endpoints and continue from what the pageserver has "
+                     "with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
+                     timeline.branch_name, what, kept, tenant_option(config, tenant), loss, kRestoredStatePage);
+}
+
+std::string unregistered_text(const ClusterConfig& config, const TenantId& tenant_id, const nlohmann::json& info) {
+  const std::string id = info.value("timeline_id", ""), ancestor_id = info.value("ancestor_timeline_id", "");
+  const TenantConfig* tenant = config.find_tenant(tenant_id);
+  const TimelineConfig* ancestor = tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
+  std::string hint = "Register its ancestor first, or put the newest control.db back";
+  if (ancestor != nullptr) {
+    hint = fmt::format("Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
+                       "--ancestor-start-lsn {}{}'", id, ancestor->branch_name, info.value("ancestor_lsn", ""),
+                       tenant_option(config, tenant_id));
+  } else if (ancestor_id.empty()) {
+    hint = tenant != nullptr ? "Put the newest control.db back"
+                             : fmt::format("Register it with 'helium tenant create --tenant-id {} --timeline-id {} --pg-version {}'",
+                                           to_string(tenant_id), id, number_field(info, "pg_version"));
+  }
+  return fmt::format("control.db is older than storage: it does not know timeline {} of tenant {}, which has WAL up to {} and "
+                     "is kept. {}. {}", id, to_string(tenant_id), info.value("last_record_lsn", "an unknown position"), hint,
+                     kRestoredStatePage);
+}
+
+void compare_timeline_lists(const ClusterConfig& config, uint64_t pageserver_id, const TenantId& tenant_id,
+                            std::vector<std::string>& messages) {
+  const auto list =
+      call_pageserver(config, pageserver_id, "GET", tenant_path(tenant_id) + "/timeline", nullptr, kHistoryRequestTimeout);
+  if (!list || !list->is_array()) return;
+  const TenantConfig* tenant = config.find_tenant(tenant_id);
+  std::set<TimelineId> registered, stored;
+  if (tenant != nullptr)
+    for (const TimelineConfig& timeline : tenant->timelines) registered.insert(timeline.id);
+  for (const nlohmann::json& info : *list) {
+    const Result<TimelineId> id = parse_timeline_id(info.value("timeline_id", ""));
+    if (!id) continue;
+    stored.insert(*id);
+    if (!registered.contains(*id)) messages.push_back(unregistered_text(config, tenant_id, info));
+  }
+  if (tenant == nullptr || tenant->project.is_purging) return;
+  for (const TimelineConfig& timeline : tenant->timelines) {
+    if (stored.contains(timeline.id) || timeline.creation || timeline.branch.is_purging) continue;
+    messages.push_back(fmt::format("the pageserver does not have branch '{0}' (timeline {1}). If it was deleted, run 'helium "
+                                   "timeline delete {0}{2}'. Otherwise the pageserver and the object store were put back to "
+                                   "an earlier state. {3}", timeline.branch_name, to_string(timeline.id),
+                                   tenant_option(config, tenant_id), kRestoredStatePage));
+  }
+}
+
+}  // namespace
+
+Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const nlohmann::json info, call_pageserver(config, "GET", timeline_path(id), nullptr, kTimelineRequestTimeout));
+  if (info.value("state", "") == "Broken")
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("the pageserver cannot use timeline {}: {}", to_string(id.timeline), info.value("reason", "")));
+  PageserverHistory found;
+  HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
+  // Earlier releases lack this field.
+  found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);
+  found.latest_term = number_field(info, "latest_term");
+  found.has_ingest_error = !info.value("ingest_error", "").empty();
+  for (const nlohmann::json& entry : info.value("term_history", nlohmann::json::array())) {
+    HELIUM_ASSIGN(const Lsn lsn, lsn_field(entry, "lsn"));
+    found.history.push_back({number_field(entry, "term"), lsn});
+  }
+  return found;
+}
+
+HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers) {
+  HistoryVerdict verdict;
+  if (answers.empty()) return verdict;
+  const auto generation_of = [](const SafekeeperTimeline& each) { return each.membership.generation; };
+  const wire::Membership& membership = std::ranges::max_element(answers, {}, generation_of)->membership;
+  std::vector<MemberPosition> positions;
+  for (const SafekeeperTimeline& each : answers) {
+    positions.push_back(
+        {each.safekeeper_id, each.log_term, each.flush_lsn, each.commit_lsn, generation_of(each), each.filling, each.term});
+  }
+  const NowDecision now = decide_now(membership, positions, std::nullopt);
+  if (now.kind == NowDecision::Kind::kNoMajority) return verdict;
+  verdict.safekeepers_end_lsn = now.target.lsn;
+  verdict.donor_id = now.donor_id;
+  const SafekeeperTimeline& donor = *std::ranges::find(answers, now.donor_id, &SafekeeperTimeline::safekeeper_id);
+
+  // A member that is being filled, or is of another generation, may have responded later than the others and be ahead
+  // of them.
+  const auto counts = [&](const SafekeeperTimeline& each) { return !each.filling && generation_of(each) == membership.generation; };
+  bool conflicts = contradicts(donor, pageserver.history, pageserver.last_record_lsn);
+  verdict.commit_lsn = pageserver.known_commit_lsn;
+  for (const SafekeeperTimeline& each : answers) {
+    if (!counts(each)) continue;
+    verdict.commit_lsn = std::max(verdict.commit_lsn, each.commit_lsn);
+    conflicts = conflicts || contradicts(donor, committed_history_of(each), each.commit_lsn);
+  }
+  for (const SafekeeperTimeline& each : answers)
+    if (counts(each) && each.flush_lsn < verdict.commit_lsn) verdict.stale.push_back(each.safekeeper_id);
+
+  if (conflicts || verdict.commit_lsn > verdict.safekeepers_end_lsn) verdict.kind = HistoryVerdict::Kind::kConflict;
+  else if (is_quorum(membership, {verdict.stale.begin(), verdict.stale.end()})) verdict.kind = HistoryVerdict::Kind::kStaleMajority;
+  return verdict;
+}
+
+Status check_one_history(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+  const TenantTimelineId id{tenant, timeline.id};
+  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  HELIUM_ASSIGN(const PageserverHistory pageserver, pageserver_history(config, id));
+  const std::vector<SafekeeperTimeline> answers = ask_safekeepers(config, members, id);
+  const HistoryVerdict verdict = judge_timeline(config, id, timeline, pageserver, answers);
+  if (verdict.kind == HistoryVerdict::Kind::kConsistent) return {};
+  if (verdict.kind == HistoryVerdict::Kind::kConflict)
+    return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
+
+  // A busy primary can cause this verdict too, because the responses are not simultaneous. The first round then ends
+  // the loop.
+  const Notice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
+  const SafekeeperTimeline donor = *std::ranges::find(answers, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
+  const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;
+  while (std::chrono::steady_clock::now() < deadline) {
+    std::set<uint64_t> stale(verdict.stale.begin(), verdict.stale.end());
+    for (const SafekeeperTimeline& each : ask_safekeepers(config, members, id))
+      if (each.flush_lsn >= verdict.commit_lsn) stale.erase(each.safekeeper_id);
+    if (!is_quorum(donor.membership, stale)) return {};
+    for (const uint64_t member : stale) (void)catch_up_safekeeper(config, member, id, donor, verdict.commit_lsn);
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+  }
+  return fail(ErrorCode::kExists,
+              fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not fetched it from "
+                          "safekeeper {}. Run 'helium safekeeper stop {}', start the endpoint, and then start that safekeeper "
+                          "again. {}", timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id,
+                          verdict.stale.front(), kRestoredStatePage));
+}
+
+Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+  const Result<PageserverHistory> pageserver = pageserver_history(config, {tenant, timeline.id});
+  HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
+  if (!pageserver) return fail(pageserver.error());
+  if (pageserver->known_commit_lsn <= now && !pageserver->has_ingest_error) return now;
+  HELIUM_TRY(check_one_history(config, tenant, timeline));
+  if (pageserver->known_commit_lsn <= now) return now;
+  HELIUM_ASSIGN(const Lsn again, resolve_now(config, tenant, with_assumed_members(config, timeline)));
+  if (pageserver->known_commit_lsn <= again) return again;
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("the safekeepers that answer lack committed WAL of branch '{}': try again, or run 'helium doctor'",
+                          timeline.branch_name));
+}
+
+std::string describe_unregistered_timeline(const ClusterConfig& config, const TenantTimelineId& id) {
+  if (config.find_timeline(id) != nullptr) return "";
+  const auto info = call_pageserver(config, "GET", timeline_path(id), nullptr, kHistoryRequestTimeout);
+  return info && info->is_object() ? unregistered_text(config, id.tenant, *info) : "";
+}
+
+std::vector<std::string> find_unmatched_timelines(const ClusterConfig& config) {
+  std::vector<std::string> messages;
+  for (const PageserverConfig& pageserver : config.pageservers) {
+    if (!check_pageserver(config, pageserver.id)) continue;
+    const auto tenants = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout);
+    for (const nlohmann::json& info : tenants.value_or(nlohmann::json::array())) {
+      const Result<TenantId> id = parse_tenant_id(info.value("id", ""));
+      if (!id || info.value("state", "") != "Active") continue;
+      const TenantConfig* tenant = config.find_tenant(*id);
+      if (tenant == nullptr || tenant->pageserver == pageserver.id) compare_timeline_lists(config, pageserver.id, *id, messages);
+    }
+  }
+  return messages;
+}
+
+std::string describe_history_conflict(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
+  const TenantTimelineId id{tenant, timeline.id};
+  const Result<PageserverHistory> pageserver = pageserver_history(config, id);
+  if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";
+  const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
+  const HistoryVerdict verdict = judge_timeline(config, id, timeline, *pageserver, ask_safekeepers(config, members, id));
+  return verdict.kind == HistoryVerdict::Kind::kConflict ? conflict_text(config, tenant, timeline, *pageserver, verdict) : "";
+}
+
+}  // namespace helium::storage_client

@@ -1,0 +1,64 @@
+// Compares what the pageserver, the safekeepers and control.db know, to detect state that was restored to an earlier
+// time.
+//
+// The pageserver itself refuses a primary with a different history. These checks run earlier, so that no election
+// changes the safekeepers, and they also cover read replicas and new branches. docs/concepts/restored-state.md explains the
+// cases for operators. Functions that take a ClusterConfig make blocking requests. All are thread safe.
+
+#pragma once
+
+#include <span>
+
+#include "control/clients/storage_api.h"
+#include "common/wire/term_history.h"
+
+namespace helium::storage_client {
+
+// What the pageserver knows about a timeline's WAL.
+struct PageserverHistory {
+  Lsn last_record_lsn;
+  Lsn known_commit_lsn;  // At least last_record_lsn, and higher if a branch point or the object store proves it.
+  TermHistory history;
+  uint64_t latest_term = 0;
+  bool has_ingest_error = false;
+};
+// Fetches the timeline's history from the pageserver. Returns the pageserver's errors, such as kNotFound.
+Result<PageserverHistory> pageserver_history(const ClusterConfig& config, const TenantTimelineId& id);
+
+struct HistoryVerdict {
+  enum class Kind {
+    kConsistent,     // Also used if too few safekeepers responded to decide.
+    kStaleMajority,  // One safekeeper has all committed WAL, but those in `stale` could win an election without it.
+    kConflict,       // The log that an election would choose lacks committed WAL.
+  };
+  Kind kind = Kind::kConsistent;
+  Lsn commit_lsn;               // The highest position that any component knows to be committed.
+  Lsn safekeepers_end_lsn;      // The end of the log that an election would choose.
+  uint64_t donor_id = 0;        // A safekeeper that has that log.
+  std::vector<uint64_t> stale;  // The safekeepers whose WAL ends before commit_lsn.
+};
+// Compares the histories without any I/O. `pageserver` must have been read before `answers`, so that ongoing commits
+// cannot put it ahead.
+HistoryVerdict judge_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> answers);
+
+// Checks that the next election on the timeline keeps all committed WAL, and makes a stale majority catch up first.
+// Returns kExists with recovery instructions, or an error of the pageserver.
+Status check_one_history(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+
+// Like resolve_now(), but never returns a position before WAL that the pageserver knows to be committed. Returns the
+// errors of resolve_now() and check_one_history().
+Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+
+// Returns a message with recovery instructions if the pageserver has the timeline and control.db does not. Otherwise
+// returns an empty string.
+std::string describe_unregistered_timeline(const ClusterConfig& config, const TenantTimelineId& id);
+
+// Returns one message for each timeline that only control.db has, or only a pageserver. Changes nothing, and skips
+// pageservers that do not respond.
+std::vector<std::string> find_unmatched_timelines(const ClusterConfig& config);
+
+// Returns a message with recovery instructions if the timeline's WAL conflicts, or else an empty string. Changes
+// nothing.
+std::string describe_history_conflict(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline);
+
+}  // namespace helium::storage_client

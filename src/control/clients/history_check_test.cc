@@ -1,0 +1,61 @@
+// Goal: judge_histories() finds every state in which an election would drop committed WAL, and accepts ordinary lag.
+// Method: handmade responses of three safekeepers and a pageserver.
+
+#include "control/clients/history_check.h"
+
+#include <gtest/gtest.h>
+
+namespace helium::storage_client {
+namespace {
+
+using Verdict = HistoryVerdict::Kind;
+
+struct MemberLog {
+  TermHistory history;
+  uint64_t flush, commit;
+};
+
+Verdict judge(const TermHistory& history, uint64_t ingested, const std::vector<MemberLog>& logs, uint64_t known = 0) {
+  wire::Membership membership;
+  membership.generation = 1;
+  for (uint64_t id = 1; id <= 3; ++id) membership.members.emplace_back().id = id;
+  std::vector<SafekeeperTimeline> answers;
+  for (const MemberLog& log : logs) {
+    SafekeeperTimeline& answer = answers.emplace_back();
+    answer.safekeeper_id = answers.size();
+    answer.membership = membership;
+    answer.term = answer.log_term = log_term_at(log.history, Lsn(log.flush));
+    answer.flush_lsn = Lsn(log.flush);
+    answer.commit_lsn = Lsn(log.commit);
+    for (const TermSwitch& entry : log.history) answer.term_history.push_back({entry.term, entry.lsn});
+  }
+  return judge_histories({Lsn(ingested), Lsn(std::max(ingested, known)), history}, answers).kind;
+}
+
+const TermHistory kOneTerm{{1, Lsn(100)}}, kTwoTerms{{1, Lsn(100)}, {2, Lsn(200)}}, kForked{{1, Lsn(100)}, {3, Lsn(200)}};
+const MemberLog kOldLog{kOneTerm, 200, 200}, kNewLog{kTwoTerms, 300, 300}, kForkedLog{kForked, 400, 400};
+
+TEST(HistoryCheck, LagIsConsistent) {
+  EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, kOldLog}), Verdict::kConsistent);
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog, kNewLog}), Verdict::kConsistent);
+  EXPECT_EQ(judge({}, 100, {kNewLog, kNewLog, kNewLog}), Verdict::kConsistent);
+  EXPECT_EQ(judge(kTwoTerms, 300, {{kTwoTerms, 300, 200}, {kTwoTerms, 300, 200}}), Verdict::kConsistent);
+  EXPECT_EQ(judge(kTwoTerms, 300, {kNewLog, kNewLog, {kOneTerm, 500, 200}}), Verdict::kConsistent) << "an uncommitted tail";
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog}), Verdict::kConsistent) << "one answer proves nothing";
+}
+
+TEST(HistoryCheck, AStaleMajorityMustCatchUpBeforeAnElection) {
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog, kOldLog, kNewLog}), Verdict::kStaleMajority);
+  EXPECT_EQ(judge(kOneTerm, 200, {kOldLog, kOldLog, kNewLog}), Verdict::kStaleMajority);
+}
+
+TEST(HistoryCheck, MissingOrOtherCommittedWalIsAConflict) {
+  EXPECT_EQ(judge(kOneTerm, 250, {kOldLog, kOldLog, kOldLog}), Verdict::kConflict) << "even in the same term";
+  EXPECT_EQ(judge(kTwoTerms, 300, {kOldLog, kOldLog}), Verdict::kConflict);
+  EXPECT_EQ(judge(kOneTerm, 200, {kOldLog, kOldLog, kOldLog}, 250), Verdict::kConflict) << "the object store has more";
+  EXPECT_EQ(judge(kTwoTerms, 300, {kForkedLog, kForkedLog, kForkedLog}), Verdict::kConflict);
+  EXPECT_EQ(judge(kOneTerm, 200, {kForkedLog, kForkedLog, kNewLog}), Verdict::kConflict) << "only a safekeeper knows";
+}
+
+}  // namespace
+}  // namespace helium::storage_client

@@ -1,0 +1,28 @@
+// Runs a membership change for one timeline. It sends the requests of walclient::MembershipChange to the safekeepers'
+// management APIs, and passes the responses back to it.
+//
+// The call blocks and saves no state. If the process dies during a change, the next call from any process resumes it.
+// It returns kInvalid if the request is invalid or conflicts with another change. It returns kTimeout, naming the
+// unresponsive safekeepers, if there is no progress for a while. Both errors explain what to do.
+
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "common/base/result.h"
+#include "control/clients/storage_api.h"
+#include "common/walclient/membership_change.h"
+
+namespace helium::storage_client {
+
+// Returns all safekeepers of the cluster, with the addresses by which members reach each other.
+std::vector<wire::Member> known_members(const ClusterConfig& config);
+
+// Runs the change and returns the final membership. `say` is called with a line of text whenever the progress changes.
+Result<wire::Membership> run_membership_change(const ClusterConfig& config, const TenantId& tenant,
+                                               const TimelineConfig& timeline,
+                                               walclient::MembershipChange::Config order,
+                                               const std::function<void(const std::string&)>& say);
+
+}  // namespace helium::storage_client

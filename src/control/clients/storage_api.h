@@ -1,0 +1,102 @@
+// Blocking requests to the HTTP APIs of pageservers and safekeepers. Error messages explain what to do.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/cluster_identity.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "control/state/config.h"
+#include "common/wire/membership.h"
+
+namespace helium::storage_client {
+
+using namespace cluster;
+
+struct PageserverTimeline {
+  TimelineId id;
+  Lsn start_lsn;  // initdb_lsn for a root, and ancestor_lsn for a branch.
+  Lsn last_record_lsn;
+  Lsn readable_lsn;  // Lower than last_record_lsn while an ancestor has not reached the branch point.
+  Lsn disk_consistent_lsn;
+  std::string system_id;
+  std::string ingest_error;  // Empty if there is no error.
+};
+
+struct BranchPoint {
+  TimelineId ancestor_id;
+  Lsn lsn;
+  bool exact = false;  // If false, the pageserver rounds `lsn` down to a WAL position.
+  std::vector<HostPort> safekeepers;  // The safekeepers that have the ancestor's WAL.
+};
+
+// Returns the cluster identity that the pageserver reports, or kUnavailable if it does not respond. The identity is
+// empty if an earlier release started the pageserver.
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id);
+Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const TenantId& tenant);
+// Chooses a pageserver for a tenant. Returns the responding one with the fewest tenants.
+Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except = std::nullopt);
+
+// The following functions send their request to the tenant's pageserver. Creation may be repeated, and succeeds if the
+// tenant or timeline already exists.
+Status create_tenant(const ClusterConfig& config, const TenantId& tenant);
+// Creates a root timeline from a fresh initdb.
+Result<PageserverTimeline> create_root_timeline(const ClusterConfig& config, const TenantTimelineId& id,
+                                                const NewCluster& wanted);
+Result<PageserverTimeline> create_branch(const ClusterConfig& config, const TenantTimelineId& id, const BranchPoint& at);
+Result<PageserverTimeline> pageserver_timeline(const ClusterConfig& config, const TenantTimelineId& id);
+
+// Start, poll and cancel a verification of stored WAL and pages. Request and response bodies are JSON
+// (docs/reference/pageserver-api.md).
+Result<std::string> start_verification(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
+Result<std::string> verification_state(const ClusterConfig& config, const TenantTimelineId& id);
+Status cancel_verification(const ClusterConfig& config, const TenantTimelineId& id);
+// Makes the pageserver discard the layers of a branch and its descendants, and start to ingest their WAL again. `body`
+// is JSON.
+Status order_rebuild(const ClusterConfig& config, const TenantTimelineId& id, const std::string& body);
+
+struct TermStart {
+  uint64_t term = 0;
+  Lsn lsn;
+};
+
+struct SafekeeperTimeline {
+  uint64_t safekeeper_id = 0;
+  uint64_t log_term = 0;
+  Lsn flush_lsn;
+  Lsn commit_lsn;
+  std::vector<TermStart> term_history;
+  wire::Membership membership;  // The membership that this safekeeper reports.
+  bool filling = false;         // True for a new member that does not count toward the quorum yet.
+  uint64_t term = 0;            // The highest term that the safekeeper has promised.
+};
+
+// Returns the ids of the safekeepers that respond to /v1/status.
+std::vector<uint64_t> reachable_safekeepers(const ClusterConfig& config);
+// Returns kUnavailable, naming the unresponsive safekeepers, if fewer than a majority respond.
+Status check_safekeeper_majority(const ClusterConfig& config);
+// Creates the timeline on one member. Succeeds if the member already has it with the same parameters.
+Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,
+                            const TimelineConfig& timeline);
+// Deletes the timeline on one safekeeper. Succeeds if the safekeeper does not have it.
+Status delete_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id);
+// Queries all members in parallel and omits those that do not respond. Once a majority has responded, it waits only
+// briefly for the others.
+std::vector<SafekeeperTimeline> ask_safekeepers(const ClusterConfig& config, const std::vector<uint64_t>& members,
+                                                const TenantTimelineId& id);
+// Like ask_safekeepers(), but queries only a bare majority, sequentially and without threads. Stops at the first member
+// that does not respond quickly.
+std::vector<SafekeeperTimeline> ask_first_majority(const ClusterConfig& config, const std::vector<uint64_t>& members,
+                                                   const TenantTimelineId& id);
+// Sends a GET request and returns the JSON response body.
+Result<std::string> get_from_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const std::string& path);
+// Makes a member fetch WAL of the donor's log term up to `upto`.
+Status catch_up_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
+                           const SafekeeperTimeline& donor, Lsn upto);
+
+}  // namespace helium::storage_client

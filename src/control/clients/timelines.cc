@@ -1,0 +1,254 @@
+#include "control/clients/timelines.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <future>
+
+#include "control/state/names.h"
+#include "control/state/notice.h"
+#include "common/base/output.h"
+#include "control/state/suggest.h"
+#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
+
+namespace helium::storage_client {
+namespace {
+
+bool has_confirmed(const TimelineConfig& timeline, uint64_t safekeeper_id) {
+  return std::ranges::find(timeline.confirmed_by, safekeeper_id) != timeline.confirmed_by.end();
+}
+
+bool is_member(const TimelineConfig& timeline, uint64_t safekeeper_id) {
+  return std::ranges::find(timeline.members, safekeeper_id) != timeline.members.end();
+}
+
+// Resolves a tenant id, a project name or the first digits of an id, as 'helium status' shows them.
+Result<TenantId> tenant_called(const ClusterConfig& config, const std::string& text) {
+  const Result<TenantId> id = parse_tenant_id(text);
+  if (id) return id;
+  std::vector<TenantId> meant;
+  for (const TenantConfig& each : config.tenants) {
+    const bool is_named = each.project.name == text && !each.project.deleted;
+    if (is_named || (text.size() >= 8 && to_string(each.id).starts_with(text))) meant.push_back(each.id);
+  }
+  if (meant.size() == 1) return meant.front();
+  return fail(ErrorCode::kInvalid, meant.empty() ? id.error().message + ", or the name of a project"
+                                                 : fmt::format("{} projects are called '{}': name one by its id", meant.size(), text));
+}
+
+}  // namespace
+
+Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text) {
+  std::optional<TenantId> id = config.default_tenant;
+  if (!text.empty()) {
+    HELIUM_ASSIGN(id, tenant_called(config, text));
+  }
+  if (!id && config.tenants.empty()) {
+    return fail(ErrorCode::kNotFound, "there is no tenant yet: create one with 'helium tenant create --set-default'");
+  }
+  if (!id) {
+    return fail(ErrorCode::kNotFound,
+                "no tenant is the default one: pass --tenant-id, or choose one with 'helium tenant set-default TENANT_ID'");
+  }
+  TenantConfig* tenant = config.find_tenant(*id);
+  if (tenant == nullptr) {
+    return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {}: 'helium tenant list' shows those that there are", to_string(*id)));
+  }
+  return tenant;
+}
+
+std::string project_label(const ClusterConfig& config, const TenantId& id) {
+  const TenantConfig* tenant = config.find_tenant(id);
+  return tenant != nullptr && !tenant->project.name.empty() ? tenant->project.name : to_string(id).substr(0, 8);
+}
+
+Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std::string& branch_name) {
+  if (const TimelineConfig* timeline = tenant.find_branch(branch_name)) return timeline;
+  std::vector<std::string> names;
+  for (const TimelineConfig& timeline : tenant.timelines) names.push_back(timeline.branch_name);
+  const std::vector<std::string> meant = similar_words(branch_name, names);
+  return fail(ErrorCode::kNotFound,
+              fmt::format("tenant {} has no branch '{}' (branches: {}){}", to_string(tenant.id), branch_name, join_names(names),
+                          meant.empty() ? fmt::format(": 'helium timeline branch --branch-name {}' makes one", branch_name)
+                                        : fmt::format(": did you mean {}?", join_alternatives(meant))));
+}
+
+Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text) {
+  if (text.empty()) return random_id<TimelineId>();
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(text));
+  if (std::ranges::count(config.deletions, id, &TenantTimelineId::timeline) > 0) {
+    return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted: leave --timeline-id out to get a new id", text));
+  }
+  for (const TenantConfig& tenant : config.tenants) {
+    if (tenant.find_timeline(id) != nullptr) {
+      return fail(ErrorCode::kExists, fmt::format("timeline {} exists already: leave --timeline-id out to get a new id", text));
+    }
+  }
+  return id;
+}
+
+Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name) {
+  HELIUM_TRY(check_name("branch", branch_name));
+  if (tenant.find_branch(branch_name) != nullptr) {
+    return fail(ErrorCode::kExists, fmt::format("tenant {} has a branch '{}' already: choose another name",
+                                                to_string(tenant.id), branch_name));
+  }
+  return {};
+}
+
+Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline) {
+  if (timeline.members.empty()) {
+    // Save the members before contacting any safekeeper, because a generation number must always mean the same members.
+    timeline.members = cluster.config.active_safekeepers();
+    HELIUM_TRY(cluster.store());
+  }
+  const Notice notice(fmt::format("the safekeepers to take branch '{}'", timeline.branch_name));
+  const ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
+  std::map<uint64_t, std::shared_future<Status>> asked;
+  for (const uint64_t id : timeline.members) {
+    if (!has_confirmed(timeline, id)) asked[id] = std::async(create_on_safekeeper, addresses, id, tenant, timeline);
+  }
+  std::string first_error;
+  while (!asked.empty()) {
+    const size_t known = timeline.confirmed_by.size();
+    std::erase_if(asked, [&](auto& each) {
+      if (each.second.wait_for(std::chrono::milliseconds(20)) == std::future_status::timeout) return false;
+      if (const Status created = each.second.get()) timeline.confirmed_by.push_back(each.first);
+      else if (first_error.empty()) first_error = created.error().message;
+      return true;
+    });
+    if (timeline.confirmed_by.size() > known)
+      HELIUM_TRY(cluster.store());  // Save without waiting for slower members. See create_missed_timelines().
+  }
+  if (timeline.has_wal()) return {};
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("only {} of {} safekeepers have timeline {}: {}; start them with 'helium start'",
+                          timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error));
+}
+
+std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline) {
+  std::vector<HostPort> addresses;
+  for (const uint64_t member : timeline.members) {
+    if (const SafekeeperConfig* safekeeper = config.find_safekeeper(member)) {
+      addresses.push_back(config.address_for_others(*safekeeper).pg());
+    }
+  }
+  return addresses;
+}
+
+namespace {
+
+// Returns true if the error proves that the request had no effect and never will.
+bool is_refusal(const Error& error) {
+  return error.code != ErrorCode::kTimeout && error.code != ErrorCode::kUnavailable && error.code != ErrorCode::kClosed;
+}
+
+}  // namespace
+
+Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant, const TimelineConfig& timeline) {
+  const TenantTimelineId id{tenant.id, timeline.id};
+  if (timeline.ancestor_id) {
+    const Notice notice("the pageserver to make the branch");
+    const TimelineConfig* ancestor = tenant.find_timeline(*timeline.ancestor_id);
+    BranchPoint point{*timeline.ancestor_id, timeline.creation->ancestor_lsn, timeline.creation->exact, {}};
+    if (ancestor != nullptr && point.exact) point.safekeepers = wal_addresses(config, *ancestor);
+    return create_branch(config, id, point);
+  }
+  const Notice notice(fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline.pg_version));
+  HELIUM_TRY(create_tenant(config, tenant.id));
+  return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
+}
+
+Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const TimelineId& timeline_id) {
+  TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
+  TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(timeline_id);
+  if (timeline == nullptr || !timeline->creation) return {};
+  if (timeline->ancestor_id) HELIUM_TRY(finish_creation(cluster, tenant_id, *timeline->ancestor_id));
+  const Result<PageserverTimeline> created = create_at_pageserver(cluster.config, *tenant, *timeline);
+  if (!created) {
+    if (is_refusal(created.error())) {
+      std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return each.id == timeline_id; });
+      if (tenant->timelines.empty()) cluster.config.forget_tenant(tenant_id);
+      HELIUM_TRY(cluster.store());
+      return fail(created.error());
+    }
+    return fail(created.error().code, fmt::format("{}; branch '{}' stays unfinished until 'helium start'",
+                                                  created.error().message, timeline->branch_name));
+  }
+  timeline->start_lsn = created->start_lsn;
+  if (!timeline->ancestor_id) {
+    timeline->system_id = created->system_id;
+    HELIUM_TRY(create_at_safekeepers(cluster, tenant_id, *timeline));
+  }
+  timeline->creation.reset();
+  return cluster.store();
+}
+
+Status finish_deletions(Cluster& cluster) {
+  ClusterConfig& config = cluster.config;
+  if (config.deletions.empty()) return {};
+  bool all_were_told = true;
+  for (const SafekeeperConfig& safekeeper : config.safekeepers) {
+    const auto is_told = [&](const TenantTimelineId& id) { return delete_on_safekeeper(config, safekeeper.id, id).has_value(); };
+    if (safekeeper.role == SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, is_told)) continue;
+    tell("safekeeper {} keeps WAL of deleted branches until it is started", safekeeper.id);
+    all_were_told = false;
+  }
+  if (!all_were_told) return {};
+  // Repeat the deletion on the pageserver, to remove WAL that was offloaded meanwhile.
+  std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
+    const auto swept =
+        call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));
+    return swept || is_refusal(swept.error());
+  });
+  return cluster.store();
+}
+
+Status finish_all_creations(Cluster& cluster) {
+  const auto is_unfinished = [](const TimelineConfig& timeline) { return timeline.creation.has_value(); };
+  const auto any = [&] {
+    return std::ranges::any_of(cluster.config.tenants, [&](const TenantConfig& tenant) {
+      return std::ranges::any_of(tenant.timelines, is_unfinished);
+    });
+  };
+  if (!any()) return {};
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  std::vector<TenantTimelineId> unfinished;
+  for (const TenantConfig& tenant : cluster.config.tenants) {
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      if (is_unfinished(timeline)) unfinished.push_back({tenant.id, timeline.id});
+    }
+  }
+  Status first;
+  for (const TenantTimelineId& id : unfinished) {
+    say("Finishing the creation of timeline {} of tenant {}, which was interrupted ...", to_string(id.timeline), to_string(id.tenant));
+    keep_first(first, finish_creation(cluster, id.tenant, id.timeline));
+  }
+  return first;
+}
+
+Status create_missed_timelines(Cluster& cluster, uint64_t safekeeper_id) {
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  Status first = finish_deletions(cluster);
+  for (TenantConfig& tenant : cluster.config.tenants) {
+    for (TimelineConfig& timeline : tenant.timelines) {
+      if (timeline.creation || !is_member(timeline, safekeeper_id) || has_confirmed(timeline, safekeeper_id)) continue;
+      const Status created = create_on_safekeeper(cluster.config, safekeeper_id, tenant.id, timeline);
+      if (created) {
+        // Save the confirmation immediately. If it were lost and the safekeeper then lost its disk, the safekeeper
+        // would get an empty timeline again, and vote as if it had never acknowledged anything.
+        timeline.confirmed_by.push_back(safekeeper_id);
+        HELIUM_TRY(cluster.store());
+        continue;
+      }
+      keep_first(first, created);
+      if (!is_refusal(created.error())) return first;  // The safekeeper does not respond.
+    }
+  }
+  return first;
+}
+
+}  // namespace helium::storage_client

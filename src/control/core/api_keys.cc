@@ -1,0 +1,110 @@
+#include "control/core/api_keys.h"
+
+#include "common/auth/random.h"
+#include "common/base/log.h"
+#include "common/base/sha256.h"
+#include "control/state/names.h"
+#include "control/core/documents.h"
+#include "control/core/public_error.h"
+#include "common/io/durable_file.h"
+
+namespace helium::control {
+
+void to_json(nlohmann::json& out, const ApiKey& key) {
+  out = {
+      {"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
+  if (key.expires_at != 0) out["expires_at"] = key.expires_at;
+}
+
+void from_json(const nlohmann::json& in, ApiKey& key) {
+  in.at("name").get_to(key.name);
+  in.at("is_read_only").get_to(key.is_read_only);
+  in.at("project").get_to(key.project);
+  in.at("created_at").get_to(key.created_at);
+  key.expires_at = in.value("expires_at", UnixMillis{0});
+}
+
+namespace {
+
+constexpr const char* kKeyKind = "api_key";
+// A separate document, so that recording a use cannot recreate a revoked key.
+constexpr const char* kKeyUseKind = "api_key_use";
+constexpr size_t kKeysMax = 1000;
+
+std::string key_digest(std::string_view text) { return auth::to_base64(Sha256().add(as_bytes(text)).finish()); }
+
+// A revoked key leaves an empty file outside control.db, so that an old copy of control.db does not bring it back.
+std::filesystem::path revocation_file(const Cluster& cluster, const Document& key) {
+  return cluster.folder() / "revoked_api_keys" / hex({reinterpret_cast<const uint8_t*>(key.id.data()), key.id.size()});
+}
+
+bool was_revoked(const Cluster& cluster, const Document& key) {
+  std::error_code ignored;
+  return std::filesystem::exists(revocation_file(cluster, key), ignored);
+}
+
+Result<ApiKey> decode_api_key(const Cluster& cluster, const Document& document) {
+  HELIUM_ASSIGN(ApiKey key, decode_document<ApiKey>(kKeyKind, document.body));
+  using Use = std::pair<UnixMillis, std::string>;
+  HELIUM_ASSIGN(std::tie(key.used_at, key.used_from), load_document<Use>(cluster, kKeyUseKind, document.id));
+  key.id = document.number;
+  return key;
+}
+
+}  // namespace
+
+Result<std::string> create_api_key(const Cluster& cluster, ApiKey& key) {
+  HELIUM_TRY(made_public(check_label("key", key.name)));
+  if (key.has_expired(unix_millis()))
+    return fail(kBadRequest, "the key's expiry has passed: name a time in the future");
+  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
+  if (all.size() >= kKeysMax) return fail(kNotAllowed, fmt::format("there are {} API keys: revoke some", all.size()));
+  const std::string text = "helium_" + hex({reinterpret_cast<const uint8_t*>(auth::random_bytes(24).data()), 24});
+  key.created_at = unix_millis();
+  HELIUM_TRY(cluster.state().put({{kKeyKind, key_digest(text), "", json_text(key)}}));
+  HELIUM_ASSIGN(const Document stored, cluster.state().find(kKeyKind, key_digest(text)));
+  key.id = stored.number;
+  return text;
+}
+
+Result<ApiKey> authenticate(const Cluster& cluster, std::string_view text, const std::string& address) {
+  HELIUM_ASSIGN(const Document found, cluster.state().find(kKeyKind, key_digest(text)));
+  if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the key was revoked");
+  HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
+  if (const UnixMillis now = unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
+    (void)cluster.state().put(
+        // Ignore errors, because the disk may be full.
+        {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});
+  return key;
+}
+
+Result<std::vector<ApiKey>> list_api_keys(const Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
+  std::vector<ApiKey> keys;
+  for (const Document& each : all) {
+    if (was_revoked(cluster, each)) continue;
+    HELIUM_ASSIGN(keys.emplace_back(), decode_api_key(cluster, each));
+  }
+  return keys;
+}
+
+Result<ApiKey> revoke_api_key(const Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const std::vector<Document> all, cluster.state().list(kKeyKind, ""));
+  for (const Document& each : all) {
+    if (std::to_string(each.number) != id) continue;
+    const Result<ApiKey> key = decode_api_key(cluster, each);
+    HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}}));
+    const std::filesystem::path file = revocation_file(cluster, each);
+    if (make_folders(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+    return key;
+  }
+  return fail(Error{kNoSuchObject, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows them"});
+}
+
+void log_key_event(std::string_view event, const ApiKey& key, const std::string& by, const std::string& from) {
+  log::info(fmt::format("an API key was {}", event),
+            {{"key", key.id}, {"name", key.name}, {"read_only", key.is_read_only}, {"project", key.project},
+             {"expires_at_ms", key.expires_at}, {"by", by}, {"from", from}});
+}
+
+}  // namespace helium::control

@@ -1,0 +1,85 @@
+// The roles and databases of a timeline, as the API shows them. PostgreSQL's own catalog is authoritative. This copy
+// holds what was last observed, for use while the endpoint is suspended, and the passwords that the API generated.
+//
+// While a timeline has `awaits_catalog` set, this copy is authoritative instead. It is applied to the timeline's first
+// primary before the proxy admits any client. That happens once, and only for passwords that are known to be newer than
+// the timeline's own (docs/decisions/0023-roles-and-superusers.md).
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+struct Role {
+  bool can_login = true;
+  std::string verifier;         // The newest known password verifier. Empty if there is no password.
+  std::string sealed_password;  // The encrypted password for `verifier`. Empty if the API did not generate or store it.
+  UnixMillis created_at = 0, updated_at = 0;
+  uint32_t oid = 0;            // 0 if not yet observed.
+  // The LSN at which `verifier` was first observed. 0 if not yet observed, or if the role never had one.
+  uint64_t verifier_lsn = 0;
+  bool is_set_by_sql = false;  // True if SQL has set or removed the password.
+  bool is_pending = false;     // True if the first start must set this verifier.
+  friend bool operator==(const Role&, const Role&) = default;
+};
+
+struct Database {
+  std::string owner;
+  UnixMillis created_at = 0;
+  uint32_t oid = 0;
+  friend bool operator==(const Database&, const Database&) = default;
+};
+
+struct Catalog {
+  std::map<std::string, Role> roles;
+  std::map<std::string, Database> databases;
+  // What the first start must do: create all roles and databases, remove all passwords, or set the pending passwords.
+  bool creates = false, clears_passwords = false, sets_passwords = false;
+  uint64_t cleared_lsn = 0;  // Before this LSN, the timeline has the passwords of a protected branch.
+  uint64_t seen_lsn = 0;     // The LSN at which this state was first observed.
+  std::string first_start_id;  // Lets the agent recognize a retry of the first start's changes.
+  friend bool operator==(const Catalog&, const Catalog&) = default;
+};
+
+struct CatalogChange {
+  std::string op, name;  // In the agent's format (docs/protocols/compute_spec.md).
+  std::string new_name, owner;
+  Role role;
+  uint32_t oid = 0;      // The OID of the role or database. 0 for a new one.
+  std::string replaces;  // The verifier or owner at the time the change was requested.
+  std::string id;        // Lets the agent recognize a retry. Empty in operations from an earlier release.
+};
+std::string encode_change(const CatalogChange& change);
+Result<CatalogChange> decode_change(std::string_view text);
+
+// Returns the stored catalog of the timeline, or an empty one if none is stored.
+Result<Catalog> load_catalog(const Cluster& cluster, const TimelineId& timeline);
+
+// Returns the stored catalog, updated from the timeline's primary if it is running, or else from the copy that the
+// primary saved when it suspended. Does not wake the endpoint, store anything, or take the cluster lock.
+Result<Catalog> observe_catalog(const Cluster& cluster, const TenantTimelineId& id);
+// Stores what observe_catalog() returns for the timeline of a primary, so that a later restore knows of passwords that
+// SQL has changed. Does nothing for other endpoints, or if the API knows of no role there. Takes the cluster's lock.
+Status remember_catalog(Cluster& cluster, const Endpoint& endpoint);
+// Returns true if a verifier has no verifier_lsn, as in a catalog from an earlier release. Does no I/O.
+bool has_unseen_verifier(const Catalog& catalog);
+// Returns `known` updated with a response of the agent's /v1/catalog. Does no I/O. Errors: kCorrupt.
+Result<Catalog> merge_catalog(Catalog known, const std::string& response, UnixMillis now);
+// Returns true if a role of a branch that is reset or restored keeps its password `in_use`, and false if it gets the
+// source's password. Does no I/O.
+bool keeps_password(const Role& in_use, const Role& of_source);
+
+// The caller of these functions must hold the cluster lock. Their changes are committed by the next Cluster::store().
+void stage_catalog(Cluster& cluster, const TenantId& tenant, TimelineConfig& timeline, const Catalog& catalog);
+Result<std::string> give_new_password(const Cluster& cluster, const TenantConfig& tenant, const std::string& name, Role& role);
+// Derives and stages the catalog of `child` from its ancestor's `catalog`. A child at an earlier point in history gets
+// the current passwords. No password of a protected branch is valid on its child. If `child` will replace the timeline
+// `replaced`, the passwords of that timeline stay valid where keeps_password() allows it.
+Status inherit_catalog(Cluster& cluster, const TenantConfig& tenant, TimelineConfig& child, Catalog catalog,
+                       std::optional<TimelineId> replaced = std::nullopt);
+
+// Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
+// catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.
+Status sync_catalog(Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change = std::nullopt);
+
+}  // namespace helium::control

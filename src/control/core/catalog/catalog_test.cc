@@ -1,0 +1,46 @@
+// Goal: the stored copy of the roles follows PostgreSQL, and records the LSN at which each verifier was first observed.
+
+#include "control/core/catalog/catalog.h"
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+namespace helium::control {
+namespace {
+
+Catalog with_verifier_seen(const Catalog& known, const char* lsn, const char* verifier) {
+  constexpr const char* kResponse = R"({{"lsn": "{}", "databases": [],
+      "roles": [{{"name": "ann", "oid": 7, "can_login": true, "verifier": "{}"}}]}})";
+  return merge_catalog(known, fmt::format(kResponse, lsn, verifier), 1000).value();
+}
+
+TEST(Catalog, AStoredPasswordIsDroppedWhenPostgresHasAnotherVerifier) {
+  const Catalog first = with_verifier_seen({.roles = {{"ann", {.verifier = "a", .sealed_password = "p"}}}}, "0/10",
+                                           "a");
+  EXPECT_EQ(first.roles.at("ann").sealed_password, "p");
+  EXPECT_EQ(first.roles.at("ann").verifier_lsn, 0x10u);
+  EXPECT_EQ(with_verifier_seen(first, "0/20", "a"), first);
+  for (const char* verifier : {"b", ""}) {
+    EXPECT_EQ(with_verifier_seen(first, "0/30", verifier).roles.at("ann"),
+              (Role{.verifier = verifier, .updated_at = 1000, .oid = 7, .verifier_lsn = 0x30, .is_set_by_sql = true}));
+  }
+}
+
+TEST(Catalog, AChangeStoredByAnEarlierReleaseIsRead) {
+  const Result<CatalogChange> change = decode_change(R"({"op": "put_role", "name": "ann", "new_name": "", "owner": "",
+      "oid": 0, "role": {"can_login": true, "verifier": "a", "sealed_password": "", "created_at": 1, "updated_at": 1,
+      "oid": 7}})");
+  EXPECT_EQ(change.value().role.verifier, "a");
+  EXPECT_EQ(change.value().id, "");
+}
+
+TEST(Catalog, ARestoredBranchKeepsItsPasswordUnlessSqlChangedTheSourcesLater) {
+  const Role own{.verifier = "a", .updated_at = 2};
+  EXPECT_TRUE(keeps_password(own, {.verifier = "b", .updated_at = 3}));
+  EXPECT_TRUE(keeps_password(own, {.verifier = "b", .updated_at = 1, .is_set_by_sql = true}));
+  EXPECT_FALSE(keeps_password(own, {.verifier = "b", .updated_at = 3, .is_set_by_sql = true}));
+  EXPECT_FALSE(keeps_password({.updated_at = 2}, {.verifier = "b"}));
+}
+
+}  // namespace
+}  // namespace helium::control

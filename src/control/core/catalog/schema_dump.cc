@@ -1,0 +1,70 @@
+#include "control/core/catalog/schema_dump.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <semaphore>
+
+#include "control/core/refusals.h"
+#include "control/core/operations/turn.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_distribution.h"
+#include "common/io/privileges.h"
+#include "common/pg/admin_session.h"
+
+namespace helium::control {
+namespace {
+
+constexpr size_t kDumpBytesMax = 16 << 20;
+constexpr size_t kDumpMemoryBytesMax = 512 << 20;
+constexpr std::chrono::seconds kDumpQueueTimeout{30};
+
+// PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as descriptor 3.
+Result<std::vector<std::string>> dump_command(const Cluster& cluster, const Endpoint& endpoint, const Fd& sockets,
+                                              const std::string& database) {
+  HELIUM_ASSIGN(const std::filesystem::path programs,
+                find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
+  if (!std::filesystem::exists(programs / "pg_dump"))
+    return fail(kNoSuchObject, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
+  std::vector<std::string> command{
+      "/bin/sh", "-c", R"(exec "$@" 3<"$0")", fmt::format("/proc/{}/fd/{}", ::getpid(), sockets.get()),
+      "/usr/bin/env", "-i", "-C", "/", "PGDATABASE=" + database,
+      "PGOPTIONS=" + pg::admin_session_options(endpoint.pg_version), "/usr/bin/timeout", "-sKILL", "50",
+      "/usr/bin/prlimit", "--core=0", fmt::format("--fsize={}", kDumpBytesMax),
+      fmt::format("--data={}", kDumpMemoryBytesMax)};
+  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_user());
+  if (user) {
+    command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
+                                   fmt::format("--regid={}", user->gid), "--clear-groups", "--no-new-privs"});
+  }
+  command.insert(command.end(), {programs / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
+                                 "--role=pg_read_all_data", "-h/proc/self/fd/3", "-Ucloud_admin",
+                                 fmt::format("-p{}", endpoint.pg_port)});
+  return command;
+}
+
+}  // namespace
+
+Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endpoint, const std::string& database) {
+  static std::counting_semaphore<> free_places(4);
+  HELIUM_ASSIGN(const Fd sockets,
+                open_file(cluster.endpoint_files(endpoint.name).folder / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+  HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, sockets, database));
+  const Turn turn("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
+  if (!turn || !free_places.try_acquire_for(kDumpQueueTimeout))
+    return fail(kTryAgain, "other schemas are being dumped: try again");
+  Result<ProgramResult> dumped = run_program(command, "");
+  free_places.release();
+  HELIUM_TRY(dumped);
+  if (dumped->status == 0) return std::move(dumped->output);
+  if (dumped->output.size() >= kDumpBytesMax || dumped->error.contains("out of memory") ||
+      dumped->error.contains("cannot allocate memory")) {
+    return fail(kNotAllowed, fmt::format("the schema is too large for the API, which returns at most {} MB: "
+                                         "run pg_dump --schema-only yourself", kDumpBytesMax >> 20));
+  }
+  if (dumped->error.contains("does not exist"))
+    return fail(kNoSuchObject, fmt::format("database '{}' not found", database));
+  return fail(Error{kTryAgain, "pg_dump failed or timed out: try again", std::move(dumped->error)});
+}
+
+}  // namespace helium::control

@@ -1,0 +1,17 @@
+// Dumps the schema of a tenant's database as SQL, using the matching version of pg_dump over the endpoint's Unix
+// socket.
+//
+// The tenant controls what and how much pg_dump reads. pg_dump therefore runs as PostgreSQL's user when the caller is
+// root, with the role pg_read_all_data and fixed settings, and with limits on its time, memory and output. Thread safe.
+// One dump per project and a few per cluster run at a time, and the others wait.
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+// The endpoint must be running. Errors: kNoSuchObject if the database or pg_dump is missing, kNotAllowed if the schema
+// is too large, and kTryAgain.
+Result<std::string> run_schema_dump(const Cluster& cluster, const Endpoint& endpoint, const std::string& database);
+
+}  // namespace helium::control

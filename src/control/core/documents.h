@@ -1,0 +1,37 @@
+// Converts values to and from the JSON bodies of documents in control.db. Errors: kCorrupt, and those of StateStore.
+#pragma once
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "control/state/cluster.h"
+
+namespace helium::control {
+
+using namespace cluster;
+
+// Serializes JSON, replacing bytes that are not valid UTF-8.
+inline std::string json_text(const nlohmann::json& value) {
+  return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+}
+
+template <typename T>
+Result<T> decode_document(std::string_view what, std::string_view body) {
+  try {
+    return nlohmann::json::parse(body).get<T>();
+  } catch (const std::exception& error) {
+    return fail(ErrorCode::kCorrupt, fmt::format("read {}: {}", what, error.what()));
+  }
+}
+
+// Loads and decodes a document. Returns T() if it does not exist.
+template <typename T>
+Result<T> load_document(const Cluster& cluster, const std::string& kind, const std::string& id) {
+  const Result<Document> found = cluster.state().find(kind, id);
+  if (found) return decode_document<T>(kind, found->body);
+  if (found.error().code == ErrorCode::kNotFound) return T();
+  return fail(found.error());
+}
+
+}  // namespace helium::control

@@ -1,0 +1,646 @@
+#include "control/core/endpoints/endpoints.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <mutex>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <thread>
+#include <tuple>
+
+#include "control/node/disk_reserve.h"
+#include "common/base/failpoint.h"
+#include "control/state/names.h"
+#include "control/state/notice.h"
+#include "common/base/output.h"
+#include "common/process/ports.h"
+#include "control/state/suggest.h"
+#include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/foreign_file.h"
+#include "control/core/endpoints/hung_agents.h"
+#include "control/core/endpoints/old_primaries.h"
+#include "control/core/refusals.h"
+#include "control/core/endpoints/routes.h"
+#include "common/http/client.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_distribution.h"
+#include "common/wire/agent_heartbeat.h"
+#include "common/wire/proxy_link.h"
+#include "common/wire/unclean_stop.h"
+
+namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Service, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
+                                   is_disabled)
+
+namespace {
+
+namespace fs = std::filesystem;
+using nlohmann::json;
+
+constexpr Timeout kEndpointStartTimeout = std::chrono::seconds(120);
+constexpr const char* kFencedFile = "fenced";        // Written by compute_ctl when it is fenced.
+constexpr const char* kElectedFile = "elected";      // Written by compute_ctl when it wins a takeover election.
+constexpr const char* kTakerFile = "taken_over_by";  // Written by note_taker(). Names the endpoint that took over.
+
+fs::path registration_file(const Cluster& cluster, const std::string& name) {
+  return cluster.endpoints_folder() / name / "endpoint.json";
+}
+
+std::vector<std::string> endpoint_names(const Cluster& cluster) {
+  std::vector<std::string> names;
+  std::error_code error;
+  for (fs::directory_iterator entry(cluster.endpoints_folder(), error), end; !error && entry != end; entry.increment(error)) {
+    std::error_code ignored;
+    if (fs::exists(entry->path() / "endpoint.json", ignored)) names.push_back(entry->path().filename());
+  }
+  std::ranges::sort(names);
+  return names;
+}
+
+// Returns the registrations that match `wanted`, sorted by name, without applying follow_branch(). Files are cached,
+// and reread only if they may have changed.
+std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
+  using Stamp = std::tuple<ino_t, time_t, long>;
+  static std::mutex mutex;
+  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known;
+  const std::lock_guard lock(mutex);
+  auto before = std::exchange(known, {});
+  std::vector<Endpoint> found;
+  std::error_code error;
+  for (fs::directory_iterator entry(cluster.endpoints_folder(), error), end; !error && entry != end; entry.increment(error)) {
+    const std::string file = entry->path().native() + "/endpoint.json";
+    struct stat status {};
+    if (::stat(file.c_str(), &status) != 0) continue;
+    known.insert(before.extract(file));
+    auto& [stamp, endpoint] = known[file];
+    if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
+      // Do not cache a recent file, which could change again without a new ctime.
+      const bool is_young = std::time(nullptr) - status.st_ctim.tv_sec < 2;
+      endpoint = decode_endpoint(read_registration(cluster, file).value_or(""));
+      if (endpoint) endpoint->name = entry->path().filename();
+      stamp = is_young || !endpoint ? Stamp() : now;
+    }
+    if (endpoint && wanted(*endpoint)) found.push_back(*endpoint);
+  }
+  std::ranges::sort(found, {}, &Endpoint::name);
+  return found;
+}
+
+// An endpoint follows its branch when a reset or restore moves it to another timeline. A static endpoint does not,
+// because its LSN is meaningful on only one timeline.
+bool belongs_to(const Endpoint& endpoint, const TimelineConfig& timeline) {
+  if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
+  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name : endpoint.branch_id == timeline.branch.id;
+}
+
+void follow_branch(const ClusterConfig& config, Endpoint& endpoint) {
+  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+  if (tenant == nullptr) return;
+  const auto branch = std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
+  if (branch != tenant->timelines.end()) endpoint.put_on(*branch);
+}
+
+std::string state_word(const std::string& body) {
+  const json status = json::parse(body, nullptr, false);
+  if (!status.is_object() || !status.contains("status") || !status["status"].is_string()) return "";
+  return status["status"].get<std::string>();
+}
+
+std::string compute_waits_for(const std::string& body) {
+  const json status = json::parse(body, nullptr, false);
+  const auto found = status.find("waiting_for");
+  return found != status.end() && found->is_string() ? found->get<std::string>() : "";
+}
+
+Readiness compute_readiness(const std::string& body) {
+  const std::string word = state_word(body);
+  if (word == "running") return Readiness::kReady;
+  return word == "failed" ? Readiness::kFailed : Readiness::kNotYet;
+}
+
+json pageserver_fields(const ClusterConfig& config, const Endpoint& endpoint) {
+  json fields;
+  const auto add = [&](const char* field, const PageserverConfig& pageserver) {
+    fields[field] = to_string(config.address_for_others(pageserver));
+    if (!endpoint.writes()) fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
+  };
+  add("pageserver", config.pageserver_of(endpoint.tenant));
+  const TenantConfig* tenant = config.find_tenant(endpoint.tenant);
+  if (tenant && tenant->moving_to && tenant->moving_to != tenant->pageserver)
+    add("next_pageserver", *config.find_pageserver(*tenant->moving_to));
+  return fields;
+}
+
+// Returns the agent addresses of all primaries of a standby's timeline. The standby finds out itself which one is
+// running.
+std::vector<std::string> primary_apis_for(const Cluster& cluster, const Endpoint& endpoint) {
+  std::vector<std::string> apis;
+  if (endpoint.mode != EndpointMode::kStandby) return apis;
+  for (const Endpoint& other : load_endpoints(cluster)) {
+    if (other.writes() && other.timeline == endpoint.timeline) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+  }
+  return apis;
+}
+
+std::vector<std::string> standby_apis_for(const Cluster& cluster, const Endpoint& primary) {
+  std::vector<std::string> apis;
+  for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
+    if (other.mode == EndpointMode::kStandby) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+  }
+  return apis;
+}
+
+}  // namespace
+
+std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
+                            const fs::path& pg_bin_dir, const ClusterIdentity& storage,
+                            const std::vector<std::string>& peer_apis) {
+  json safekeepers = json::array();
+  for (const uint64_t id : timeline.members) {
+    if (const SafekeeperConfig* member = config.find_safekeeper(id)) {
+      const SafekeeperAddress address = config.address_for_others(*member);
+      safekeepers.push_back(
+          {{"id", id}, {"host", address.host}, {"pg_port", address.pg_port}, {"http_port", address.http_port}});
+    }
+  }
+  json out{{"name", endpoint.name},
+                 {"tenant_id", to_string(endpoint.tenant)},
+                 {"timeline_id", to_string(endpoint.timeline)},
+                 {"branch_name", endpoint.branch_name},
+                 {"pg_version", endpoint.pg_version},
+                 {"host", config.host},
+                 {"pg_port", endpoint.pg_port},
+                 {"http_port", endpoint.http_port},
+                 {"safekeepers", std::move(safekeepers)},
+                 {"generation", timeline.generation},
+                 {"pg_bin_dir", pg_bin_dir.string()},
+                 {"settings", endpoint.settings},
+                 {"wanted", endpoint.wanted ? "running" : "stopped"},
+                 {"ports", endpoint.ports_are_chosen ? "chosen" : "found"}};
+  if (!endpoint.writes()) out["mode"] = mode_name(endpoint.mode);
+  if (endpoint.mode == EndpointMode::kStatic) out["lsn"] = to_string(endpoint.lsn);
+  if (endpoint.mode == EndpointMode::kStandby) out["primary_apis"] = peer_apis;
+  if (endpoint.writes() && !peer_apis.empty()) out["standby_apis"] = peer_apis;
+  out.update(pageserver_fields(config, endpoint));
+  if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
+  if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
+  if (endpoint.temp_limit_bytes != 0) out["temp_limit_bytes"] = endpoint.temp_limit_bytes;
+  if (endpoint.is_for_proxy) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
+  if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
+  if (endpoint.service != Service()) out["service"] = endpoint.service;
+  if (const int64_t seconds = endpoint.service.sleeps_after_seconds()) out["suspend_timeout_seconds"] = seconds;
+  if (storage.is_known()) {
+    out["cluster_id"] = storage.id;
+    out["cluster_folder"] = storage.folder;
+  }
+  return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
+}
+
+Result<Endpoint> decode_endpoint(std::string_view text) {
+  const json in = json::parse(text, nullptr, false);
+  if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
+  try {
+    Endpoint endpoint;
+    endpoint.name = in.at("name").get<std::string>();
+    HELIUM_ASSIGN(endpoint.tenant, parse_tenant_id(in.at("tenant_id").get<std::string>()));
+    HELIUM_ASSIGN(endpoint.timeline, parse_timeline_id(in.at("timeline_id").get<std::string>()));
+    endpoint.branch_name = in.at("branch_name").get<std::string>();
+    HELIUM_ASSIGN(endpoint.mode, parse_endpoint_mode(in.value("mode", "primary")));
+    if (endpoint.mode == EndpointMode::kStatic) {
+      HELIUM_ASSIGN(endpoint.lsn, parse_lsn(in.at("lsn").get<std::string>()));
+    }
+    endpoint.pg_version = in.at("pg_version").get<int>();
+    endpoint.pg_port = in.at("pg_port").get<uint16_t>();
+    endpoint.http_port = in.at("http_port").get<uint16_t>();
+    endpoint.settings = in.at("settings").get<std::map<std::string, std::string>>();
+    endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
+    endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
+    endpoint.temp_limit_bytes = in.value("temp_limit_bytes", uint64_t{0});
+    endpoint.branch_id = in.value("branch_id", "");
+    endpoint.is_for_proxy = in.value("trusts_proxy", false);
+    endpoint.service = in.value("service", Service());
+    endpoint.wanted = in.value("wanted", "stopped") == "running";
+    endpoint.ports_are_chosen = in.value("ports", "chosen") != "found";
+    return endpoint;
+  } catch (const std::exception& error) {
+    return fail(ErrorCode::kCorrupt, error.what());
+  }
+}
+
+Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name) {
+  HELIUM_TRY(check_name("endpoint", name));
+  const Result<std::string> text = read_registration(cluster, registration_file(cluster, name));
+  if (!text && text.error().code == ErrorCode::kNotFound) {
+    const std::vector<std::string> names = endpoint_names(cluster);
+    const std::vector<std::string> meant = similar_words(name, names);
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no endpoint '{}' (endpoints: {}){}", name, join_names(names),
+                            meant.empty() ? fmt::format(": 'helium endpoint create {}' makes one", name)
+                                          : fmt::format(": did you mean {}?", join_alternatives(meant))));
+  }
+  if (!text) return fail(text.error());
+  Result<Endpoint> endpoint = decode_endpoint(*text);
+  if (!endpoint) {
+    return fail(std::move(endpoint).error().context(fmt::format(
+        "read '{}/endpoints/{}/endpoint.json' (remove that folder and create the endpoint anew, nothing else is lost)",
+        cluster.shown(), name)));
+  }
+  endpoint->name = name;
+  follow_branch(cluster.config, *endpoint);
+  return endpoint;
+}
+
+Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name) {
+  if (::access(registration_file(cluster, name).c_str(), F_OK) != 0) return fail(ErrorCode::kNotFound, "endpoint not found");
+  return load_endpoint(cluster, name);
+}
+
+std::vector<Endpoint> load_endpoints(const Cluster& cluster) {
+  std::vector<Endpoint> endpoints = read_registrations(cluster, [](const Endpoint&) { return true; });
+  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
+  return endpoints;
+}
+
+std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id) {
+  const TimelineConfig* timeline = cluster.config.find_timeline(id);
+  std::vector<Endpoint> endpoints = read_registrations(cluster, [&](const Endpoint& each) {
+    return each.tenant == id.tenant && (timeline != nullptr ? belongs_to(each, *timeline) : !id.timeline.is_valid());
+  });
+  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
+  return endpoints;
+}
+
+Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id) {
+  if (Result<Endpoint> named = find_endpoint(cluster, id); named && named->id() == id) return named;
+  const std::vector<Endpoint> found = read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
+  if (found.empty()) return fail(ErrorCode::kNotFound, "endpoint not found");
+  return load_endpoint(cluster, found.front().name);
+}
+
+const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline) {
+  const Endpoint* primary = nullptr;
+  for (const Endpoint& each : endpoints) {
+    if (each.timeline == timeline && each.writes() && (primary == nullptr || each.wanted)) primary = &each;
+  }
+  return primary;
+}
+
+namespace {
+
+// Returns the endpoint.json text that compute_ctl reads.
+Result<std::string> describe_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
+  const TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
+  const TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
+  if (timeline == nullptr) {
+    return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have: remove it "
+                                                  "with 'helium endpoint stop {} --destroy'",
+                                                  endpoint.name, to_string(endpoint.timeline), endpoint.name));
+  }
+  HELIUM_ASSIGN(const fs::path pg_bin_dir, find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
+  TimelineConfig described = *timeline;
+  // A timeline gets its members at its first endpoint's start. They will be the safekeepers that are active then.
+  if (described.members.empty()) described.members = cluster.config.active_safekeepers();
+  return encode_endpoint(endpoint, cluster.config, described, pg_bin_dir, storage,
+                         endpoint.writes() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
+}
+
+}  // namespace
+
+Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
+  HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, storage));
+  const fs::path file = registration_file(cluster, endpoint.name);
+  if (read_registration(cluster, file) != content) {
+    HELIUM_TRY(make_folders(file.parent_path()));
+    HELIUM_TRY(write_durable(file, as_bytes(content)));
+  }
+  publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
+  return {};
+}
+
+Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::string content, describe_endpoint(cluster, endpoint, {}));
+  HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
+  const Notice notice("PostgreSQL to try the settings");
+  HELIUM_ASSIGN(const ProgramResult tried, run_program({program.string(), "--check-spec"}, content));
+  if (tried.status == 0) return {};
+  std::string reason = tried.error.substr(0, tried.error.find('\n'));
+  constexpr std::string_view kPrefix = "compute_ctl: ";
+  if (reason.starts_with(kPrefix)) reason.erase(0, kPrefix.size());
+  // Drop this advice, because nothing is stored yet.
+  reason = reason.substr(0, reason.find("; change them with 'helium endpoint set"));
+  return fail(ErrorCode::kInvalid, std::move(reason));
+}
+
+Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& cluster) {
+  std::set<uint16_t> used;
+  read_registrations(cluster, [&](const Endpoint& each) {
+    used.insert({each.pg_port, each.http_port});
+    return false;
+  });
+  const std::string& host = cluster.config.host;
+  const auto is_usable = [&](uint16_t port) {
+    return !used.contains(port) && !port_owner(cluster.config, port) && is_port_free({host, port});
+  };
+  for (uint32_t port = cluster.config.endpoint_port; port + 1 <= UINT16_MAX; port += 2) {
+    const auto pg_port = static_cast<uint16_t>(port);
+    const auto http_port = static_cast<uint16_t>(port + 1);
+    if (is_usable(pg_port) && is_usable(http_port)) return std::pair(pg_port, http_port);
+  }
+  return fail(ErrorCode::kNotFound, fmt::format("no two free ports from {} upwards: name them with --pg-port and --http-port",
+                                                cluster.config.endpoint_port));
+}
+
+Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.pg_port == endpoint.http_port) {
+    return fail(ErrorCode::kInvalid, fmt::format("--pg-port and --http-port are both {}: choose two", endpoint.pg_port));
+  }
+  for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
+    if (const std::optional<std::string> owner = port_owner(cluster.config, port)) {
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster: choose another", port, *owner));
+    }
+    for (const Endpoint& other : load_endpoints(cluster)) {
+      if (other.name == endpoint.name || (port != other.pg_port && port != other.http_port)) continue;
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}': choose another", port, other.name));
+    }
+  }
+  return {};
+}
+
+Status take_ports(const Cluster& cluster, Endpoint& endpoint) {
+  const std::string& host = cluster.config.host;
+  const std::string remedy = fmt::format("stop that program, or give the endpoint another port with 'helium endpoint set {} "
+                                         "--pg-port PORT --http-port PORT'", endpoint.name);
+  Status taken = wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), remedy);
+  if (taken) taken = wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), remedy);
+  if (taken || endpoint.ports_are_chosen) return taken;
+  HELIUM_ASSIGN(const auto ports, choose_endpoint_ports(cluster));
+  const std::string reason = taken.error().message.substr(0, taken.error().message.rfind(": stop that program"));
+  say("{}: endpoint {} takes ports {} and {} instead", reason, endpoint.name, ports.first, ports.second);
+  std::tie(endpoint.pg_port, endpoint.http_port) = ports;
+  return {};
+}
+
+std::optional<pid_t> find_compute(const Cluster& cluster, const Endpoint& endpoint) {
+  return find_daemon("compute_ctl", cluster.endpoint_files(endpoint.name), endpoint.http_port);
+}
+
+std::string_view to_string(ComputeState state) {
+  switch (state) {
+    case ComputeState::kStopped: return "stopped";
+    case ComputeState::kStarting: return "starting";
+    case ComputeState::kRunning: return "running";
+    case ComputeState::kStopping: return "stopping";
+    case ComputeState::kFailed: return "failed";
+    case ComputeState::kSilent: return "not answering";
+    case ComputeState::kFenced: return "fenced";
+  }
+  return "unknown";
+}
+
+Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout) {
+  HELIUM_ASSIGN(const auth::Pass pass, agent_pass(cluster, endpoint.name));
+  return http::request(pass, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
+}
+
+Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint) {
+  return http::expect_ok(
+      http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
+}
+
+namespace {
+
+Status tell_agent(const Cluster& cluster, const Endpoint& endpoint, const std::string& of_what, const std::string& body) {
+  constexpr std::chrono::seconds kPatience{10};  // An agent opens its HTTP port shortly after it starts.
+  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  while (find_compute(cluster, endpoint)) {
+    const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + of_what, body, kPatience);
+    may_die_here();
+    const Result<std::string> told = http::expect_ok(response);
+    if (told) break;
+    if (response || std::chrono::steady_clock::now() >= deadline) {
+      return fail(told.error().code,
+                  fmt::format("endpoint '{0}' cannot be told of its {2} ({1}): 'helium endpoint restart {0}' mends that",
+                              endpoint.name, told.error().code == ErrorCode::kNotFound ? "it is of an earlier release" : told.error().message,
+                              of_what));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  }
+  return {};
+}
+
+}  // namespace
+
+Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint) {
+  return tell_agent(cluster, endpoint, "pageserver", pageserver_fields(cluster.config, endpoint).dump());
+}
+
+Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint) {
+  return tell_agent(cluster, endpoint, "suspend_timeout", json{{"seconds", endpoint.service.sleeps_after_seconds()}}.dump());
+}
+
+void tell_standbys_of(const Cluster& cluster, const Endpoint& primary) {
+  for (const Endpoint& standby : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
+    if (standby.mode != EndpointMode::kStandby || standby.timeline != primary.timeline) continue;
+    const Status told = tell_agent(cluster, standby, "primary", json{{"primary_apis", primary_apis_for(cluster, standby)}}.dump());
+    if (!told) say("warning: {}", told.error().message);
+  }
+}
+
+void tell_primaries_of(const Cluster& cluster, const Endpoint& standby) {
+  if (standby.mode != EndpointMode::kStandby || !standby.settings.contains("hot_standby_feedback")) return;
+  for (const Endpoint& primary : endpoints_on(cluster, {standby.tenant, standby.timeline})) {
+    if (!primary.writes() || !find_compute(cluster, primary)) continue;
+    const json body{{"standby_apis", standby_apis_for(cluster, primary)}};
+    (void)call_agent(cluster, primary, "PUT", "/v1/standbys", body.dump(), std::chrono::seconds(1));
+  }
+}
+
+ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint) {
+  if (!find_compute(cluster, endpoint)) {
+    std::error_code ignored;
+    return fs::exists(cluster.endpoint_files(endpoint.name).folder / kFencedFile, ignored) ? ComputeState::kFenced
+                                                                                           : ComputeState::kStopped;
+  }
+  const Result<std::string> body = ask_compute(cluster, endpoint);
+  // An agent opens its HTTP port shortly after it starts.
+  if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kSilent : ComputeState::kStarting;
+  const std::string word = state_word(*body);
+  if (word == "running") return ComputeState::kRunning;
+  if (word == "stopping") return ComputeState::kStopping;
+  if (word == "failed") return ComputeState::kFailed;
+  return ComputeState::kStarting;
+}
+
+std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
+  const fs::path folder = cluster.endpoint_files(endpoint.name).folder;
+  if (state == ComputeState::kStopped && !endpoint.service.is_disabled &&
+      wire::find_in_roles_copy(read_foreign_file(folder / wire::kRolesCopy, wire::kRolesCopyBytes), to_string(endpoint.timeline), ""))
+    return "asleep";
+  if (state != ComputeState::kFenced) return std::string(to_string(state));
+  const std::string by = read_foreign_file(folder / kTakerFile, 1024);
+  return check_name("endpoint", by) ? fmt::format("fenced by {}", by) : std::string(to_string(state));
+}
+
+bool Holder::serves() const {
+  return state == ComputeState::kStarting || state == ComputeState::kRunning || state == ComputeState::kStopping;
+}
+
+std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint) {
+  std::vector<Holder> holders;
+  for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    if (!other.is_rival_of(endpoint)) continue;
+    const ComputeState state = compute_state(cluster, other);
+    if (state != ComputeState::kStopped && state != ComputeState::kFenced) holders.push_back({std::move(other), state});
+  }
+  return holders;
+}
+
+void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint) {
+  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    const fs::path folder = cluster.endpoint_files(other.name).folder;
+    if (other.is_rival_of(endpoint) && ::unlink((folder / wire::kRolesCopy).c_str()) == 0) (void)sync_folder(folder);
+  }
+}
+
+void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by) {
+  const fs::path file = cluster.endpoint_files(holder.name).folder / kTakerFile;
+  if (!write_durable(file, as_bytes(by))) say("'endpoint list' will not know who took '{}' over", holder.name);
+}
+
+bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint) {
+  std::error_code ignored;
+  return fs::exists(cluster.endpoint_files(endpoint.name).folder / kElectedFile, ignored);
+}
+
+void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint) {
+  constexpr uintmax_t kLeastBytes = 64 << 10;
+  const fs::path folder = cluster.endpoint_files(endpoint.name).folder, kept = folder / "kept_cache";
+  std::error_code error;
+  // Remove the cache and reserved space that a killed run left. The agent would do this, but it first needs space for a
+  // pid file.
+  if (fs::space(folder, error).available < kLeastBytes && !error) fs::remove_all(folder / "cache", error);
+  if (fs::space(kept, error).available >= kLeastBytes || error) return;
+  fs::remove_all(kept, error);
+  if (!error) say("the disk is full: the kept cache of endpoint {} goes, and unlogged tables start empty", endpoint.name);
+}
+
+Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                       const std::vector<std::string>& flags) {
+  HELIUM_ASSIGN(const fs::path program, sibling_program("compute_ctl"));
+  const DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  LaunchedCompute launched;
+  std::error_code error;
+  launched.log_from = fs::file_size(files.log_file, error);
+  if (error) launched.log_from = 0;
+  for (const char* of_an_earlier_run : {kTakerFile, kElectedFile, wire::kHeartbeatFile})
+    fs::remove(files.folder / of_an_earlier_run, error);
+  forget_roles_of_rivals(cluster, endpoint);
+  std::vector<std::string> argv{program.string(), "--endpoint-dir", files.folder.string()};
+  argv.insert(argv.end(), flags.begin(), flags.end());
+  const uint64_t temp_limit =
+      endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
+  argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
+  argv.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, files.folder)));
+  HELIUM_TRY(admit_compute(cluster, endpoint, argv));
+  add_primary_lock(cluster, endpoint, argv);
+  Fd leash_end;
+  if (takes_over) {
+    argv.push_back("--take-over");
+    int ends[2];
+    if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("create pipe", errno);
+    leash_end = Fd(ends[0]);
+    launched.leash = Fd(ends[1]);
+  }
+  HELIUM_ASSIGN(launched.pid, spawn_daemon(argv, files, leash_end, &launched.ready_pipe));
+  return launched;
+}
+
+Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
+  return wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
+                          cluster.endpoint_files(endpoint.name), compute.log_from, kEndpointStartTimeout, compute_readiness,
+                          compute_waits_for, compute.ready_pipe);
+}
+
+std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint) {
+  const Result<std::string> body = ask_compute(cluster, endpoint);
+  std::vector<std::string> notices;
+  if (!body) return notices;
+  const json status = json::parse(*body, nullptr, false);
+  if (!status.is_object() || !status.contains("notices") || !status["notices"].is_array()) return notices;
+  for (const json& notice : status["notices"]) {
+    if (notice.is_string()) notices.push_back(notice.get<std::string>());
+  }
+  return notices;
+}
+
+namespace {
+
+// Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
+bool wait_for_agent_exit(const Cluster& cluster, const Endpoint& endpoint, Timeout left, Timeout stall_timeout) {
+  const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
+  if (wait_for_stop_or_kill(cluster, endpoint, std::max(left, Timeout(0)))) return true;
+  while (stall_timeout > Timeout(0)) {
+    json status = json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
+    // An agent closes its API a few seconds before it exits.
+    if (!status.is_object()) return wait_until_stopped(pid_file, std::chrono::seconds(5));
+    if (!status["stop_stalled_seconds"].is_number()) break;
+    if (std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= stall_timeout) break;
+    if (wait_until_stopped(pid_file, std::chrono::seconds(1))) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints) {
+  std::erase_if(endpoints, [&](const Endpoint& each) { return !find_compute(cluster, each); });
+  return endpoints;
+}
+
+Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  constexpr size_t kReasonBytesMax = 256;
+  std::string message;
+  for (const Endpoint& endpoint : endpoints) {
+    const fs::path file = cluster.endpoint_files(endpoint.name).folder / wire::kUncleanStopFile;
+    if (std::error_code ignored; !fs::exists(file, ignored)) continue;
+    std::string reason = read_foreign_file(file, kReasonBytesMax);
+    std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
+    if (reason.empty()) reason = "see its log";
+    message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
+  }
+  if (message.empty()) return {};
+  return fail(kUncleanStop, message + "unlogged tables will be empty, and no commit to another table is lost");
+}
+
+Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout) {
+  std::vector<const Endpoint*> stopping;
+  for (const Endpoint& endpoint : endpoints) {
+    find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
+    const bool signalled =
+        signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, mode == StopMode::kFast ? SIGTERM : SIGINT);
+    if (signalled) stopping.push_back(&endpoint);
+  }
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  Status status;
+  for (const Endpoint* endpoint : stopping) {
+    const auto left = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
+    if (wait_for_agent_exit(cluster, *endpoint, left, mode == StopMode::kFast ? timeout : Timeout(0))) {
+      say("endpoint {} stopped", endpoint->name);
+    } else if (status) {
+      status = fail(ErrorCode::kTimeout,
+                    fmt::format("endpoint {} did not stop within {} s (a fast stop needs a majority of safekeepers): use "
+                                "-m immediate, nothing acknowledged is lost by it",
+                                endpoint->name, timeout.count() / 1000));
+    }
+  }
+  return status;
+}
+
+}  // namespace helium::control

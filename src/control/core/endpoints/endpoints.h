@@ -1,0 +1,183 @@
+// Manages endpoints: the registration of a compute (endpoints/NAME/endpoint.json), and its agent process.
+//
+// The registration exists only in the endpoint's directory, so deleting that directory loses only this endpoint.
+// compute_ctl reads the same file, and the storage addresses in it are refreshed at each start. The types are plain
+// values, and the functions block.
+
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/result.h"
+#include "control/state/cluster.h"
+#include "control/node/daemons.h"
+#include "common/http/server.h"
+#include "control/clients/storage_api.h"
+#include "common/wire/endpoint_mode.h"
+
+namespace helium::control {
+
+using namespace storage_client;
+
+// The endpoint settings that the API adds.
+struct Service {
+  std::string label;
+  UnixMillis created_at = 0, updated_at = 0;  // 0 if a command created the endpoint.
+  int64_t suspend_timeout_seconds = -1;       // -1 for never, 0 for the default.
+  double min_units = 1, max_units = 1;        // Compute units. They weight the reported usage and enforce no limit.
+  bool is_disabled = false;
+  int64_t sleeps_after_seconds() const {
+    return suspend_timeout_seconds == 0 ? 300 : std::max<int64_t>(suspend_timeout_seconds, 0);
+  }
+  friend bool operator==(const Service&, const Service&) = default;
+};
+
+struct Endpoint {
+  std::string name;
+  TenantId tenant;
+  TimelineId timeline;
+  std::string branch_name;
+  int pg_version = kDefaultPgVersion;
+  uint16_t pg_port = 0;
+  uint16_t http_port = 0;
+  std::map<std::string, std::string> settings;  // postgresql.conf settings that are stored with the endpoint.
+  bool wanted = false;          // Autostart flag: it was started and not stopped, so 'helium start' starts it.
+  bool ports_are_chosen = true; // True if the user chose the ports. Otherwise they may change if they are in use.
+  std::map<std::string, std::string> backpressure;  // Non-default limits by kind of lag, as the user typed them.
+  uint64_t cache_bytes = 0;                         // The cache's budget. 0 derives it from the free disk space.
+  EndpointMode mode = EndpointMode::kPrimary;
+  Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
+
+  // The branch that the endpoint follows across timelines. Registrations from an earlier release use branch_name.
+  std::string
+      branch_id{};
+  Service service{};
+  bool is_for_proxy = false;  // True for a point-in-time endpoint (points_in_time.h).
+  uint64_t temp_limit_bytes = 0;  // Limit for all its temporary files. 0 uses the cluster's setting.
+  // Returns the id that the API and the proxy use. For an endpoint that the API created, it equals the name.
+  std::string id() const { return service.created_at != 0 ? name : readable_id("ep", to_string(tenant) + name); }
+  void put_on(const TimelineConfig& branch) {
+    timeline = branch.id;
+    branch_id = branch.branch.id;
+    branch_name = branch.branch_name;
+    pg_version = branch.pg_version;
+  }
+  bool writes() const { return mode == EndpointMode::kPrimary; }
+  // Returns true if both are different primaries of the same timeline. Only one of them can run at a time.
+  bool is_rival_of(const Endpoint& other) const {
+    return name != other.name && tenant == other.tenant && timeline == other.timeline && writes() && other.writes();
+  }
+  friend bool operator==(const Endpoint&, const Endpoint&) = default;
+};
+
+// Returns the text of endpoint.json. `storage` is the cluster identity that the storage daemons report. It is empty if
+// an earlier release started them.
+std::string encode_endpoint(const Endpoint& endpoint, const ClusterConfig& config, const TimelineConfig& timeline,
+                            const std::filesystem::path& pg_bin_dir, const ClusterIdentity& storage = {},
+                            const std::vector<std::string>& peer_apis = {});
+Result<Endpoint> decode_endpoint(std::string_view text);
+
+// Loads an endpoint's registration. The kNotFound error lists the existing endpoints.
+Result<Endpoint> load_endpoint(const Cluster& cluster, const std::string& name);
+// Like load_endpoint(), but the kNotFound error is cheap and does not list the other endpoints.
+Result<Endpoint> find_endpoint(const Cluster& cluster, const std::string& name);
+// Returns all endpoints, sorted by name. Skips directories whose registration is damaged or missing.
+std::vector<Endpoint> load_endpoints(const Cluster& cluster);
+// Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
+std::vector<Endpoint> endpoints_on(const Cluster& cluster, const TenantTimelineId& id);
+Result<Endpoint> find_endpoint_by_id(const Cluster& cluster, const std::string& id);
+// Returns the timeline's primary with the autostart flag, or else its first primary. Returns null if it has none.
+const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline);
+// Fills in the addresses of storage and stores the registration durably.
+Status store_endpoint(const Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage = {});
+// Checks whether PostgreSQL accepts the endpoint's settings, without changing anything. Returns kInvalid with
+// PostgreSQL's message if it does not.
+Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint);
+
+// Returns the first pair of ports, from the cluster's endpoint_port upwards, that is free and not assigned to any
+// endpoint.
+Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const Cluster& cluster);
+// Returns kInvalid if the endpoint's two ports are equal. Returns kExists, naming the owner, if a daemon or another
+// endpoint of the cluster has one of them.
+Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint);
+// Waits for the endpoint's ports to become free. If they stay in use and the user did not choose them, assigns other
+// ports and prints the change.
+Status take_ports(const Cluster& cluster, Endpoint& endpoint);
+
+// Returns the pid of the endpoint's agent, found through its pid file or its port.
+std::optional<pid_t> find_compute(const Cluster& cluster, const Endpoint& endpoint);
+
+enum class ComputeState { kStopped, kStarting, kRunning, kStopping, kFailed, kSilent, kFenced };
+std::string_view to_string(ComputeState state);
+// Returns the state that the agent reports. Returns kStopped if no agent is running, kFenced if it stopped because
+// another compute took over its branch, and kSilent if it is running but does not respond.
+ComputeState compute_state(const Cluster& cluster, const Endpoint& endpoint);
+
+// Sends an authenticated HTTP request to the endpoint's agent.
+Result<http::Response> call_agent(const Cluster& cluster, const Endpoint& endpoint, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout);
+// Returns the JSON response of the agent's /v1/status.
+Result<std::string> ask_compute(const Cluster& cluster, const Endpoint& endpoint);
+// Sends a running agent the address of its tenant's pageserver, and that of the migration target if there is one. The
+// caller must hold the cluster lock.
+Status tell_pageservers(const Cluster& cluster, const Endpoint& endpoint);
+Status tell_suspend_timeout(const Cluster& cluster, const Endpoint& endpoint);
+// Sends the branch's running standbys the addresses for their hot standby feedback. Prints failures as warnings.
+void tell_standbys_of(const Cluster& cluster, const Endpoint& primary);
+// Notifies the branch's running primary of a standby that is about to start, so that the primary can request its
+// feedback after a crash. This is best effort.
+void tell_primaries_of(const Cluster& cluster, const Endpoint& standby);
+
+// Returns the state as text. It names the endpoint that fenced this one if that is known ("fenced by db"), and is
+// "asleep" for an endpoint that suspended itself.
+std::string describe_state(const Cluster& cluster, const Endpoint& endpoint, ComputeState state);
+
+// Another primary of the same branch whose agent is running.
+struct Holder {
+  Endpoint endpoint;
+  ComputeState state;
+  // Returns false if the primary has failed or is unreachable, for example because its machine is suspended.
+  bool serves() const;
+};
+std::vector<Holder> other_holders(const Cluster& cluster, const Endpoint& endpoint);
+// Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
+void forget_roles_of_rivals(const Cluster& cluster, const Endpoint& endpoint);
+// Records that `by` took over from `holder`, for describe_state() to show once `holder` is fenced. This is best effort.
+void note_taker(const Cluster& cluster, const Endpoint& holder, const std::string& by);
+
+// launch_compute() starts the agent and returns once its process exists. With `takes_over`, the agent first tests its
+// PostgreSQL before it ends another primary. It also exits if `leash` is closed before its election, which happens at
+// the latest when the calling process exits.
+struct LaunchedCompute {
+  pid_t pid = 0;
+  uintmax_t log_from = 0;
+  Fd leash;
+  Fd ready_pipe;
+};
+Result<LaunchedCompute> launch_compute(const Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                       const std::vector<std::string>& flags = {});
+// If the disk has no space for the registration and the log, removes the stopped endpoint's saved cache and prints a
+// message.
+void make_room_to_launch(const Cluster& cluster, const Endpoint& endpoint);
+// Returns true if an agent launched with `takes_over` won its election, which ends the previous primary. The agent may
+// have failed since.
+bool has_taken_over(const Cluster& cluster, const Endpoint& endpoint);
+// Waits until PostgreSQL accepts connections.
+Status wait_for_compute(const Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute);
+// Returns the agent's warnings about a successful start, one line each.
+std::vector<std::string> compute_notices(const Cluster& cluster, const Endpoint& endpoint);
+
+// Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
+// quorum. For a fast stop, the timeout counts from the last progress that the agent reports.
+Status stop_computes(const Cluster& cluster, const std::vector<Endpoint>& endpoints, StopMode mode, Timeout timeout);
+
+// Returns those of the endpoints whose agent runs.
+std::vector<Endpoint> running_among(const Cluster& cluster, std::vector<Endpoint> endpoints);
+// Call this after a stop, with the endpoints that ran before it. Returns kUncleanStop if any lost its unlogged tables.
+Status check_stopped_cleanly(const Cluster& cluster, const std::vector<Endpoint>& endpoints);
+
+}  // namespace helium::control

@@ -1,0 +1,60 @@
+// Detects agents whose heartbeat (common/wire/agent_heartbeat.h) has stopped, and kills or replaces them.
+// docs/operations/manage.md, "An agent that hangs", describes the behaviour.
+//
+// Threads: each object is used by one thread.
+
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+// Returns how long a heartbeat may be missing before the agent is replaced: 20 s, or HELIUM_AGENT_TIMEOUT_SECONDS.
+// Zero turns the detection off.
+Timeout agent_timeout();
+
+// Returns true if a thread of the process is in an uninterruptible wait (state D in proc(5)). A saturated or frozen
+// file system delays the heartbeat of a healthy agent in this way, and a new agent would have to wait just the same.
+bool waits_for_disk(pid_t pid);
+
+// Measures for how long the heartbeat of one agent has not changed. It does no I/O.
+class HeartbeatWatch {
+ public:
+  using Clock = std::chrono::steady_clock;
+  struct Beat {
+    pid_t pid = 0;
+    int64_t modified_nanos = 0;
+    friend bool operator==(const Beat&, const Beat&) = default;
+  };
+
+  // Records an observation, and returns the time for which `beat` has been the same. No beat means that no agent runs
+  // or that it has no heartbeat file. A gap between two observations counts as two seconds at most, because the agent
+  // may have been paused together with the observer.
+  Timeout observe(Clock::time_point now, const std::optional<Beat>& beat);
+
+ private:
+  std::optional<Beat> last_;
+  Clock::time_point observed_at_;
+  Clock::duration unchanged_{};
+};
+
+// Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,
+// but not before it is clear whether the agent hangs.
+bool wait_for_stop_or_kill(const Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
+
+class HungAgents {
+ public:
+  // Call this about once a second. It kills each hung agent, and starts a new one
+  // unless the endpoint was being stopped or another endpoint serves its branch. Failures are logged.
+  void replace(Cluster& cluster);
+
+ private:
+  std::map<std::string, HeartbeatWatch> watches_;  // by endpoint name
+};
+
+}  // namespace helium::control

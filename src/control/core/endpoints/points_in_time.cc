@@ -1,0 +1,89 @@
+#include "control/core/endpoints/points_in_time.h"
+
+#include <algorithm>
+
+#include "control/core/operations/effects.h"
+#include "control/core/endpoints/endpoint_start.h"
+#include "control/core/public_error.h"
+#include "control/core/refusals.h"
+#include "control/core/operations/turn.h"
+
+namespace helium::control {
+namespace {
+
+constexpr int kPointsPerProject = 8;
+constexpr int64_t kPointIdleSeconds = 60;
+
+std::string point_name(const TimelineConfig& branch, Lsn lsn) { return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes()); }
+
+Status check_room_for_point(const Cluster& cluster, const TenantId& tenant) {
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_for_proxy) < kPointsPerProject) return {};
+  return fail(kNotAllowed, fmt::format("{} points in time of this project are being read: each is free {} s after its last use",
+                                       kPointsPerProject, kPointIdleSeconds));
+}
+
+// Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
+// a branch does not grant access to its parent's history. The checks come before the lease, which costs an upload.
+Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, const TimelineConfig& branch, const Moment& moment) {
+  HELIUM_ASSIGN(const BranchPoint asked, choose_branch_point(cluster.config, tenant, branch, moment));
+  // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
+  if (moment.time.empty() && asked.lsn < branch.start_lsn) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("this branch begins at {}: ask its parent for what lies before", to_string(branch.start_lsn)));
+  }
+  if (!load_endpoint(cluster, point_name(branch, asked.lsn))) HELIUM_TRY(check_room_for_point(cluster, tenant));
+  HELIUM_ASSIGN(const LeasedPoint point, lease_point(cluster.config, tenant, branch, asked));
+  Endpoint endpoint{.name = point_name(branch, point.renewal_lsn), .tenant = tenant};
+  endpoint.put_on(branch);
+  endpoint.mode = EndpointMode::kStatic;
+  endpoint.lsn = point.renewal_lsn;
+  endpoint.ports_are_chosen = false;
+  endpoint.is_for_proxy = true;
+  endpoint.service.suspend_timeout_seconds = kPointIdleSeconds;
+  return endpoint;
+}
+
+Result<Endpoint> find_point(const Cluster& cluster, const std::string& branch_id, const Moment& moment) {
+  for (const TenantConfig& tenant : cluster.config.tenants) {
+    for (const TimelineConfig& timeline : tenant.timelines) {
+      if (timeline.branch.id == branch_id && timeline.branch.is_listed())
+        return describe_point(cluster, tenant.id, timeline, moment);
+    }
+  }
+  return fail(ErrorCode::kNotFound, "branch not found");
+}
+
+Status register_point(Cluster& cluster, Endpoint endpoint) {
+  HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  if (load_endpoint(cluster, endpoint.name)) return {};
+  HELIUM_TRY(check_may_start(cluster, endpoint));
+  HELIUM_TRY(check_room_for_point(cluster, endpoint.tenant));
+  HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));
+  return store_endpoint(cluster, endpoint, cluster.identity());
+}
+
+}  // namespace
+
+Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
+  HELIUM_ASSIGN(const Endpoint endpoint, made_public(find_point(cluster, branch_id, moment)));
+  const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
+  if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
+  HELIUM_TRY(register_point(cluster, endpoint));
+  HELIUM_TRY(wake_endpoint(cluster, endpoint.name));
+  return endpoint.name;
+}
+
+Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints) {
+    if (!endpoint.is_for_proxy) continue;
+    const Turn turn("keep " + endpoint.name, Timeout(0));
+    if (!turn || find_compute(cluster, endpoint)) continue;
+    HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+  }
+  return {};
+}
+
+}  // namespace helium::control

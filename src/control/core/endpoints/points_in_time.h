@@ -1,0 +1,17 @@
+// Read-only computes for proxy clients that request a branch at a point in time. Each is a static endpoint named
+// "past-…". It has no route, is hidden from the API, and is removed once it has suspended. The functions block, and any
+// thread may call them.
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+#include "control/clients/branch_point.h"
+
+namespace helium::control {
+
+// Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_moment() and
+// wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
+Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment);
+// Destroys the point-in-time endpoints in `endpoints` that are neither running nor starting.
+Status remove_sleeping_points(Cluster& cluster, const std::vector<Endpoint>& endpoints);
+
+}  // namespace helium::control

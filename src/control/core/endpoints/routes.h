@@ -1,0 +1,28 @@
+// Publishes routes, which describe endpoints and branches to the proxy. Each route is one file in run/routes. The files
+// are derived from the state and are not synced to disk, so helium_control rewrites all of them when it starts. A route
+// that cannot be written is removed, which closes it.
+//
+// The caller must hold the cluster lock.
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+#include "control/core/operations/operation.h"
+
+namespace helium::control {
+
+// Updates the routes that a commit affects. Meant to be installed as Cluster::on_change.
+void publish_changes(const Cluster& cluster, const StateChanges& changes);
+// Updates the routes of the timeline's branch and of its endpoints.
+void publish_routes(const Cluster& cluster, const TenantTimelineId& id);
+// Updates the routes that depend on the operation's remaining steps (pending_work.h). Call when the operation has been
+// stored for the first time, and when it has ended.
+void publish_operation(const Cluster& cluster, const Operation& operation);
+// Returns kLocked if clients of this endpoint must wait for an operation, because the endpoint is not registered yet or
+// its branch is about to be restored. Needs no lock.
+Status check_route_is_ready(const Cluster& cluster, const std::string& endpoint_id, const Result<Endpoint>& endpoint);
+void close_route(const Cluster& cluster, const std::string& id);
+Status publish_all_routes(const Cluster& cluster);
+// Listens on the socket in the routes directory to which the proxy sends wake requests. Needs no lock.
+Result<Fd> listen_for_wakes(const Cluster& cluster);
+
+}  // namespace helium::control

@@ -1,0 +1,30 @@
+// Housekeeper runs the control plane's periodic tasks. It expires branches, purges deleted ones, counts running time,
+// and suspends computes that exceed a quota. One thread calls tick() about once a second, and the call may block.
+#pragma once
+
+#include "control/core/operations/engine.h"
+#include "control/core/usage.h"
+
+namespace helium::control {
+
+class Housekeeper {
+ public:
+  // `on_usage` is called for each running endpoint with the seconds since the last tick.
+  using OnUsage = std::function<void(const Endpoint&, double seconds)>;
+  Housekeeper(Engine& engine, OnUsage on_usage) : engine_(engine), on_usage_(std::move(on_usage)) {}
+  Status tick();
+
+ private:
+  void order_due(Cluster& cluster, Instant now);
+  Status account(Cluster& cluster, const std::vector<Endpoint>& running);
+  Status tidy(Cluster& cluster, const std::vector<Endpoint>& running);
+
+  Engine& engine_;
+  const OnUsage on_usage_;
+  uint64_t ticks_ = 0;
+  std::chrono::steady_clock::time_point last_tick_ = std::chrono::steady_clock::now();
+  std::map<TenantId, UsageByBranch> unstored_usage_;
+  Timeout unstored_time_{0};
+};
+
+}  // namespace helium::control

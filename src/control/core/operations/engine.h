@@ -1,0 +1,76 @@
+// Engine accepts operations and executes their steps. Each cluster has one, in helium_control. Thread safe.
+//
+// It holds no state that must be saved. The process may exit at any moment, and the next one resumes the open
+// operations.
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <future>
+
+#include "control/core/operations/operation_store.h"
+#include "common/http/request_workers.h"
+
+namespace helium::control {
+
+// read_clocks() returns the current wall-clock time and running time. advance_running_time() adds to the latter.
+Result<Instant> read_clocks(const Cluster& cluster);
+Status advance_running_time(const Cluster& cluster, Timeout by);
+
+class Engine {
+ public:
+  // Returns an up-to-date Cluster for the calling thread's exclusive use. The objects are pooled, so refreshing one
+  // reads only what has changed.
+  Result<std::shared_ptr<Cluster>> borrow_cluster();
+
+  // submit() calls an Order under the cluster lock to modify the loaded cluster and fill in the operation. It then
+  // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
+  // instead.
+  using Order = std::function<Status(Operation&, Instant now)>;
+  Result<Operation> submit(Cluster& cluster, Operation operation, const Order& order);
+  // Waits until the operation ends or the timeout passes, and returns its state at that time.
+  Result<Operation> await(const Cluster& cluster, const Operation& operation, Timeout patience);
+
+  // Resumes the operations that earlier processes left open. Call it once, before any submit().
+  Status resume(const Cluster& cluster);
+  // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
+  // operation.
+  void retry_due();
+  // Starts the endpoint in the background before its first client connects, unless too many such starts are in
+  // progress.
+  void start_soon(const std::string& endpoint);
+
+  struct Counts {
+    uint64_t open = 0, finished = 0, failed = 0, retries = 0;
+  };
+  Counts counts();
+
+ private:
+  struct Job {
+    std::promise<Operation> end;
+    std::shared_future<Operation> ended = end.get_future().share();
+  };
+  void begin(const Operation& operation);
+  void run(Operation operation);
+  // The outcome of a performed step. The step's thread waits until it or another thread has committed it.
+  struct Conclusion {
+    Operation operation;
+    Result<Lsn> outcome;
+    std::optional<Status> stored = {};
+  };
+  Status take_step(Operation& operation);
+  void store_conclusions(Cluster& cluster);
+
+  std::mutex mutex_;
+  std::condition_variable commit_ended_;
+  std::vector<Conclusion*> unstored_;
+  bool is_storing_ = false;
+  std::vector<std::unique_ptr<Cluster>> idle_clusters_;
+  std::map<std::string, Job> jobs_;
+  std::multimap<std::chrono::steady_clock::time_point, Operation> paused_;
+  Counts counts_;
+  std::atomic<unsigned> early_starts_ = 0;
+  net::Workers workers_{64};
+};
+
+}  // namespace helium::control

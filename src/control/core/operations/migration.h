@@ -1,0 +1,28 @@
+// Moves a tenant from pageserver A to pageserver B while its computes keep running (docs/operations/pageservers.md).
+//
+//   1  A flushes and uploads, if it can. If A has the only copy of some data, the migration is refused.
+//   2  `moving_to` is stored. Computes are notified to switch to B if A fails.
+//   3  B claims and attaches the tenant. B is stored as the tenant's pageserver, and A is added to `left_at`.
+//   4  B ingests WAL up to A's position, while A still serves reads.
+//   5  Computes are notified to use only B, and `moving_to` is cleared.
+//   6  A drops the tenant and is removed from `left_at`.
+//
+// Every step is safe to repeat, and a migration to another target replaces an unfinished one. The functions take the
+// cluster lock, but not during steps 1 and 4, which may be slow. They block and print their progress.
+
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+Status migrate_tenant(Cluster& cluster, TenantId tenant, uint64_t to);
+
+// Resumes the interrupted migrations.
+Status finish_migrations(Cluster& cluster);
+
+// Performs step 6 at all pageservers that respond. If one refuses, prints the error and retries on the next call. The
+// caller must hold the cluster lock.
+Status forget_moved_tenants(Cluster& cluster);
+
+}  // namespace helium::control

@@ -1,0 +1,108 @@
+#include "control/core/operations/operation.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "control/core/branch_rules.h"
+#include "control/core/public_error.h"
+
+namespace helium::control {
+namespace {
+
+constexpr int kFailuresOfAWish = 20;  // About 30 s of retries.
+
+// Returns true if the step should not be retried. Starts and catalog changes have a retry limit, because their caller
+// would not expect them to happen hours later. Steps that change a branch have none, because they must complete.
+bool gives_up(const Operation& operation, StepKind kind, const Error& error) {
+  if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
+    return !is_passing(error) || operation.failures >= kFailuresOfAWish;
+  return (kind == StepKind::kCreateTimeline || kind == StepKind::kPutEndpoint || kind == StepKind::kConfigure) &&
+         !is_passing(error);
+}
+
+// Marks a failed creation for purging instead of dropping it, because an earlier attempt whose response was lost may
+// have created the timeline.
+void abandon_creation(TenantConfig& tenant, TimelineConfig& timeline, Instant now) {
+  timeline.creation.reset();
+  mark_deleted(tenant, timeline, now);
+  timeline.branch.is_purging = true;
+  if (tenant.timelines.size() > 1) return;
+  tenant.project.deleted = now;
+  tenant.project.is_purging = true;
+}
+
+void swap_branches(TenantConfig& tenant, TimelineConfig& old, TimelineConfig& fresh, Instant now) {
+  for (TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
+    if (each.parent_name == old.branch_name) each.parent_name = fresh.branch_name;
+  }
+  std::swap(old.branch, fresh.branch);
+  std::swap(old.branch_name, fresh.branch_name);
+  old.branch.is_closed = fresh.branch.is_closed = false;
+  fresh.branch.reset_at = fresh.branch.updated_at = now.at;
+  if (old.branch.deleted) old.branch.deleted = now;
+}
+
+void forget_purged(ClusterConfig& config, TenantConfig& tenant, const TimelineId& only) {
+  std::erase_if(tenant.timelines, [&](const TimelineConfig& each) {
+    if (only.is_valid() && each.id != only) return false;
+    if (!each.members.empty()) config.deletions.push_back({tenant.id, each.id});
+    return true;
+  });
+  if (!only.is_valid()) config.forget_tenant(tenant.id);
+}
+
+}  // namespace
+
+std::string_view step_name(StepKind kind) {
+  constexpr std::string_view kNames[] = {"create_timeline", "close", "stop_endpoints", "swap", "remove_endpoints", "purge",
+                                         "configure", "put_endpoint", "start", "suspend", "remove_endpoint", "change_catalog"};
+  return kNames[static_cast<size_t>(kind)];
+}
+
+Status check_no_conflict(const Operation& wanted, const std::vector<Operation>& open) {
+  const auto excludes = [](const Operation& one, const Operation& other) {
+    return std::ranges::any_of(one.holds, [&](const std::string& id) {
+      return id == to_string(other.tenant) || other.holds.contains(id) || other.shares.contains(id);
+    });
+  };
+  for (const Operation& other : open) {
+    if (other.tenant != wanted.tenant || (!excludes(wanted, other) && !excludes(other, wanted))) continue;
+    return fail(kLocked, fmt::format("operation {} ({}) is not finished{}: try again when it is", other.id, other.action,
+                                     other.error.message.empty() ? "" : " (" + public_text(other.error) + ")"));
+  }
+  return {};
+}
+
+void conclude_step(ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome, Instant now) {
+  const Step& step = operation.steps.at(operation.next_step);
+  TenantConfig* tenant = config.find_tenant(operation.tenant);
+  TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
+  operation.updated_at = now.at;
+  // An unclean stop completes its step. The operation continues, and keeps the error for its client.
+  const bool is_unclean_stop = !outcome && step.kind == StepKind::kSuspend && outcome.error().code == kUncleanStop;
+  if (is_unclean_stop) ++operation.failures;
+  if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
+  if (!tenant || (step.timeline.is_valid() && !timeline) || (step.other.is_valid() && !tenant->find_timeline(step.other))) {
+    operation.has_failed = true;  // For example, 'helium start' drops a creation that storage rejects.
+    if (outcome) operation.error = {ErrorCode::kNotFound, "its branch is gone"};
+    return;
+  }
+  const bool creates = step.kind == StepKind::kCreateTimeline;
+  // A command may have finished a creation meanwhile.
+  if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
+    ++operation.failures;
+    operation.has_failed = gives_up(operation, step.kind, outcome.error());
+    if (operation.has_failed && creates) abandon_creation(*tenant, *timeline, now);
+    return;
+  }
+  ++operation.next_step;
+  if (creates && std::exchange(timeline->creation, std::nullopt)) timeline->start_lsn = *outcome;
+  if (step.kind == StepKind::kClose) timeline->branch.is_closed = true;
+  if (step.kind == StepKind::kSwap) swap_branches(*tenant, *timeline, *tenant->find_timeline(step.other), now);
+  if (step.kind == StepKind::kPurge) forget_purged(config, *tenant, step.timeline);
+}
+
+Timeout retry_pause(const Operation& operation) { return Timeout(std::min(2000, 50 << std::min(operation.failures, 6))); }
+
+}  // namespace helium::control

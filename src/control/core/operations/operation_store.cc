@@ -1,0 +1,84 @@
+#include "control/core/operations/operation_store.h"
+
+#include "common/base/sha256.h"
+#include "control/core/documents.h"
+
+namespace helium::control {
+
+constexpr const char* kOpenKind = "open_operation";  // A marker document for each unfinished operation.
+
+void to_json(nlohmann::json& out, const Step& step) {
+  out["kind"] = step_name(step.kind);
+  if (step.timeline.is_valid()) out["timeline"] = to_string(step.timeline);
+  if (step.other.is_valid()) out["other"] = to_string(step.other);
+  if (!step.endpoint.empty()) out["endpoint"] = step.endpoint;
+  if (!step.input.empty()) out["input"] = step.input;
+}
+
+void from_json(const nlohmann::json& in, Step& step) {
+  const auto name = in.at("kind").get<std::string>();
+  for (step.kind = {}; step_name(step.kind) != name; step.kind = StepKind(static_cast<int>(step.kind) + 1)) {
+    if (step.kind == StepKind::kChangeCatalog) throw std::runtime_error("a step of an unknown kind: update helium");
+  }
+  if (in.contains("timeline")) step.timeline = parse_timeline_id(in.value("timeline", "")).value();
+  if (in.contains("other")) step.other = parse_timeline_id(in.value("other", "")).value();
+  step.endpoint = in.value("endpoint", "");
+  step.input = in.value("input", "");
+}
+
+// An Operation with its tenant id as a string, for JSON serialization.
+struct StoredOperation : Operation {
+  std::string tenant_id;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredOperation, id, action, tenant_id, branch_id, endpoint_id, request_digest, holds, shares,
+                                   steps, next_step, failures, has_failed, error.code, error.message, created_at, updated_at)
+
+std::string encode_operation(const Operation& operation) {
+  nlohmann::json out = StoredOperation{operation, to_string(operation.tenant)};
+  if (!operation.is_open()) out["ended_at"] = operation.updated_at;
+  if (!operation.error.detail.empty()) out["error.detail"] = operation.error.detail;
+  return json_text(out);
+}
+
+Result<Operation> decode_operation(std::string_view text) {
+  HELIUM_ASSIGN(StoredOperation stored, decode_document<StoredOperation>(kOperationKind, text));
+  HELIUM_ASSIGN(stored.tenant, parse_tenant_id(stored.tenant_id));
+  const nlohmann::json fields = nlohmann::json::parse(text, nullptr, false);
+  if (const auto detail = fields.find("error.detail"); detail != fields.end() && detail->is_string())
+    detail->get_to(stored.error.detail);
+  return Operation(std::move(stored));
+}
+
+std::string uuid_of(std::string_view seed) {
+  const Sha256::Digest digest = Sha256().add(as_bytes(seed)).finish();
+  const std::string x = hex({reinterpret_cast<const uint8_t*>(digest.data()), 15});
+  return fmt::format("{}-{}-4{}-a{}-{}", x.substr(0, 8), x.substr(8, 4), x.substr(12, 3), x.substr(15, 3), x.substr(18));
+}
+
+void stage_operation(Cluster& cluster, const Operation& operation) {
+  cluster.stage({kOperationKind, operation.id, to_string(operation.tenant), encode_operation(operation)});
+  cluster.stage({kOpenKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
+}
+
+Result<Operation> load_operation(const Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const Document found, cluster.state().find(kOperationKind, id));
+  return decode_operation(found.body);
+}
+
+Result<std::vector<Operation>> open_operations(const Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(const std::vector<Document> marks, cluster.state().list(kOpenKind, to_string(tenant)));
+  std::vector<Operation> open;
+  for (const Document& mark : marks) {
+    HELIUM_ASSIGN(open.emplace_back(), load_operation(cluster, mark.id));
+  }
+  return open;
+}
+
+Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline) {
+  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
+  Status free = check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
+  if (!free) free.error().detail = "helium_control does it, which 'helium start' starts";
+  return free;
+}
+
+}  // namespace helium::control

@@ -1,0 +1,24 @@
+// Stores and loads operations in control.db.
+#pragma once
+
+#include "control/state/cluster.h"
+#include "control/core/operations/operation.h"
+
+namespace helium::control {
+
+inline constexpr const char* kOperationKind = "operation";
+
+std::string encode_operation(const Operation& operation);
+Result<Operation> decode_operation(std::string_view text);  // Errors: kCorrupt.
+std::string uuid_of(std::string_view seed);
+
+// Stages the operation for the next Cluster::store().
+void stage_operation(Cluster& cluster, const Operation& operation);
+Result<Operation> load_operation(const Cluster& cluster, const std::string& id);
+Result<std::vector<Operation>> open_operations(const Cluster& cluster, const TenantId& tenant);
+
+// Returns kLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant. Commands
+// call it under the cluster lock before they make a change.
+Status check_not_busy(const Cluster& cluster, const TenantId& tenant, const TimelineConfig* timeline = nullptr);
+
+}  // namespace helium::control

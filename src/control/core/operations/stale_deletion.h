@@ -1,0 +1,31 @@
+// Protects a branch or project that an old control.db lists as deleted although it was recovered since.
+//
+// A deletion removes all endpoints, and a recovery creates them again. So an endpoint that was registered after the
+// deletion shows that control.db was restored from an older copy (docs/concepts/restored-state.md). Thread safe.
+
+#pragma once
+
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+// Returns true if the branch is listed as deleted and has an endpoint that was registered later. With an invalid
+// `timeline_id`, checks the project instead.
+inline bool was_used_after_deletion(const Cluster& cluster, const TenantConfig& tenant, const TimelineId& timeline_id) {
+  const TimelineConfig* timeline = tenant.find_timeline(timeline_id);
+  const auto& deleted = timeline != nullptr ? timeline->branch.deleted : tenant.project.deleted;
+  if (!deleted || (timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return false;
+  return std::ranges::any_of(endpoints_on(cluster, {tenant.id, timeline_id}), [&](const Endpoint& endpoint) {
+    struct stat file {};
+    const std::filesystem::path path = cluster.endpoint_files(endpoint.name).folder / "endpoint.json";
+    // A static endpoint stays with a timeline that a restore has replaced.
+    return endpoint.mode != EndpointMode::kStatic && ::stat(path.c_str(), &file) == 0 &&
+           file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000 > deleted.at;
+  });
+}
+
+}  // namespace helium::control

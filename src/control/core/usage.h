@@ -1,0 +1,30 @@
+// Records the running time of endpoints by project and branch, for each UTC hour, day and month, and checks the quotas.
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+struct Usage {
+  double active_seconds = 0;
+  double compute_seconds = 0;  // active_seconds multiplied by the endpoint's minimum compute units.
+  void operator+=(const Usage& more) {
+    active_seconds += more.active_seconds;
+    compute_seconds += more.compute_seconds;
+  }
+};
+using UsageByBranch = std::map<std::string, Usage>;
+Usage total_of(const UsageByBranch& usage);
+
+enum class Period { kHour, kDay, kMonth };
+std::pair<UnixMillis, UnixMillis> period_around(Period period, UnixMillis time);
+
+Result<UsageByBranch> load_usage(const Cluster& cluster, const TenantId& tenant, Period period, UnixMillis time);
+// Adds to the stored usage. Only one thread of one process may call it.
+Status add_usage(const Cluster& cluster, const std::map<TenantId, UsageByBranch>& more, UnixMillis time);
+Status forget_old_usage(const Cluster& cluster, UnixMillis now);
+
+// Returns kNotAllowed if the project has used up its time for this month, or if the branch is too large.
+Status check_quota(const Cluster& cluster, const Endpoint& endpoint);
+
+}  // namespace helium::control

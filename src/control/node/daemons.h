@@ -1,0 +1,70 @@
+// Describes the storage daemons of a cluster, and starts them, waits until they are ready, and stops them.
+//
+// Several daemons start concurrently, but the output keeps the order of the list. The functions print progress on
+// stdout.
+
+#pragma once
+
+#include <functional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/base/result.h"
+#include "control/state/cluster.h"
+
+namespace helium::cluster {
+
+enum class StopMode { kFast, kImmediate };
+
+struct Daemon {
+  std::string name;       // The name in messages, such as "safekeeper 1".
+  // Printed at the start, such as "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
+  std::string announced;
+  std::string program;    // The executable's name, in the same directory as this program.
+  std::vector<std::string> arguments;
+  DaemonFiles files;
+  std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
+  HostPort status;                                      // Responds to /v1/status once the daemon is ready.
+  std::string remedy;                                   // Advice for the user if another program uses one of the ports.
+  bool is_dispensable = false;  // True for one of several pageservers, because other tenants do not need it.
+  std::function<Status(std::vector<std::string>& argv)> admit;  // If set, called before each launch to add credentials.
+};
+
+// `cluster` must outlive the Daemon objects that these functions return.
+Daemon broker_daemon(const Cluster& cluster);
+Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageserver);
+// Returns kNotFound, listing the existing ids, if the cluster has no such safekeeper.
+Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id);
+// Returns the broker, the pageservers and the safekeepers, in the order in which `helium start` starts them.
+std::vector<Daemon> storage_daemons(const Cluster& cluster);
+
+// Returns the pid of the running daemon, found through its pid file or its port.
+std::optional<pid_t> find_daemon(const Daemon& daemon);
+// Returns true if the daemon has exited but its pid file remains. A regular stop removes that file.
+bool has_crashed(const Daemon& daemon);
+
+// Starts the daemons that are not running yet, and returns when they respond. An error names the daemon and includes
+// the last lines of its log. The other daemons keep running. If `done_without` is given, the error of a dispensable
+// daemon is stored there and does not fail the call.
+Status start_daemons(const std::vector<Daemon>& daemons, Status* done_without = nullptr);
+
+// Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.
+Status replace_daemon(Daemon daemon);
+
+// Stops the daemons that are running. kFast sends SIGTERM and never escalates to SIGKILL. If a daemon takes too long,
+// the result is kTimeout with advice. kImmediate sends SIGKILL, from which every daemon can recover.
+Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode);
+
+// Prints the daemon's pid and addresses. Returns kUnavailable if it is not running or does not respond.
+Status print_daemon_status(const Daemon& daemon);
+
+// wait_until_ready() polls GET /v1/status at `status` until `is_ready` returns kReady for the response body. It fails
+// early if the process exits. If `waits_for` keeps returning the same reason for the delay, that reason is printed
+// once. Errors include the last lines of the log, starting no earlier than byte `log_from`.
+enum class Readiness { kNotYet, kReady, kFailed };
+Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const DaemonFiles& files,
+                        uintmax_t log_from, Timeout timeout, Readiness (*is_ready)(const std::string& body),
+                        std::string (*waits_for)(const std::string& body) = nullptr, const Fd& ready_pipe = {});
+
+}  // namespace helium::cluster

@@ -1,0 +1,19 @@
+// Describes the user-facing daemons: the control plane with its API, and the proxy.
+#pragma once
+
+#include "control/node/daemons.h"
+
+namespace helium::cluster {
+
+// Returns the daemons "control" and "proxy", in that order.
+std::vector<Daemon> front_daemons(const Cluster& cluster);
+std::vector<Daemon> all_daemons(const Cluster& cluster);  // The storage daemons come first.
+// Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
+// change. The caller must hold the cluster lock.
+Status move_taken_front_ports(Cluster& cluster);
+
+std::string api_url(const ClusterConfig& config);
+// Returns the address at which clients on this machine reach the daemon.
+HostPort local_address(const FrontPorts& front);
+
+}  // namespace helium::cluster

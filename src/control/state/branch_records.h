@@ -1,0 +1,22 @@
+// Keeps two facts about a branch outside control.db, so that an old copy of control.db cannot undo them silently.
+//
+// `branch_records/BRANCH_ID.timeline` names the timeline that the last restore or reset gave the branch.
+// `branch_records/BRANCH_ID.expiry` holds the branch's expiry in Unix milliseconds (0 for none), and exists once an
+// earlier expiry has been changed. See docs/concepts/restored-state.md. The functions block and are thread safe.
+
+#pragma once
+
+#include "control/state/cluster.h"
+
+namespace helium::cluster {
+
+// Updates the records after a commit to control.db. A record that cannot be written is removed. Call under the lock.
+void update_branch_records(const Cluster& cluster, const StateChanges& changes);
+
+// Returns the timeline that the branch's last restore or reset gave it, if there was one.
+std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch& branch);
+
+// Returns true if `branch`, as control.db has it, has an expiry that was changed or removed later.
+bool has_outdated_expiry(const Cluster& cluster, const Branch& branch);
+
+}  // namespace helium::cluster

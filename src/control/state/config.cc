@@ -1,0 +1,379 @@
+#include "control/state/config.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "common/base/quantity.h"
+#include "control/state/names.h"
+
+namespace helium::cluster {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers)
+
+namespace {
+
+using nlohmann::json;
+
+// Reports malformed text within this file. It is an exception because the JSON library also throws. decode_config()
+// catches both.
+struct Malformed : std::runtime_error {
+  using std::runtime_error::runtime_error;
+};
+
+template <typename T>
+T value_or_throw(Result<T> result) {
+  if (!result) throw Malformed(result.error().message);
+  return *std::move(result);
+}
+
+TimelineConfig decode_timeline_config(const json& in) {
+  TimelineConfig timeline;
+  timeline.id = value_or_throw(parse_timeline_id(in.at("timeline_id").get<std::string>()));
+  timeline.branch_name = in.at("branch_name").get<std::string>();
+  timeline.start_lsn = value_or_throw(parse_lsn(in.at("start_lsn").get<std::string>()));
+  timeline.pg_version = in.at("pg_version").get<int>();
+  timeline.system_id = in.at("system_id").get<std::string>();
+  timeline.generation = in.at("generation").get<uint32_t>();
+  timeline.members = in.at("members").get<std::vector<uint64_t>>();
+  timeline.confirmed_by = in.at("confirmed_by").get<std::vector<uint64_t>>();
+  if (in.contains("ancestor_timeline_id")) {
+    timeline.ancestor_id = value_or_throw(parse_timeline_id(in["ancestor_timeline_id"].get<std::string>()));
+  }
+  timeline.parent_name = in.value("parent_name", "");
+  if (in.contains("creation")) {
+    const json& order = in["creation"];
+    Creation creation;
+    creation.ancestor_lsn = value_or_throw(parse_lsn(order.at("ancestor_lsn").get<std::string>()));
+    creation.exact = order.at("exact").get<bool>();
+    if (order.contains("data_checksums")) creation.data_checksums = order["data_checksums"].get<bool>();
+    timeline.creation = creation;
+  }
+  return timeline;
+}
+
+// Decodes the optional field "advertised": {"host": …, "port": …}.
+std::optional<HostPort> decode_advertised(const json& daemon) {
+  if (!daemon.contains("advertised")) return std::nullopt;
+  const json& in = daemon.at("advertised");
+  return HostPort{in.at("host").get<std::string>(), in.at("port").get<uint16_t>()};
+}
+
+void advertise(json& daemon, const std::optional<HostPort>& address) {
+  if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
+}
+
+json encode_pageserver(const PageserverConfig& pageserver) {
+  json out{{"id", pageserver.id}, {"port", pageserver.port}, {"http_port", pageserver.http_port}};
+  advertise(out, pageserver.advertised);
+  if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
+  if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
+  if (!pageserver.job_budget.empty()) out["job_budget"] = pageserver.job_budget;
+  return out;
+}
+
+void decode_pageservers(const json& in, ClusterConfig& config) {
+  config.pageservers.clear();
+  config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
+  for (const json& each : in.at("format_version") == 1 ? json::array({in.at("pageserver")}) : in.at("pageservers")) {
+    const auto id = each.at("id").get<uint64_t>();
+    if (config.find_pageserver(id)) throw Malformed(fmt::format("there are two pageservers {}", id));
+    config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
+                                  decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", ""),
+                                  each.value("job_budget", "")});
+    config.last_pageserver_id = std::max(config.last_pageserver_id, id);
+  }
+  if (config.pageservers.empty()) throw Malformed("there is no pageserver");
+}
+
+TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
+  const auto known = [&](const json& id) { return value_or_throw(config.find_pageserver(id.get<uint64_t>())).id; };
+  TenantConfig tenant;
+  tenant.id = value_or_throw(parse_tenant_id(in.at("tenant_id").get<std::string>()));
+  for (const json& timeline : in.at("timelines")) tenant.timelines.push_back(decode_timeline_config(timeline));
+  tenant.pageserver = in.contains("pageserver") ? known(in["pageserver"]) : config.pageservers.front().id;
+  if (in.contains("moving_to")) tenant.moving_to = known(in["moving_to"]);
+  for (const json& id : in.value("left_at", json::array())) tenant.left_at.insert(known(id));
+  return tenant;
+}
+
+constexpr std::pair<SafekeeperRole, const char*> kRoles[] = {
+    {SafekeeperRole::kActive, "active"}, {SafekeeperRole::kSpare, "spare"}, {SafekeeperRole::kRetired, "retired"}};
+
+const char* role_name(SafekeeperRole role) {
+  return std::ranges::find(kRoles, role, &std::pair<SafekeeperRole, const char*>::first)->second;
+}
+
+SafekeeperRole decode_role(const std::string& name) {
+  for (const auto& [role, its_name] : kRoles) {
+    if (name == its_name) return role;
+  }
+  throw Malformed(fmt::format("a safekeeper's role is '{}': active, spare or retired are known", name));
+}
+
+SafekeeperConfig decode_safekeeper(const json& in) {
+  SafekeeperConfig safekeeper{in.at("id").get<uint64_t>(), in.at("pg_port").get<uint16_t>(), in.at("http_port").get<uint16_t>()};
+  if (in.contains("advertised")) {
+    const json& advertised = in.at("advertised");
+    safekeeper.advertised = {advertised.at("host").get<std::string>(), advertised.at("pg_port").get<uint16_t>(),
+                             advertised.at("http_port").get<uint16_t>()};
+  }
+  safekeeper.role = decode_role(in.value("role", "active"));
+  return safekeeper;
+}
+
+json encode_safekeeper(const SafekeeperConfig& safekeeper) {
+  json out{{"id", safekeeper.id}, {"pg_port", safekeeper.pg_port}, {"http_port", safekeeper.http_port}};
+  if (safekeeper.role != SafekeeperRole::kActive) out["role"] = role_name(safekeeper.role);
+  if (const auto& advertised = safekeeper.advertised) {
+    out["advertised"] = {
+        {"host", advertised->host}, {"pg_port", advertised->pg_port}, {"http_port", advertised->http_port}};
+  }
+  return out;
+}
+
+ClusterConfig decode_or_throw(const json& in) {
+  ClusterConfig config;
+  config.cluster_id = in.value("cluster_id", "");
+  config.host = in.at("host").get<std::string>();
+  config.broker_port = in.at("storage_broker").at("port").get<uint16_t>();
+  config.broker_http_port = in.at("storage_broker").at("http_port").get<uint16_t>();
+  config.advertised_broker = decode_advertised(in["storage_broker"]);
+  decode_pageservers(in, config);
+  for (const json& safekeeper : in.at("safekeepers")) config.safekeepers.push_back(decode_safekeeper(safekeeper));
+  config.endpoint_port = in.at("endpoint_port").get<uint16_t>();
+  config.pg_distrib_dir = in.at("pg_distrib_dir").get<std::string>();
+  config.auth = in.value("auth", false);
+  config.pgpass = in.value("pgpass", false);
+  config.check_redo = in.value("check_redo", false);
+  config.object_store = in.value("object_store", "");
+  if (const auto s3 = in.find("s3"); s3 != in.end()) {
+    config.s3 = {s3->value("endpoint", ""), s3->value("region", ""), s3->value("keys_file", ""), s3->value("ca_file", "")};
+  }
+  if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
+  if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
+  if (in.contains("disk_reserve_bytes")) config.disk_reserve_bytes = in["disk_reserve_bytes"].get<uint64_t>();
+  if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
+  config.control = in.value("control", config.control);
+  config.proxy = in.value("proxy", config.proxy);
+  if (in.contains("default_tenant_id")) {
+    config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
+  }
+  for (const json& tenant : in.value("tenants", json::array())) config.tenants.push_back(decode_tenant(tenant, config));
+  for (const json& deleted : in.value("deletions", json::array())) {
+    config.deletions.push_back({value_or_throw(parse_tenant_id(deleted.at("tenant_id").get<std::string>())),
+                                value_or_throw(parse_timeline_id(deleted.at("timeline_id").get<std::string>()))});
+  }
+  return config;
+}
+
+}  // namespace
+
+void ClusterConfig::forget_tenant(TenantId id) {
+  if (default_tenant == id) default_tenant.reset();
+  std::erase_if(tenants, [&](const TenantConfig& each) { return each.id == id; });
+}
+
+void TenantConfig::begin_move(uint64_t to) {
+  if (moving_to && moving_to != pageserver) left_at.insert(*moving_to);
+  left_at.erase(to);
+  moving_to = to;
+}
+
+void TenantConfig::arrive() {
+  if (moving_to != pageserver) left_at.insert(pageserver);
+  pageserver = moving_to.value();
+}
+
+const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) const {
+  const auto found = std::ranges::find(timelines, branch_name, &TimelineConfig::branch_name);
+  return found == timelines.end() ? nullptr : &*found;
+}
+
+const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const {
+  const auto found = std::ranges::find(timelines, id, &TimelineConfig::id);
+  return found == timelines.end() ? nullptr : &*found;
+}
+
+TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) {
+  return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
+}
+
+Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
+  for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget, pageserver.job_budget}) {
+    if (!budget.empty()) HELIUM_TRY(parse_size(budget));
+  }
+  if (!pageserver.disk_budget.empty() && object_store == "none")
+    return fail(ErrorCode::kInvalid, "--disk-budget needs an object store, for what leaves the disk");
+  pageserver.id = ++last_pageserver_id;
+  pageservers.push_back(std::move(pageserver));
+  return {};
+}
+
+Result<PageserverConfig> ClusterConfig::find_pageserver(uint64_t id) const {
+  std::vector<std::string> ids;
+  for (const PageserverConfig& pageserver : pageservers) {
+    if (pageserver.id == id) return pageserver;
+    ids.push_back(std::to_string(pageserver.id));
+  }
+  return fail(ErrorCode::kNotFound, fmt::format("there is no pageserver {}: this cluster has {}", id, join_names(ids)));
+}
+
+PageserverConfig ClusterConfig::pageserver_of(const TenantId& tenant) const {
+  const TenantConfig* known = find_tenant(tenant);
+  return known != nullptr ? find_pageserver(known->pageserver).value() : pageservers.front();
+}
+
+std::string ClusterConfig::pageserver_name(uint64_t id) const {
+  return pageservers.size() == 1 ? "the pageserver" : fmt::format("pageserver {}", id);
+}
+
+std::vector<TenantId> ClusterConfig::tenants_at(uint64_t pageserver_id) const {
+  std::vector<TenantId> ids;
+  for (const TenantConfig& tenant : tenants) {
+    if (tenant.pageserver == pageserver_id) ids.push_back(tenant.id);
+  }
+  return ids;
+}
+
+std::vector<uint64_t> ClusterConfig::emptiest_pageservers() const {
+  std::vector<uint64_t> ids;
+  for (const PageserverConfig& pageserver : pageservers) ids.push_back(pageserver.id);
+  std::ranges::sort(ids, {}, [&](uint64_t id) { return std::pair(tenants_at(id).size(), id); });
+  return ids;
+}
+
+const SafekeeperConfig* ClusterConfig::find_safekeeper(uint64_t id) const {
+  const auto found = std::ranges::find(safekeepers, id, &SafekeeperConfig::id);
+  return found == safekeepers.end() ? nullptr : &*found;
+}
+
+SafekeeperConfig* ClusterConfig::find_safekeeper(uint64_t id) {
+  return const_cast<SafekeeperConfig*>(std::as_const(*this).find_safekeeper(id));
+}
+
+std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
+  std::vector<uint64_t> ids;
+  for (const SafekeeperConfig& safekeeper : safekeepers) {
+    if (safekeeper.role == SafekeeperRole::kActive) ids.push_back(safekeeper.id);
+  }
+  return ids;
+}
+
+const TenantConfig* ClusterConfig::find_tenant(const TenantId& id) const {
+  const auto found = std::ranges::find(tenants, id, &TenantConfig::id);
+  return found == tenants.end() ? nullptr : &*found;
+}
+
+TenantConfig* ClusterConfig::find_tenant(const TenantId& id) {
+  return const_cast<TenantConfig*>(std::as_const(*this).find_tenant(id));
+}
+
+const TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) const {
+  const TenantConfig* tenant = find_tenant(id.tenant);
+  return tenant == nullptr ? nullptr : tenant->find_timeline(id.timeline);
+}
+
+TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) {
+  return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
+}
+
+std::string new_cluster_id() { return to_string(random_id<TenantId>()); }
+
+std::vector<SafekeeperConfig> make_safekeepers(uint64_t count, uint16_t first_pg_port, uint16_t first_http_port) {
+  std::vector<SafekeeperConfig> safekeepers;
+  for (uint64_t i = 0; i < count; ++i) {
+    safekeepers.push_back(
+        {i + 1, static_cast<uint16_t>(first_pg_port + i), static_cast<uint16_t>(first_http_port + i)});
+  }
+  return safekeepers;
+}
+
+namespace {
+
+std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig& config) {
+  std::vector<std::pair<uint16_t, std::string>> ports{{config.broker_port, "the storage broker"},
+                                                      {config.broker_http_port, "the storage broker's HTTP"}};
+  for (const PageserverConfig& pageserver : config.pageservers) {
+    ports.emplace_back(pageserver.port, config.pageserver_name(pageserver.id));
+    ports.emplace_back(pageserver.http_port, config.pageserver_name(pageserver.id) + "'s HTTP");
+  }
+  for (const SafekeeperConfig& safekeeper : config.safekeepers) {
+    ports.emplace_back(safekeeper.pg_port, fmt::format("safekeeper {}", safekeeper.id));
+    ports.emplace_back(safekeeper.http_port, fmt::format("safekeeper {}'s HTTP", safekeeper.id));
+  }
+  for (const auto& [front, name] : {std::pair(config.control.listen, "the API"), {config.proxy.listen, "the proxy"}}) {
+    if (front.are_chosen) ports.insert(ports.end(), {{front.port, name}, {front.http_port, fmt::format("{}'s metrics", name)}});
+  }
+  return ports;
+}
+
+}  // namespace
+
+std::optional<std::string> port_owner(const ClusterConfig& config, uint16_t port) {
+  for (auto& [number, owner] : storage_ports(config)) {
+    if (number == port) return std::move(owner);
+  }
+  return std::nullopt;
+}
+
+Status check_ports_differ(const ClusterConfig& config) {
+  std::map<uint16_t, std::string> owners;
+  std::vector<std::pair<uint16_t, std::string>> ports = storage_ports(config);
+  ports.emplace_back(config.endpoint_port, "the first endpoint");
+  for (const auto& [port, owner] : ports) {
+    const auto [place, is_new] = owners.emplace(port, owner);
+    if (is_new) continue;
+    return fail(ErrorCode::kInvalid,
+                fmt::format("port {} would serve both {} and {}: choose another for one", port, place->second, owner));
+  }
+  return {};
+}
+
+std::string encode_config(const ClusterConfig& config) {
+  json out{{"format_version", kConfigFormatVersion},
+           {"cluster_id", config.cluster_id},
+           {"host", config.host},
+           {"storage_broker", {{"port", config.broker_port}, {"http_port", config.broker_http_port}}},
+           {"last_pageserver_id", config.last_pageserver_id},
+           {"safekeepers", json::array()},
+           {"endpoint_port", config.endpoint_port},
+           {"pg_distrib_dir", config.pg_distrib_dir},
+           {"auth", config.auth},
+           {"pgpass", config.pgpass},
+           {"check_redo", config.check_redo},
+           {"object_store", config.object_store},
+           {"control", config.control},
+           {"proxy", config.proxy}};
+  advertise(out["storage_broker"], config.advertised_broker);
+  for (const PageserverConfig& pageserver : config.pageservers) out["pageservers"].push_back(encode_pageserver(pageserver));
+  for (const SafekeeperConfig& safekeeper : config.safekeepers) out["safekeepers"].push_back(encode_safekeeper(safekeeper));
+  if (const S3Access& s3 = config.s3; s3 != S3Access()) {
+    out["s3"] = {{"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
+  }
+  if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
+  if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
+  if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
+  if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
+  return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
+}
+
+Result<ClusterConfig> decode_config(std::string_view text) {
+  const json in = json::parse(text, nullptr, false);
+  if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
+  try {
+    if (const int version = in.at("format_version").get<int>(); version > kConfigFormatVersion) {
+      return fail(ErrorCode::kTooNew, fmt::format("format_version {} is newer than this program's {}: update helium",
+                                                  version, kConfigFormatVersion));
+    }
+    return decode_or_throw(in);
+  } catch (const std::exception& error) {
+    return fail(ErrorCode::kCorrupt, error.what());
+  }
+}
+
+}  // namespace helium::cluster

@@ -1,0 +1,229 @@
+// The stored state of one cluster, as plain values. Addresses are in .helium/config.json, and tenants and branches are
+// in control.db.
+//
+// A daemon listens on `host` and its ports, and `helium` connects to it there. Other daemons may need a different
+// address because of address translation, a container's published ports, or a proxy. In that case the daemon also has
+// an *advertised* address, which memberships, the broker and endpoint.json use. It is set by editing config.json
+// (src/cli/README.md).
+//
+// The encoding is JSON with a format_version. Decoding fails with kCorrupt or kTooNew.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "control/state/project.h"
+#include "common/io/net.h"
+#include "common/object_store/location.h"
+
+namespace helium::cluster {
+
+// Version 1 had a single pageserver. Version 2 held the tenants and had no `auth`.
+inline constexpr int kConfigFormatVersion = 3;
+inline constexpr int kDefaultPgVersion = 15;
+
+// Options for the empty PostgreSQL cluster that a branch without an ancestor starts from.
+struct NewCluster {
+  int pg_version = kDefaultPgVersion;
+  std::optional<bool> data_checksums = std::nullopt;  // If unset, initdb's default applies (on since version 18).
+};
+
+// The address at which other daemons reach a safekeeper.
+struct SafekeeperAddress {
+  std::string host;
+  uint16_t pg_port = 0;
+  uint16_t http_port = 0;
+  friend bool operator==(const SafekeeperAddress&, const SafekeeperAddress&) = default;
+
+  HostPort pg() const { return {host, pg_port}; }
+  HostPort http() const { return {host, http_port}; }
+};
+
+// Active safekeepers become members of new timelines. A spare one is available to replace another (`helium safekeeper
+// replace`). The replaced one is retired, and stays in the list so that its id is never reused.
+enum class SafekeeperRole { kActive, kSpare, kRetired };
+
+struct SafekeeperConfig {
+  uint64_t id = 0;
+  uint16_t pg_port = 0;
+  uint16_t http_port = 0;
+  std::optional<SafekeeperAddress> advertised = std::nullopt;  // Set if it differs from `host` and the ports above.
+  SafekeeperRole role = SafekeeperRole::kActive;
+  friend bool operator==(const SafekeeperConfig&, const SafekeeperConfig&) = default;
+};
+
+struct PageserverConfig {
+  uint64_t id = 1;
+  uint16_t port = 64000;
+  uint16_t http_port = 9898;
+  std::optional<HostPort> advertised;
+  std::string disk_budget, memory_budget, job_budget;  // Sizes like "100GB". Empty for the pageserver's default.
+  friend bool operator==(const PageserverConfig&, const PageserverConfig&) = default;
+};
+
+// The parameters of a timeline that is still being created. They are stored so that an interrupted creation can resume.
+struct Creation {
+  std::optional<bool> data_checksums;  // Only for a timeline without an ancestor.
+  Lsn ancestor_lsn;                    // Only for a timeline with an ancestor.
+  bool exact = false;
+  friend bool operator==(const Creation&, const Creation&) = default;
+};
+
+struct TimelineConfig {
+  TimelineId id;
+  std::string branch_name;
+  std::optional<TimelineId> ancestor_id;
+  Lsn start_lsn;  // The branch point, or the end of initdb's WAL for a timeline without an ancestor.
+  int pg_version = kDefaultPgVersion;
+  std::string system_id;  // In decimal, as PostgreSQL prints it.
+  uint32_t generation = 1;
+  std::vector<uint64_t> members;       // The safekeepers that form the quorum.
+  // Members that have created the timeline. They are never sent a create request again.
+  std::vector<uint64_t> confirmed_by;
+  std::optional<Creation> creation;    // Set while creation is unfinished and start_lsn and system_id are unknown.
+  // The parent branch, if a reset or restore made it differ from the ancestor. The branch's own name means that it has
+  // no parent.
+  std::string parent_name;
+  Branch branch{};
+  bool awaits_catalog = false;  // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
+  friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
+
+  // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint
+  // starts, and no WAL is written before then.
+  bool has_wal() const { return confirmed_by.size() > members.size() / 2; }
+  // Returns the record of a new, unnamed branch of this timeline. It has the same PostgreSQL version and system id.
+  TimelineConfig offshoot(const TimelineId& new_id, const Creation& order) const {
+    return {.id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = order};
+  }
+};
+
+struct TenantConfig {
+  TenantId id;
+  std::vector<TimelineConfig> timelines;
+  uint64_t pageserver = 1;            // The pageserver that owns the tenant.
+  std::optional<uint64_t> moving_to;  // The target of a migration, until all computes have switched to it.
+  std::set<uint64_t> left_at;         // Other pageservers that may still have the tenant on their disks.
+  Project project{};
+  friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
+
+  void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
+  void arrive();                 // Records that the pageserver `moving_to` has attached the tenant.
+  bool needs_pageserver(uint64_t which) const {
+    return pageserver == which || moving_to == which || (moving_to && left_at.contains(which));
+  }
+  const TimelineConfig* find_branch(std::string_view branch_name) const;
+  TimelineConfig* find_timeline(const TimelineId& id);
+  const TimelineConfig* find_timeline(const TimelineId& id) const;
+};
+
+// The address at which a daemon serves users. Its status and metrics are served at the cluster's `host`. Ports that the
+// user did not choose are moved if another program uses them.
+struct FrontPorts {
+  uint16_t port = 0, http_port = 0;
+  std::string host = "127.0.0.1";
+  bool are_chosen = false;
+  friend bool operator==(const FrontPorts&, const FrontPorts&) = default;
+};
+
+struct ControlConfig {
+  FrontPorts listen{7480, 7481};
+  uint32_t recovery_seconds = 7 * 86400;  // Time from a deletion through the API until the purge.
+  // Limits that the API enforces. branches_max and endpoints_max apply per project.
+  uint32_t projects_max = 1000, branches_max = 10'000, endpoints_max = 2000;
+  friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
+};
+
+struct ProxyConfig {
+  FrontPorts listen{4432, 4433};
+  std::string domain = "helium.localhost";  // An endpoint's host name is ID.DOMAIN.
+  std::string tls_cert, tls_key;            // If empty, the proxy generates its own certificate.
+  bool allow_superusers = false;            // Whether superusers other than cloud_admin may log in through the proxy.
+  friend bool operator==(const ProxyConfig&, const ProxyConfig&) = default;
+};
+
+struct ClusterConfig {
+  // 32 hex digits, generated by init. Empty in a cluster from an earlier release until it is started.
+  std::string cluster_id;
+  std::string host = "127.0.0.1";
+  uint16_t broker_port = 50051;
+  uint16_t broker_http_port = 50052;
+  std::optional<HostPort> advertised_broker;
+  // Never empty. Includes every pageserver that a tenant refers to.
+  std::vector<PageserverConfig> pageservers{PageserverConfig()};
+  // The highest id assigned so far. Ids are never reused, because tenant claims identify their owner by id.
+  uint64_t last_pageserver_id = 1;
+  std::vector<SafekeeperConfig> safekeepers;
+  uint16_t endpoint_port = 55432;  // The port of the first endpoint. Its HTTP port is the next one.
+  std::string pg_distrib_dir;      // The directory that holds vNN/bin/postgres. Empty for Debian's directories.
+  bool auth = false;               // See docs/operations/security.md. False in a cluster from an earlier release.
+  bool pgpass = false;  // Whether starting an endpoint adds cloud_admin's password to the user's password file.
+  bool check_redo = false;         // Whether the pageserver compares its redo with PostgreSQL's page images.
+  // A directory, s3://BUCKET/PREFIX, or "none". Empty means object_store in the cluster directory.
+  std::string object_store;
+  S3Access s3;
+  std::optional<uint64_t> keep_wal_mb, evict_idle_after;  // Safekeeper options. If unset, their defaults apply.
+  std::optional<uint64_t> disk_reserve_bytes;  // See disk_reserve.h. If unset, derived from the size of the disk.
+  // Applies to endpoints without their own limit. If unset, derived from the disk space.
+  std::optional<uint64_t> temp_limit_bytes;
+  ControlConfig control;
+  ProxyConfig proxy;
+  std::optional<TenantId> default_tenant;
+  std::vector<TenantConfig> tenants;
+  std::vector<TenantTimelineId> deletions;  // Deleted timelines that not all safekeepers have been notified of.
+  friend bool operator==(const ClusterConfig&, const ClusterConfig&) = default;
+
+  HostPort broker() const { return {host, broker_port}; }
+  HostPort broker_http() const { return {host, broker_http_port}; }
+
+  // These functions return the address that other daemons connect to.
+  HostPort broker_for_others() const { return advertised_broker.value_or(broker()); }
+  HostPort address_for_others(const PageserverConfig& pageserver) const {
+    return pageserver.advertised.value_or(HostPort{host, pageserver.port});
+  }
+  SafekeeperAddress address_for_others(const SafekeeperConfig& safekeeper) const {
+    return safekeeper.advertised.value_or(SafekeeperAddress{host, safekeeper.pg_port, safekeeper.http_port});
+  }
+
+  // Appends a pageserver with a new id. Returns kInvalid for invalid budgets.
+  Status add_pageserver(PageserverConfig pageserver);
+  Result<PageserverConfig> find_pageserver(uint64_t id) const;  // The kNotFound error lists the existing ids.
+  PageserverConfig pageserver_of(const TenantId& tenant) const;  // Returns the first pageserver for an unknown tenant.
+  std::string pageserver_name(uint64_t id) const;  // "pageserver 2", or "the pageserver" if there is only one.
+  std::vector<TenantId> tenants_at(uint64_t pageserver_id) const;
+  std::vector<uint64_t> emptiest_pageservers() const;  // Returns all ids, those with the fewest tenants first.
+
+  const SafekeeperConfig* find_safekeeper(uint64_t id) const;
+  SafekeeperConfig* find_safekeeper(uint64_t id);
+  // Returns the safekeepers on which new timelines are created.
+  std::vector<uint64_t> active_safekeepers() const;
+  TenantConfig* find_tenant(const TenantId& id);
+  const TenantConfig* find_tenant(const TenantId& id) const;
+  TimelineConfig* find_timeline(const TenantTimelineId& id);
+  const TimelineConfig* find_timeline(const TenantTimelineId& id) const;
+  void forget_tenant(TenantId id);
+};
+
+std::string new_cluster_id();
+
+// Returns safekeepers with ids 1 to `count` on consecutive ports.
+std::vector<SafekeeperConfig> make_safekeepers(uint64_t count, uint16_t first_pg_port, uint16_t first_http_port);
+
+// Returns a description of the storage daemon that uses this port, such as "safekeeper 2's HTTP".
+std::optional<std::string> port_owner(const ClusterConfig& config, uint16_t port);
+
+// Returns kInvalid, naming both, if two parts of the cluster would share a port.
+Status check_ports_differ(const ClusterConfig& config);
+
+// Encoding omits the tenants, the default tenant and the deletions. Decoding reads them from an earlier format.
+std::string encode_config(const ClusterConfig& config);
+Result<ClusterConfig> decode_config(std::string_view text);
+
+}  // namespace helium::cluster

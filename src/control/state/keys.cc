@@ -1,0 +1,69 @@
+#include "control/state/keys.h"
+
+#include <algorithm>
+
+#include "common/auth/identity.h"
+#include "common/auth/random.h"
+#include "common/base/output.h"
+#include "control/state/pgpass.h"
+
+namespace helium::cluster {
+namespace {
+
+std::set<std::string> safekeeper_addresses(const ClusterConfig& config) {
+  std::set<std::string> addresses;
+  for (const SafekeeperConfig& each : config.safekeepers) {
+    for (const SafekeeperAddress& at :
+         {config.address_for_others(each), SafekeeperAddress{config.host, each.pg_port, each.http_port}})
+      addresses.insert({to_string(at.pg()), to_string(at.http())});
+  }
+  return addresses;
+}
+
+}  // namespace
+
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& holder) {
+  return cluster.config.auth ? auth::Keyring::holder_file(keys_folder(cluster), holder) : "";
+}
+
+Status create_keys(const Cluster& cluster) {
+  const char* chosen = std::getenv("HELIUM_ADMIN_PASSWORD");
+  const std::string password = chosen != nullptr && *chosen != '\0' ? chosen : auth::random_password();
+  if (std::ranges::any_of(password, [](char c) { return c < ' ' || c > '~'; }))
+    return fail(ErrorCode::kInvalid,
+                "HELIUM_ADMIN_PASSWORD must be printable ASCII: change it, or unset it to get a random password");
+  HELIUM_TRY(auth::Keyring::create(keys_folder(cluster), password));
+  tell("Authentication is on. 'helium auth password' shows cloud_admin's password{}.",
+       cluster.config.pgpass
+           ? fmt::format("; each endpoint's start puts it into '{}', where psql finds it", pgpass_file().string())
+           : "");
+  return {};
+}
+
+Result<auth::Keyring> open_keys(const Cluster& cluster) {
+  if (!cluster.config.auth) return fail(ErrorCode::kInvalid, "authentication is off: turn it on with 'helium auth enable'");
+  Result<auth::Keyring> keys = auth::Keyring::open(keys_folder(cluster));
+  if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
+  return fail(ErrorCode::kCorrupt,
+              keys.error().message + ": put the cluster's keys back, or make new ones with 'helium auth enable'");
+}
+
+void become_control(const Cluster& cluster) {
+  const std::filesystem::path file = credentials_file(cluster, auth::kControlHolder);
+  if (auth::adopt_credentials(file)) return;
+  const Result<auth::Keyring> keys = open_keys(cluster);
+  if (keys && keys->issue(auth::kControlHolder, {.role = auth::Role::kControl})) std::ignore = auth::adopt_credentials(file);
+}
+
+Status admit_daemon(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {
+  if (!cluster.config.auth) return {};
+  HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
+  HELIUM_TRY(keys.set_safekeepers(safekeeper_addresses(cluster.config)));
+  const std::string holder =
+      claims.role == auth::Role::kBroker ? "broker" : fmt::format("{}-{}", role_name(claims.role), claims.number);
+  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(holder, claims));
+  argv.insert(argv.end(), {"--credentials", file.string()});
+  return {};
+}
+
+}  // namespace helium::cluster

@@ -1,0 +1,28 @@
+// Access to a cluster's keys for commands and helium_control (docs/operations/security.md). The functions block and are thread
+// safe.
+
+#pragma once
+
+#include "common/auth/keyring.h"
+#include "control/state/cluster.h"
+
+namespace helium::cluster {
+
+inline std::filesystem::path keys_folder(const Cluster& cluster) { return cluster.folder() / "keys"; }
+// Returns the path of the holder's credentials, or an empty path if authentication is off.
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& holder);
+
+// Creates the cluster's keys and prints how to find cloud_admin's password. The password is $HELIUM_ADMIN_PASSWORD, or
+// else random.
+Status create_keys(const Cluster& cluster);
+// Opens the keyring. Fails if authentication is off. Errors include advice for the user.
+Result<auth::Keyring> open_keys(const Cluster& cluster);
+
+// Makes this process authenticate as the control plane from now on. If the keys are missing, the process can still stop
+// the cluster, but nothing else.
+void become_control(const Cluster& cluster);
+
+// Issues credentials for a storage daemon that is about to be launched, and adds them to its arguments.
+Status admit_daemon(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv);
+
+}  // namespace helium::cluster

@@ -1,0 +1,149 @@
+// Goal: one process loads what another stored, a change writes only its own rows, earlier formats are migrated, and
+// damage is reported.
+#include "control/state/state_store.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <nlohmann/json.hpp>
+#include <random>
+
+#include "control/state/cluster.h"
+#include "common/io/durable_file.h"
+
+namespace helium::cluster {
+namespace {
+
+class StateTest : public testing::Test {
+ protected:
+  StateTest() {
+    std::string pattern = std::filesystem::temp_directory_path() / "helium state XXXXXX";
+    folder_ = mkdtemp(pattern.data());
+    ::setenv("HELIUM_REPO_DIR", folder_.c_str(), 1);
+  }
+  ~StateTest() override {
+    Cluster::on_change = nullptr;
+    ::unsetenv("HELIUM_REPO_DIR");
+    std::filesystem::remove_all(folder_);
+  }
+
+  static TimelineConfig full_timeline() {
+    return {random_id<TimelineId>(), "a 'name'", random_id<TimelineId>(), Lsn(1ull << 40), 17, "73", 2, {1, 2, 4}, {4},
+            Creation{false, Lsn(8), true}, "parent", {"br-x", "label", 1, 2, 3, 4, {5, 6}, true, true, true, "{}", "br-y"}, true};
+  }
+  static Cluster stored_cluster() {
+    Cluster cluster = *Cluster::at_default_place();
+    cluster.config.tenants = {{random_id<TenantId>(),
+                               {full_timeline(), {.id = random_id<TimelineId>(), .creation = Creation()}, full_timeline()},
+                               1,
+                               1,
+                               {2, 3},
+                               {"name", 1, 2, {3, 0}, true, "br-x", false, "{}"}}};
+    cluster.config.default_tenant = cluster.config.tenants[0].id;
+    cluster.config.deletions.assign(2, {random_id<TenantId>(), random_id<TimelineId>()});
+    EXPECT_TRUE(cluster.store());
+    return cluster;
+  }
+  std::string error_after(const std::string& sql) {
+    Sqlite db;
+    EXPECT_TRUE(db.open(folder_ / "control.db", false) && db.run(sql));
+    const Result<Cluster> opened = Cluster::open();
+    return opened ? "" : opened.error().message;
+  }
+
+  std::filesystem::path folder_;
+};
+
+TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
+  Cluster writer = stored_cluster(), reader = Cluster::open().value();
+  static size_t rows;
+  Cluster::on_change = [](const Cluster&, const StateChanges& changes) {
+    rows = changes.tenants.size() + changes.timelines.size();
+  };
+  TenantConfig& tenant = writer.config.tenants[0];
+  for (const auto& change : std::initializer_list<std::function<void()>>{
+           [&] { tenant.timelines[0].creation.reset(); }, [&] { tenant.timelines.push_back(full_timeline()); },
+           [&] { tenant.timelines.erase(tenant.timelines.begin() + 1); }, [&] { tenant.left_at.clear(); }}) {
+    change();
+    ASSERT_TRUE(writer.store());
+    EXPECT_EQ(rows, 1u);
+    EXPECT_FALSE(reader.store()) << "it has not seen the change";
+    ASSERT_TRUE(reader.load());
+    EXPECT_EQ(reader.config, writer.config);
+    EXPECT_EQ(Cluster::open()->config, writer.config);
+  }
+}
+
+TEST_F(StateTest, WhoCopiesOnlyWhatHasChangedSeesWhatANewcomerSees) {
+  stored_cluster();
+  std::array clusters{Cluster::open().value(), Cluster::open().value(), Cluster::open().value()};
+  std::mt19937 random(1);
+  const auto change = [&](ClusterConfig& config) {
+    std::vector<TimelineConfig>& timelines = config.tenants[random() % config.tenants.size()].timelines;
+    switch (const size_t some = random() % timelines.size(); random() % 8) {
+      case 0: config.tenants.push_back({random_id<TenantId>(), {full_timeline()}}); break;
+      case 1: ++config.tenants.back().project.updated_at; break;
+      case 2: timelines.erase(timelines.begin() + std::max<size_t>(some, 1), timelines.end()); break;
+      case 3:
+      case 4: timelines.push_back(full_timeline()); break;
+      default: ++timelines[some].generation;
+    }
+    return random() % 4 == 0 ? Status(fail(ErrorCode::kInvalid, "refused half way")) : Status();
+  };
+  for (int step = 0; step < 150; ++step) {
+    Cluster& one = clusters[random() % clusters.size()];
+    if (random() % 4 > 0) {
+      (void)one.update(change);
+    } else {
+      const ClusterLock lock = one.take_lock().value();
+      ASSERT_TRUE(one.load() && (!change(one.config) || one.store()));
+      (void)change(one.config);  // This change is never stored.
+    }
+    Cluster& other = clusters[random() % clusters.size()];
+    ASSERT_TRUE(other.refresh());
+    ASSERT_EQ(other.config, Cluster::open()->config) << step;
+  }
+}
+
+TEST_F(StateTest, DocumentsComeWithTheirCommitAndGoWithTheirTenant) {
+  Cluster cluster = stored_cluster();
+  const TenantId tenant = cluster.config.tenants[0].id;
+  cluster.stage({"note", "dropped", "", "1"});
+  ASSERT_TRUE(cluster.load());
+  cluster.stage({"note", "kept", to_string(tenant), "2"});
+  ASSERT_TRUE(cluster.store());
+  EXPECT_FALSE(cluster.state().find("note", "dropped"));
+  EXPECT_EQ(cluster.state().find("note", "kept").value().body, "2");
+  cluster.config.forget_tenant(tenant);
+  ASSERT_TRUE(cluster.store());
+  EXPECT_FALSE(cluster.state().find("note", "kept"));
+}
+
+TEST_F(StateTest, TenantsOfAnEarlierFormatMoveInThoughThatIsCutShort) {
+  auto earlier = nlohmann::json::parse(encode_config({}));
+  earlier.update(nlohmann::json::parse(R"({"format_version": 2, "default_tenant_id": "0123456789abcdef0123456789abcdef",
+    "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": [{"timeline_id": "ff23456789abcdef0123456789abcdef",
+      "branch_name": "main", "start_lsn": "0/8", "pg_version": 15, "system_id": "7", "generation": 1, "members": [1], "confirmed_by": []}]}]})"));
+  for (const uint32_t generation : {1, 2}) {  // The second round simulates a crash between writing the two files.
+    ASSERT_TRUE(write_durable(folder_ / "config.json", as_bytes(earlier.dump())));
+    Cluster cluster = Cluster::open().value();
+    ASSERT_EQ(cluster.config.tenants.size(), 1u);
+    EXPECT_EQ(cluster.config.default_tenant, cluster.config.tenants[0].id);
+    EXPECT_EQ(cluster.config.tenants[0].timelines.at(0).generation++, generation);
+    ASSERT_TRUE(cluster.store());
+    EXPECT_FALSE(Cluster::open()->has_earlier_format());
+    EXPECT_EQ(Cluster::open()->config, cluster.config);
+  }
+}
+
+TEST_F(StateTest, DamageAndLossAreNeverAnEmptyCluster) {
+  stored_cluster();
+  EXPECT_THAT(error_after("UPDATE tenants SET pageserver = 3"), testing::HasSubstr("no pageserver 3"));
+  EXPECT_THAT(error_after("UPDATE timelines SET members = '1 x'"), testing::HasSubstr("members"));
+  EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("update helium"));
+  std::filesystem::remove(folder_ / "control.db");
+  EXPECT_FALSE(Cluster::open());
+}
+
+}  // namespace
+}  // namespace helium::cluster

@@ -1,7 +1,0 @@
-find_package(prometheus-cpp REQUIRED)
-# The package's compiler flags affect the size of its classes, so never include its header without them.
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(HTTPLIB REQUIRED IMPORTED_TARGET cpp-httplib)
-add_component(http DEPS base io auth LIBS prometheus-cpp::core nlohmann_json::nlohmann_json WAITS)
-target_link_libraries(http PRIVATE PkgConfig::HTTPLIB)
-target_link_libraries(http_test PRIVATE PkgConfig::HTTPLIB)

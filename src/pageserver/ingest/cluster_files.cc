@@ -1,0 +1,108 @@
+#include "pageserver/ingest/cluster_files.h"
+
+#include "pageserver/format.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/data_folder.h"
+
+namespace helium::pageserver {
+namespace {
+
+namespace fs = std::filesystem;
+using FolderSizes = std::map<std::string, uint64_t>;
+
+// Returns the directory's entries with their sizes. The size is 0 for anything but a regular file.
+Result<FolderSizes> sizes_in(const fs::path& folder) {
+  FolderSizes sizes;
+  std::error_code error;
+  for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
+    sizes[it->path().filename().string()] = it->is_regular_file(error) ? it->file_size(error) : 0;
+    if (error) break;
+  }
+  if (error) return fail(ErrorCode::kIo, "list " + folder.string() + ": " + error.message());
+  return sizes;
+}
+
+Result<std::vector<uint32_t>> oids_in(const fs::path& folder) {
+  HELIUM_ASSIGN(const FolderSizes names, sizes_in(folder));
+  std::vector<uint32_t> oids;
+  for (const auto& [name, bytes] : names)
+    if (const uint32_t oid = pg::parse_decimal(name).value_or(0); oid != 0) oids.push_back(oid);
+  return oids;
+}
+
+Status list_relation_files(const fs::path& data_dir, const std::string& folder, ClusterFiles& files) {
+  HELIUM_ASSIGN(const FolderSizes names, sizes_in(data_dir / folder));
+  for (const auto& [name, bytes] : names) {
+    const auto file = pg::parse_rel_path(folder + "/" + name);
+    if (!file || file->rel.forknum == pg::Fork::kFsm) continue;
+    if (file->rel.forknum != pg::Fork::kInit && names.contains(fmt::format("{}_init", file->rel.relnode))) continue;
+    // Skip the empty segments that a truncation leaves.
+    if (bytes > 0 || file->segno == 0) files.rel_bytes[*file] = bytes;
+  }
+  return {};
+}
+
+Status add_up_forks(ClusterFiles& files) {
+  for (const auto& [file, bytes] : files.rel_bytes) {
+    uint32_t& blocks = files.fork_blocks[file.rel];
+    if (blocks != uint64_t{file.segno} * pg::kRelSegBlocks || bytes / pg::kBlockSize > pg::kRelSegBlocks) {
+      return fail(ErrorCode::kCorrupt, fmt::format("relation {} has {} blocks before its segment {}, and that has {} bytes: restore "
+                                                   "its files, or remove them if no relation has that number",
+                                                   file.rel, blocks, file.segno, bytes));
+    }
+    blocks += static_cast<uint32_t>(bytes / pg::kBlockSize);
+  }
+  return {};
+}
+
+Status list_transaction_files(const fs::path& data_dir, ClusterFiles& files) {
+  for (int kind = 0; kind < pg::kSlruKindCount; ++kind) {
+    const std::string folder = pg::slru_folder(static_cast<pg::SlruKind>(kind));
+    HELIUM_ASSIGN(const FolderSizes names, sizes_in(data_dir / folder));
+    for (const auto& [name, bytes] : names) {
+      const auto segment = pg::parse_slru_path(folder + "/" + name);
+      if (!segment || bytes == 0) continue;
+      if (bytes % pg::kBlockSize != 0 || bytes / pg::kBlockSize > pg::kSlruSegPages)
+        return fail(ErrorCode::kCorrupt, fmt::format("{} has {} bytes, which no segment has: restore it", *segment, bytes));
+      files.slru_bytes[*segment] = bytes;
+    }
+  }
+  HELIUM_ASSIGN(const FolderSizes names, sizes_in(data_dir / "pg_twophase"));
+  for (const auto& [name, bytes] : names) {
+    if ((name.size() == 8 || name.size() == 16) && name.find_first_not_of("0123456789ABCDEF") == name.npos)
+      files.twophase[static_cast<uint32_t>(std::stoull(name, nullptr, 16))] = data_dir / "pg_twophase" / name;
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<ClusterFiles> ClusterFiles::list(const fs::path& data_dir, int pg_version, uint32_t catalog_version) {
+  ClusterFiles files;
+  const auto add_database = [&](uint32_t spcnode, uint32_t dbnode) {
+    const std::string folder = pg::database_folder(spcnode, dbnode, pg_version, catalog_version);
+    files.databases[{spcnode, dbnode}] = data_dir / folder;
+    return list_relation_files(data_dir, folder, files);
+  };
+  const auto add_tablespace = [&](uint32_t spcnode) -> Status {
+    HELIUM_ASSIGN(const auto databases, oids_in(data_dir / pg::database_folder(spcnode, 0, pg_version, catalog_version)));
+    for (const uint32_t dbnode : databases) HELIUM_TRY(add_database(spcnode, dbnode));
+    return {};
+  };
+  HELIUM_TRY(add_database(pg::kGlobalTablespace, 0));
+  HELIUM_TRY(add_tablespace(pg::kDefaultTablespace));
+  HELIUM_ASSIGN(files.tablespaces, oids_in(data_dir / "pg_tblspc"));
+  for (const uint32_t spcnode : files.tablespaces) HELIUM_TRY(add_tablespace(spcnode));
+  HELIUM_TRY(add_up_forks(files));
+  HELIUM_TRY(list_transaction_files(data_dir, files));
+  return files;
+}
+
+uint64_t ClusterFiles::block_bytes() const {
+  uint64_t all = 0;
+  for (const auto& [file, bytes] : rel_bytes) all += bytes;
+  for (const auto& [segment, bytes] : slru_bytes) all += bytes;
+  return all;
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,155 @@
+#include "pageserver/ingest/ingest.h"
+
+#include "pageserver/layer/reach.h"
+#include "pageserver/format.h"
+#include "common/redo/side_effects.h"
+
+namespace helium::pageserver {
+
+// The handler of each resource manager. A record without a handler changes only blocks, SLRU pages and counters, which
+// apply() processes for all records.
+const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
+    /* xlog */ {&Ingest::on_xlog},
+    /* xact */ {&Ingest::on_xact},
+    /* smgr */ {&Ingest::on_smgr},
+    /* clog */ {&Ingest::on_clog},
+    /* dbase */ {&Ingest::on_dbase},
+    /* tblspc */ {&Ingest::on_tblspc},
+    /* multixact */ {&Ingest::on_multixact},
+    /* relmap */ {&Ingest::on_relmap},
+    /* standby */ {nullptr},
+    /* heap2 */ {nullptr},
+    /* heap */ {nullptr},
+    /* btree */ {nullptr},
+    /* hash */ {nullptr},
+    /* gin */ {nullptr},
+    /* gist */ {nullptr},
+    /* seq */ {nullptr},
+    /* spgist */ {nullptr},
+    /* brin */ {nullptr},
+    /* commit_ts */ {&Ingest::on_commit_ts},
+    /* replorigin */ {&Ingest::on_repl_origin},
+    /* generic */ {nullptr},
+    /* logicalmsg */ {&Ingest::on_logical_message},
+};
+
+Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
+                                              IngestState state, std::function<Timestamp()> clock) {
+  HELIUM_ASSIGN(pg::ControlFile control, reader.control_file(state.last_record_lsn));
+  HELIUM_ASSIGN(const auto stored, store->get_latest(layer::Key::wal_position(), state.last_record_lsn));
+  HELIUM_ASSIGN(const WalPosition before, stored ? decode_wal_position(stored->bytes) : WalPosition());
+  std::unique_ptr<Ingest> ingest(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
+  ingest->clock_ = std::move(clock);
+  ingest->commit_time_ = before.time;
+  ingest->commit_lsn_ = before.commit_lsn;
+  return ingest;
+}
+
+Ingest::Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader, IngestState state,
+               pg::ControlFile control)
+    : store_(std::move(store)),
+      reader_(reader),
+      pg_version_(reader.pg_version()),
+      state_(std::move(state)),
+      control_(std::move(control)),
+      auxiliary_key_(pg::auxiliary_key(control_.mock_authentication_nonce(), std::as_bytes(std::span(store_->timeline_id().bytes)))),
+      counters_(state_.checkpoint, pg_version_),
+      rel_sizes_(reader),
+      slru_sizes_(reader),
+      stored_position_lsn_(state_.last_record_lsn) {
+  // stored_checkpoint_ stays empty, so the first record stores the checkpoint again. That is harmless.
+}
+
+WalPosition Ingest::position() const {
+  return {state_.last_record_start, state_.checkpoint.next_full_xid, state_.checkpoint.next_multi,
+          state_.checkpoint.next_multi_offset, commit_time_, commit_lsn_};
+}
+
+Status Ingest::store_position() {
+  if (stored_position_lsn_ >= state_.last_record_lsn) return {};
+  WalPosition last = position();
+  last.arrival = to_pg_time(clock_());
+  const Bytes value = encode(last);
+  const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
+  stored_position_lsn_ = state_.last_record_lsn;
+  return store_->write(state_.last_record_lsn, {&put, 1});
+}
+
+Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
+  HELIUM_TRY(pg::decode_record(view.bytes, pg_version_, decoded_));
+  const pg::DecodedRecord& record = decoded_;
+  // A branch whose initial state is unknown (see timeline.cc) takes it from its first record. Every compute first
+  // writes a shutdown checkpoint, which contains all counters.
+  const bool is_start = !state_.last_record_start.is_valid() && record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
+                        record.op() == redo::kXlogCheckpointShutdown;
+  if (record.prev_lsn != state_.last_record_start && !is_start)
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("the record at {} follows one at {}, but the last one here started at {}", view.start_lsn,
+                            record.prev_lsn, state_.last_record_start));
+  const std::pair last_commit{commit_lsn_, commit_time_};
+  auto done = apply({record, view}, store_position);
+  if (!done) {
+    std::tie(commit_lsn_, commit_time_) = last_commit;
+    roll_back();
+    return fail(std::move(done).error().context(
+        fmt::format("ingest {} at {} that ends at {}",
+                    pg::record_type_name(record.rmgr, record.info, pg_version_), view.start_lsn, view.end_lsn)));
+  }
+  return {};
+}
+
+// Stores images of the pages whose record chains have become long. Each image replaces the record at the same LSN,
+// which is safe because readers cannot see that LSN yet.
+Status Ingest::put_hot_images(Lsn lsn) {
+  for (const layer::Key& key : hot_pages_.count(out_.puts())) {
+    // Readers wait for this batch, so do not access the object store.
+    const layer::ReachLimit limit(layer::Reach::kDisk);
+    const auto page = reader_.page_of_key(key, lsn);
+    if (!page) continue;  // The page stays unreadable, or gets its image at the next flush.
+    const layer::Put image{key, layer::ValueKind::kImage, true, *page};
+    HELIUM_TRY(store_->write(lsn, {&image, 1}));
+  }
+  return {};
+}
+
+// Discards the in-memory changes of a failed record. The store still has the earlier state, because nothing was
+// written.
+void Ingest::roll_back() {
+  counters_ = Counters(state_.checkpoint, pg_version_);
+  stored_checkpoint_.reset();
+  rel_sizes_.reset();
+  slru_sizes_.reset();
+  origins_.clear();
+  if (control_before_) control_ = std::move(*control_before_);
+}
+
+Status Ingest::apply(const Context& context, bool store_position) {
+  control_before_.reset();
+  out_.start(context.view.bytes);
+  rel_sizes_.start(context.view.end_lsn);
+  slru_sizes_.start(context.view.end_lsn);
+
+  if (context.record.rmgr <= pg::kLastBuiltinRmgr)
+    if (const Handler effects = kRows[context.record.rmgr].effects) HELIUM_TRY((this->*effects)(context));
+  HELIUM_TRY(put_blocks(context));
+  HELIUM_TRY(put_vm_effects(context));
+  if (redo::changes_only_blocks(context.record) && stored_checkpoint_) {
+    counters_.apply_header(context.record);
+  } else {
+    HELIUM_TRY(put_slru_effects(context));
+    HELIUM_TRY(counters_.apply(context.record, control_.track_commit_timestamp()));
+    store_position |= put_checkpoint(context);
+  }
+  rel_sizes_.flush(out_);
+  if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
+  HELIUM_TRY(out_.write(*store_, context.view.end_lsn));
+  HELIUM_TRY(put_hot_images(context.view.end_lsn));
+  store_->settle(context.view.end_lsn);
+
+  state_.last_record_start = context.view.start_lsn;
+  state_.last_record_lsn = context.view.end_lsn;
+  state_.checkpoint = counters_.checkpoint();
+  return {};
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,169 @@
+// Ingest decodes one timeline's WAL, record by record, and writes the resulting key versions to its layer store.
+//
+// A table in ingest.cc selects the handler for each resource manager. The work is split across these files:
+//   ingest_blocks.cc    blocks that the record references, and visibility map pages that it changes implicitly
+//   ingest_revmaps.cc   the content of a copied database's BRIN revmaps, which the WAL omits
+//   ingest_rels.cc      creation, truncation and drop of relations
+//   ingest_slru.cc      clog, multixact and commit timestamp pages and segments
+//   ingest_database.cc  databases, tablespaces, relation maps
+//   ingest_origins.cc   progress of replication origins
+//   ingest_auxiliary.cc files that the compute sends in logical messages
+//   ingest_pages.cc     pages that the compute sends in logical messages (free space maps, index builds)
+//   ingest_files.cc     two-phase files, the control file, WAL positions, the checkpoint
+//   counters.h          the checkpoint's counters
+//   rel_sizes.h         relation sizes, extension, gaps
+// docs/internals/ingest.md lists the effect of each record type.
+//
+// A record is applied atomically. If ingest() fails, nothing of the record was written and the state is unchanged.
+// Ingest does not detect a well-formed record that cannot be replayed. Reads of that record's pages fail later, and
+// other pages are unaffected.
+//
+// ingest() returns kCorrupt if the record cannot be decoded or does not follow the previous one, kRedo if its contents
+// are malformed, or an error of the store. Not thread safe.
+
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "pageserver/layer/store.h"
+#include "pageserver/ingest/counters.h"
+#include "pageserver/read/hot_pages.h"
+#include "pageserver/read/page_reader.h"
+#include "pageserver/testing/record_writer.h"
+#include "pageserver/ingest/rel_sizes.h"
+#include "pageserver/read/values.h"
+#include "common/pg/files/auxiliary_file.h"
+#include "common/pg/page/page_message.h"
+#include "common/pg/wal/wal_record.h"
+#include "common/pg/wal/wal_stream.h"
+
+namespace helium::pageserver {
+
+class Ingest {
+ public:
+  // A WalPosition is stored at least once per this many bytes of WAL (rule 13).
+  static constexpr uint64_t kPositionDistanceBytes = 64 * 1024;
+
+  // Starts ingest after `state`, which must match the store's content. `clock` provides the arrival times that are
+  // stored in WAL positions.
+  static Result<std::unique_ptr<Ingest>> start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
+                                               IngestState state, std::function<Timestamp()> clock);
+
+  // Applies one record. Set `store_position` if a branch or a compute must be able to start exactly at its end.
+  Status ingest(const pg::WalRecordView& record, bool store_position);
+
+  // Prefetches the memory needed for the next `records` records in `wal`, which begins at LSN `at`. Changes no state.
+  void expect(ByteView wal, Lsn at, size_t records);
+
+  // Stores a WalPosition at the last record if it has none, because the GC cutoff may later be placed there.
+  Status store_position();
+
+  // Returns the state after the last record. The caller maintains the `history` field.
+  const IngestState& state() const { return state_; }
+  IngestState& mutable_state() { return state_; }
+  WalPosition position() const;
+
+  // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
+  // rejected. The call clears the value.
+  std::optional<pg::AuxiliaryVerdict> take_refused_message() { return std::exchange(refused_message_, std::nullopt); }
+
+ private:
+  // The record that is being ingested.
+  struct Context {
+    const pg::DecodedRecord& record;
+    const pg::WalRecordView& view;
+  };
+  using Handler = Status (Ingest::*)(const Context&);
+  struct Row {
+    Handler effects;  // Applies effects other than blocks, SLRU pages and counters. May be null.
+  };
+  static const Row kRows[pg::kLastBuiltinRmgr + 1];
+
+  Ingest(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader, IngestState state,
+         pg::ControlFile control);
+
+  Status apply(const Context& context, bool store_position);
+  Status put_hot_images(Lsn lsn);
+  void roll_back();
+
+  // ingest_blocks.cc
+  Status put_blocks(const Context& context);
+  Status put_block(const Context& context, const pg::BlockRef& ref);
+  Status put_vm_effects(const Context& context);
+  // ingest_revmaps.cc
+  // Fills in the entries of a copied BRIN revmap page. Returns false if its source page cannot be read.
+  Result<bool> fill_copied_revmap(const pg::BlockRef& ref, MutableByteView page);
+  // ingest_rels.cc
+  Status on_smgr(const Context& context);
+  Status drop_rel(const pg::RelTag& any_fork);
+  // ingest_slru.cc
+  Status put_slru_effects(const Context& context);
+  Status on_clog(const Context& context);
+  Status on_commit_ts(const Context& context);
+  Status on_multixact(const Context& context);
+  Status truncate_slru(const Context& context, pg::SlruKind kind);
+  Status start_commit_ts();
+  Status stop_commit_ts();
+  // ingest_database.cc
+  Status on_dbase(const Context& context);
+  Status copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32_t to_spcnode, uint32_t to_dbnode);
+  Status drop_database(uint32_t spcnode, uint32_t dbnode);
+  Status make_database_folder(const pg::RelTag& rel);
+  Status on_tblspc(const Context& context);
+  Status on_relmap(const Context& context);
+  // ingest_origins.cc
+  Status on_repl_origin(const Context& context);
+  Status advance_origin(const Context& context, uint16_t origin_id, Lsn remote_lsn, bool backward);
+
+  // ingest_auxiliary.cc
+  Status on_logical_message(const Context& context);
+  Status put_auxiliary(const Context& context, const pg::AuxiliaryMessage& message);
+  struct AuxiliaryPlace {
+    std::optional<layer::Key> present;
+    std::optional<layer::Key> unused;
+  };
+  Result<AuxiliaryPlace> find_auxiliary(std::string_view path, uint64_t piece_index) const;
+  Status drop_auxiliary_pieces(std::string_view path, uint64_t first_index);
+
+  // ingest_pages.cc
+  Status put_carried_page(const pg::PageMessage& message);
+  Result<bool> awaits_first_record(const pg::RelTag& rel, uint32_t blkno);
+  Status truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblocks);
+
+  // ingest_files.cc
+  Status on_xlog(const Context& context);
+  Status on_xact(const Context& context);
+  // Stores the checkpoint if it changed. Returns true if this record needs a WalPosition.
+  bool put_checkpoint(const Context& context);
+  void put_position(const Context& context);
+
+  const std::shared_ptr<layer::TimelineStore> store_;
+  const PageReader& reader_;
+  const int pg_version_;
+  IngestState state_;
+  pg::ControlFile control_;
+  // The control file before the current record, if that record changes it.
+  std::optional<pg::ControlFile> control_before_;
+  const pg::AuxiliaryKey auxiliary_key_;
+  Counters counters_;
+  RelSizes rel_sizes_;
+  SlruSizes slru_sizes_;
+  pg::DecodedRecord decoded_;  // Reused for every record, to avoid allocations.
+  RecordWriter out_;
+  std::vector<uint64_t> expected_;  // The key hashes that expect() prefetches.
+  HotPages hot_pages_;
+  // A cache of remote LSNs by origin id. An empty value means that the origin does not exist.
+  std::map<uint16_t, std::optional<Lsn>> origins_;
+  std::optional<pg::AuxiliaryVerdict> refused_message_;
+  std::optional<pg::Checkpoint> stored_checkpoint_;  // The checkpoint that was last written to the store.
+  Lsn stored_position_lsn_;
+  std::function<Timestamp()> clock_;
+  int64_t commit_time_ = 0;  // WalPosition::time
+  Lsn commit_lsn_;           // WalPosition::commit_lsn
+};
+
+}  // namespace helium::pageserver

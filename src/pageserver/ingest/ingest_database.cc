@@ -1,0 +1,98 @@
+// Ingests the records for databases, tablespaces and relation maps.
+
+#include "pageserver/read/copy_chain.h"
+#include "pageserver/ingest/ingest.h"
+#include "common/redo/side_effects.h"
+
+namespace helium::pageserver {
+
+using layer::Key;
+using layer::KeyRange;
+using layer::Version;
+
+Status Ingest::on_dbase(const Context& context) {
+  HELIUM_ASSIGN(const redo::DbaseRecord dbase, redo::parse_dbase(context.record, pg_version_));
+  switch (dbase.op) {
+    case redo::DbaseOp::kCreateFileCopy:
+      return copy_database(dbase.src_spcnode, dbase.src_dbnode, dbase.spcnode, dbase.dbnode);
+    case redo::DbaseOp::kCreateWalLog:  // The pages, forks and relation map follow in separate records.
+      out_.put_data(Key::db_dir(dbase.spcnode, dbase.dbnode), encode(DbDirValue::kWholeDatabase));
+      return {};
+    case redo::DbaseOp::kDrop:
+      for (const uint32_t spcnode : dbase.drop_spcnodes) HELIUM_TRY(drop_database(spcnode, dbase.dbnode));
+      return {};
+  }
+  return {};
+}
+
+// Copies a database by linking each target fork to its source. The cost depends on the number of relations, not on
+// their size.
+Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32_t to_spcnode, uint32_t to_dbnode) {
+  // Read the source as of before this record, so that even a copy onto itself is well-defined.
+  const Lsn source_lsn = state_.last_record_lsn;
+  HELIUM_ASSIGN(const auto source, reader_.list_rels(from_spcnode, from_dbnode, source_lsn));
+  HELIUM_ASSIGN(const auto map, store_->get_latest(Key::relmap(from_spcnode, from_dbnode), source_lsn));
+
+  HELIUM_ASSIGN(const auto folder, store_->get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
+  HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // Remove what an earlier database with this OID left there.
+  // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
+  const bool whole = !folder || folder->kind != layer::ValueKind::kData || is_whole_database(folder->bytes.view());
+  out_.put_data(Key::db_dir(to_spcnode, to_dbnode),
+                encode(whole ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));
+  if (map && map->kind == layer::ValueKind::kData)
+    out_.put_data(Key::relmap(to_spcnode, to_dbnode), map->bytes.to_bytes());
+  ForkCopier copier(reader_, source, source_lsn, out_);
+  for (const PageReader::RelFork& fork : source) {
+    const pg::RelTag target{to_spcnode, to_dbnode, fork.rel.relnode, fork.rel.forknum};
+    rel_sizes_.reshape(target, copier.copy(fork, target));
+  }
+  return {};
+}
+
+Status Ingest::drop_database(uint32_t spcnode, uint32_t dbnode) {
+  HELIUM_ASSIGN(const auto rels, reader_.list_rels(spcnode, dbnode, Lsn::max()));
+  for (const PageReader::RelFork& fork : rels) rel_sizes_.drop(fork.rel);
+  for (const Key& key : {Key::db_dir(spcnode, dbnode), Key::relmap(spcnode, dbnode)}) {
+    HELIUM_ASSIGN(const auto known, store_->get_latest(key, Lsn::max()));
+    if (known && known->kind != layer::ValueKind::kTombstone) out_.put_tombstone(key);
+  }
+  return {};
+}
+
+// A tablespace is stored as the directory key (spcnode, 0), with its path as the value.
+Status Ingest::on_tblspc(const Context& context) {
+  HELIUM_ASSIGN(const redo::TblspcRecord tablespace, redo::parse_tblspc(context.record));
+  const Key key = Key::db_dir(tablespace.spcnode, 0);
+  if (tablespace.create) {
+    const ByteView path = as_bytes(tablespace.path);
+    out_.put_data(key, Bytes(path.begin(), path.end()));
+    return {};
+  }
+  std::vector<uint32_t> databases;
+  const KeyRange folders{key.next(), Key::db_dir(tablespace.spcnode, UINT32_MAX).next()};
+  HELIUM_TRY(store_->scan_latest(folders, Lsn::max(), [&](const Key& folder, const Version&) {
+    databases.push_back(folder.dbnode());
+    return true;
+  }));
+  for (const uint32_t dbnode : databases) HELIUM_TRY(drop_database(tablespace.spcnode, dbnode));
+  out_.put_tombstone(key);
+  return {};
+}
+
+// Creates a database's directory in an additional tablespace. PostgreSQL does that for the first relation there
+// (TablespaceCreateDbspace), without a separate WAL record.
+Status Ingest::make_database_folder(const pg::RelTag& rel) {
+  if (rel.spcnode == pg::kDefaultTablespace || rel.spcnode == pg::kGlobalTablespace) return {};
+  const Key key = Key::db_dir(rel.spcnode, rel.dbnode);
+  HELIUM_ASSIGN(const auto known, store_->get_latest(key, Lsn::max()));
+  if (!known || known->kind == layer::ValueKind::kTombstone) out_.put_data(key, encode(DbDirValue::kRelationsOnly));
+  return {};
+}
+
+Status Ingest::on_relmap(const Context& context) {
+  HELIUM_ASSIGN(const redo::RelmapUpdate update, redo::parse_relmap_update(context.record));
+  out_.put_data(Key::relmap(update.spcnode, update.dbnode), Bytes(update.map.begin(), update.map.end()));
+  return {};
+}
+
+}  // namespace helium::pageserver

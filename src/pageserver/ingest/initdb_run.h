@@ -1,0 +1,31 @@
+// Runs the stock initdb as an unprivileged user, and caches the new cluster for later timelines of the same kind.
+//
+// PostgreSQL refuses to run as root. A root pageserver therefore runs initdb as $HELIUM_PG_USER if that is set, and
+// otherwise as the user "postgres" or "nobody". initdb runs in a temporary directory under /tmp, because that user may
+// have no access to the pageserver's data directory.
+//
+// The result is copied to <cache_folder>/<kind>/, synced, and published by a rename, so a crash never leaves a partial
+// cluster there. The kind consists of initdb's full version, the superuser, the encoding, the locale and the checksum
+// setting.
+//
+// Returns kNotFound if `bin_dir` has no initdb, and kIo with initdb's last output if it fails. Thread safe. Only one
+// initdb runs at a time.
+
+#pragma once
+
+#include <filesystem>
+#include <string>
+
+#include "common/base/result.h"
+
+namespace helium::pageserver {
+
+// Returns whether this version's initdb enables data checksums by default.
+constexpr bool has_checksums_by_default(int pg_version) { return pg_version >= 18; }
+
+// Returns the data directory of a fresh cluster with superuser cloud_admin, encoding UTF8 and locale C.UTF-8. The
+// cluster has never been started, and the caller must not modify it.
+Result<std::filesystem::path> cached_initdb(const std::filesystem::path& cache_folder,
+                                            const std::filesystem::path& bin_dir, int pg_version, bool data_checksums);
+
+}  // namespace helium::pageserver

@@ -1,0 +1,43 @@
+// RecentRecords remembers the end positions of a timeline's latest records. A branch at exactly "now" can thus find its
+// position even if ingest has just passed it.
+//
+// It uses 40 bytes for each of up to kCapacity records. Not thread safe.
+
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "common/base/partition.h"
+#include "pageserver/read/values.h"
+
+namespace helium::pageserver {
+
+class RecentRecords {
+ public:
+  static constexpr size_t kCapacity = 16 * 1024;
+
+  // Adds a record. End LSNs must be added in ascending order.
+  void add(Lsn end_lsn, const WalPosition& position) {
+    if (ring_.size() < kCapacity) ring_.push_back({end_lsn, position});
+    else ring_[oldest_++ % kCapacity] = {end_lsn, position};
+  }
+
+  // Returns the position of the record that ends exactly at `end_lsn`, if it is remembered.
+  std::optional<WalPosition> find(Lsn end_lsn) const {
+    const auto record = [this](size_t i) -> const Record& { return ring_[(oldest_ + i) % kCapacity]; };
+    const size_t before = count_while(ring_.size(), [&](size_t i) { return record(i).end_lsn < end_lsn; });
+    if (before == ring_.size() || record(before).end_lsn != end_lsn) return std::nullopt;
+    return record(before).position;
+  }
+
+ private:
+  struct Record {
+    Lsn end_lsn;
+    WalPosition position;
+  };
+  std::vector<Record> ring_;
+  size_t oldest_ = 0;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,92 @@
+// RelSizes and SlruSizes track the size of each relation fork and SLRU segment at the current ingest position.
+//
+// They are caches over the layer store. RelSizes::flush() writes each changed fork once per record, however often it
+// changed. Before each record, the least recently used entries beyond kMaxEntries are evicted. Not thread safe. Only
+// ingest uses them.
+
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "pageserver/read/lru_map.h"
+#include "pageserver/read/page_reader.h"
+#include "pageserver/testing/record_writer.h"
+#include "pageserver/read/values.h"
+#include "common/pg/rel.h"
+
+namespace helium::pageserver {
+
+inline pg::RelTag with_fork(const pg::RelTag& rel, pg::Fork fork) { return {rel.spcnode, rel.dbnode, rel.relnode, fork}; }
+
+class RelSizes {
+ public:
+  static constexpr size_t kMaxEntries = 64 * 1024;
+  // A longer gap is stored as a zero range (rule 17), so that a bad block number cannot write four billion zero pages.
+  static constexpr uint32_t kMaxExplicitZeros = 1024;
+
+  explicit RelSizes(const PageReader& reader) : reader_(reader) {}
+
+  // Starts a record whose end LSN is `at`.
+  void start(Lsn at);
+  // Clears the cache, including changes that were not written to the store.
+  void reset();
+
+  // Returns the fork's size, or nothing if the fork does not exist.
+  Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
+  void set(const pg::RelTag& rel, const RelSizeValue& value) { change(rel, value); }
+  // Like set(), for a record that creates or truncates the fork. Page messages copied before this record become
+  // invalid.
+  void reshape(const pg::RelTag& rel, RelSizeValue value) {
+    value.reshaped_lsn = at_;
+    set(rel, value);
+  }
+  void drop(const pg::RelTag& rel) { change(rel, std::nullopt); }  // Marks the fork as deleted.
+
+  // Extends the fork to include `blkno`, and fills any gap before the block with zeros. Returns true if the block was
+  // beyond the end. Returns kCorrupt for an impossible block number.
+  Result<bool> extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out);
+  // Truncates the fork. Does nothing if the fork is already shorter or does not exist.
+  Status truncate(const pg::RelTag& rel, uint32_t nblocks);
+
+  void flush(RecordWriter& out);
+
+ private:
+  struct Hash {
+    size_t operator()(const pg::RelTag& rel) const noexcept {
+      return (uint64_t{rel.relnode} << 2 | static_cast<uint64_t>(rel.forknum)) * 0x9E3779B97F4A7C15u ^
+             (uint64_t{rel.dbnode} << 32 | rel.spcnode);
+    }
+  };
+  const PageReader& reader_;
+  Lsn at_;
+  struct Fork {
+    std::optional<RelSizeValue> size;
+    bool changed = false;  // True if the current record changed the fork, which is then listed in changed_.
+  };
+  void change(const pg::RelTag& rel, std::optional<RelSizeValue> size);
+
+  LruMap<pg::RelTag, Fork, Hash> forks_;
+  std::vector<pg::RelTag> changed_;
+};
+
+class SlruSizes {
+ public:
+  static constexpr size_t kMaxEntries = 4096;
+
+  explicit SlruSizes(const PageReader& reader) : reader_(reader) {}
+
+  void start(Lsn at);
+  void reset() { npages_.clear(); }
+  // Extends the segment to include `page`, and fills any gap with zero pages. Returns true if the page was beyond the
+  // end.
+  Result<bool> extend_to_hold(const pg::SlruSegment& segment, uint32_t page, RecordWriter& out);
+  void drop(const pg::SlruSegment& segment, RecordWriter& out);
+
+ private:
+  const PageReader& reader_;
+  Lsn at_;
+  LruMap<uint64_t, uint32_t> npages_;  // 0 means that the segment does not exist.
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,88 @@
+#include "pageserver/layer/compaction/compactor.h"
+
+#include "common/base/log.h"
+#include "pageserver/layer/compaction/job_run.h"
+
+namespace helium::layer {
+
+bool Compactor::step(const Interpreter& interpreter, const JobOrder& order, uint64_t deep_reads) {
+  if (error_ && std::abs(options_.clock() - failed_at_) >= rest_) (void)take_trouble();
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  const auto live = [&] { return live_blocks(interpreter, map->index.compacted_lsn()); };
+  if (const auto job =
+          plan_job({map->index, options_.limits, trouble_, live, deep_reads, order.compact_upto_lsn, order.image_upto_lsn})) {
+    run(*job, *map, interpreter);
+    return true;
+  }
+  if (error_) return false;
+  if (std::exchange(rest_, 0) > 0) log::info("compacting layers works again", {{"timeline", store_.timeline_id()}});
+  live_at_ = {};
+  live_.reset();
+  return false;
+}
+
+Status Compactor::take_trouble() {
+  trouble_ = {};
+  live_at_ = {};
+  return error_ ? fail(*std::exchange(error_, std::nullopt)) : Status();
+}
+
+const LiveBlocks* Compactor::live_blocks(const Interpreter& interpreter, Lsn at) {
+  if (std::exchange(live_at_, at) != at) {
+    Result<LiveBlocks> live = interpreter.live_blocks(at);
+    live_.reset();
+    if (live) live_ = std::move(*live);
+    else note(std::move(live).error());
+  }
+  return live_ ? &*live_ : nullptr;
+}
+
+void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& interpreter) {
+  const LiveBlocks* live = job.kind == Job::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
+  JobRun run({store_, map, state_.home(), interpreter, options_.limits, live, canceled_}, job);
+  run.output().keep_to(options_.job_pace.get());
+  const auto run_and_publish = [&]() -> Status {
+    HELIUM_ASSIGN(std::vector<Column> columns, run.run());
+    Status published = state_.publish([&](TimelineIndex& index) {
+      std::vector<LayoutEntry>& level0 = index.layout.level0;
+      level0.erase(level0.begin(), level0.begin() + static_cast<ptrdiff_t>(job.level0_files));
+      index.layout.columns = std::move(columns);
+    });
+    if (!StoreState::may_be_on_disk(published)) return published;
+    run.output().keep();
+    if (!published) state_.remove_after_next_index(run.output().layers());
+    return published;
+  };
+  Status done = run_and_publish();
+  if (job.kind == Job::Kind::kLevel0) level0_is_stuck_ = !done;
+  if (!done) {
+    if (job.kind == Job::Kind::kLevel0) trouble_.level0 = true;
+    else if (job.kind == Job::Kind::kDrop) trouble_.drops = true;
+    else trouble_.columns.insert(run.column_at_work());
+    if (done.error().code == ErrorCode::kNoSpace) {
+      options_.budget->give_back(options_.limits.job_bytes);
+      for (const Column& column : map.index.layout.columns) trouble_.columns.insert(column.keys.start);
+    }
+    return note(std::move(done).error().context(std::string(to_string(job.kind)) + " job"));
+  }
+  uint64_t bytes = 0;
+  for (const LayerDesc& layer : run.output().layers()) bytes += layer.file_size;
+  options_.counters->compacted_bytes += bytes;
+  ++options_.counters->jobs;
+  log::debug("job done",
+             {{"timeline", map.index.timeline_id}, {"kind", to_string(job.kind)}, {"parts", job.parts.size()}, {"bytes", bytes}});
+}
+
+void Compactor::note(Error error) {
+  constexpr UnixSeconds kFirstRest = 2, kLongestRest = 300;
+  ++options_.counters->job_errors;
+  if (error_) return;
+  if (rest_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
+    log::warn("compacting layers failed, trying again", {{"timeline", store_.timeline_id()}, {"error", error}});
+  }
+  error_ = std::move(error);
+  failed_at_ = options_.clock();
+  rest_ = std::clamp(2 * rest_, kFirstRest, kLongestRest);
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,110 @@
+#include "pageserver/layer/compaction/history.h"
+
+#include <algorithm>
+#include <set>
+
+namespace helium::layer {
+
+Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn) {
+  if (retention.retains(keys, lsn) || (index.ancestor && lsn <= index.start_lsn)) return {};
+  return fail(ErrorCode::kLsnTooOld, to_string(lsn) + " lies before the window of history of timeline " +
+                                         to_string(index.timeline_id) + ", which begins at " + to_string(retention.cutoff_lsn));
+}
+
+Status History::hold(const TimelineId& branch, Lsn lsn) {
+  const std::lock_guard lock(mutex_);
+  HELIUM_TRY(check_retained(state_.map()->index, granted_, KeyRange::all(), lsn));
+  branch_points_[branch] = lsn;
+  return {};
+}
+
+void History::release(const TimelineId& branch) {
+  const std::lock_guard lock(mutex_);
+  branch_points_.erase(branch);
+}
+
+std::vector<Lsn> History::branch_points() {
+  const std::lock_guard lock(mutex_);
+  std::vector<Lsn> points;
+  for (const auto& [branch, lsn] : branch_points_) points.push_back(lsn);
+  return points;
+}
+
+Status History::lease(LsnAndTime lease) {
+  const std::lock_guard change_lock(change_mutex_);
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  if (lease.lsn < map->index.first_lsn()) {
+    return fail(ErrorCode::kLsnTooOld,
+                to_string(lease.lsn) + " lies before the timeline began, at " + to_string(map->index.first_lsn()));
+  }
+  {
+    const std::lock_guard lock(mutex_);
+    HELIUM_TRY(check_retained(map->index, granted_, KeyRange::all(), lease.lsn));
+  }
+  return state_.publish([&](TimelineIndex& index) {
+    const auto known = std::ranges::find(index.leases, lease.lsn, &LsnAndTime::lsn);
+    if (known == index.leases.end()) index.leases.push_back(lease);
+    else known->time = std::max(known->time, lease.time);
+  });
+}
+
+Retention History::narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases) {
+  const std::lock_guard lock(mutex_);
+  std::set<Lsn> needed;
+  for (const auto& [branch, lsn] : branch_points_) needed.insert(lsn);
+  for (const LsnAndTime& lease : leases) needed.insert(lease.lsn);
+  granted_ = {std::max(granted_.cutoff_lsn, cutoff_lsn), {}};
+  for (const Lsn lsn : needed) {
+    if (lsn < granted_.cutoff_lsn) granted_.points.push_back({lsn});
+  }
+  return granted_;
+}
+
+// For the window it is enough to check its first LSN, because a database that is copied later has its source inside the
+// window.
+Status History::add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+  std::map<RetainedPoint, std::vector<RetainedPoint>> reached;
+  std::vector<RetainedPoint> open = std::exchange(retention.points, {});
+  open.push_back({retention.cutoff_lsn});
+  while (!open.empty()) {
+    const RetainedPoint point = open.back();
+    open.pop_back();
+    if (reached.contains(point) || (index.ancestor && point.lsn <= index.start_lsn)) continue;
+    if (!read_from_.contains(point)) {
+      HELIUM_ASSIGN(read_from_[point], interpreter.points_read_from(point));
+    }
+    const std::vector<RetainedPoint>& further = reached[point] = read_from_[point];
+    open.insert(open.end(), further.begin(), further.end());
+  }
+  for (const auto& [point, further] : reached) {
+    if (point.lsn < retention.cutoff_lsn) retention.points.push_back(point);
+  }
+  read_from_ = std::move(reached);
+  return {};
+}
+
+Status History::complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
+  const std::lock_guard change_lock(change_mutex_);
+  return add_points_read_from(retention, index, interpreter);
+}
+
+Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
+  const std::lock_guard change_lock(change_mutex_);
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  const TimelineIndex& before = map->index;
+  std::vector<LsnAndTime> leases = before.leases;
+  std::erase_if(leases, [&](const LsnAndTime& lease) { return lease.time < now; });
+  cutoff_lsn = std::min(cutoff_lsn, before.disk_consistent_lsn);
+  Retention retention = narrow_grants(cutoff_lsn > before.first_lsn() ? cutoff_lsn : Lsn(), leases);
+  if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_points_read_from(retention, before, interpreter));
+  // True for an index of the first release, which has no time samples.
+  const bool has_no_age = before.samples.empty() && before.disk_consistent_lsn > before.start_lsn;
+  if (retention == before.retention && leases == before.leases && !has_no_age) return {};
+  return state_.publish([&](TimelineIndex& index) {
+    index.retention = retention;
+    index.leases = leases;
+    std::erase_if(index.samples, [&](const LsnAndTime& sample) { return sample.lsn < retention.cutoff_lsn; });
+  });
+}
+
+}  // namespace helium::layer

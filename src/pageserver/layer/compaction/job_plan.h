@@ -1,0 +1,64 @@
+// Chooses the next compaction job of a timeline, as a pure function of its index. docs/internals/engine.md lists the rules and
+// the bounds that they guarantee.
+
+#pragma once
+
+#include <optional>
+#include <set>
+#include <vector>
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/store_options.h"
+#include "pageserver/layer/format/timeline_index.h"
+
+namespace helium::layer {
+
+// The adjacent entries [begin, end) in the stack of one column.
+struct StackPart {
+  size_t column = 0;
+  size_t begin = 0;
+  size_t end = 0;
+  friend bool operator==(const StackPart&, const StackPart&) = default;
+};
+
+struct Job {
+  enum class Kind {
+    kDrop,    // removes `parts`, which are not visible at any retained LSN
+    kLevel0,  // turns the oldest `level0_files` files into one delta in each column
+    kImage,   // creates an image at compacted_lsn() in the column of the single, empty part
+    kMerge,   // merges each part into one entry, dropping versions that are not visible at any retained LSN
+  };
+  Kind kind = Kind::kDrop;
+  std::vector<StackPart> parts;  // in ascending order
+  size_t level0_files = 0;
+};
+const char* to_string(Job::Kind kind);
+
+// The work that failed recently. The planner skips it so that it does not block other jobs.
+struct JobTrouble {
+  bool level0 = false, drops = false;
+  std::set<Key> columns;  // each column is identified by its first key
+};
+
+struct JobFacts {
+  const TimelineIndex& index;
+  const JobLimits& limits;
+  const JobTrouble& trouble;
+  // Returns the live blocks at compacted_lsn(), or null if they cannot be determined. It reads from the store, so the
+  // planner calls it only when necessary.
+  std::function<const LiveBlocks*()> live_blocks;
+  uint64_t deep_reads = 0;  // keys read through many ancestors, weighted by the number of ancestors
+  Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
+  Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
+};
+
+// Returns the most urgent job that is due, or nullopt if there is none.
+std::optional<Job> plan_job(const JobFacts& facts);
+
+std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
+uint64_t weight_of(std::span<const LayoutEntry> entries);
+// Returns the number of retained points that need stack[i], if that entry lies under an image at or before the cutoff.
+// Returns 0 for all other entries.
+uint32_t points_that_keep(const Column& column, size_t i, const Retention& retention);
+
+}  // namespace helium::layer

@@ -1,0 +1,51 @@
+// JobRun executes one compaction job. It reads the input layers, writes new layers and returns the resulting columns.
+//
+// The output takes effect only when the caller writes an index that references it, so a job can be interrupted at any
+// point. It needs memory for one block per input, plus what LayerWriter and VersionSieve need. Not thread safe.
+
+#pragma once
+
+#include "pageserver/layer/compaction/job_plan.h"
+#include "pageserver/layer/files/layer_map.h"
+#include "pageserver/layer/files/layer_output.h"
+#include "pageserver/layer/store.h"
+
+namespace helium::layer {
+
+class JobRun {
+ public:
+  struct Context {
+    const TimelineStore& store;
+    const LayerMap& map;  // the snapshot on which the job was planned
+    const std::shared_ptr<const LayerHome>& home;
+    const Interpreter& interpreter;
+    const JobLimits& limits;
+    const LiveBlocks* live_blocks;  // needed for image jobs only
+    const std::atomic<bool>& canceled;
+  };
+  JobRun(const Context& context, const Job& job);
+
+  // Runs the job. Errors: those of reading and writing layers, and kCanceled.
+  Result<std::vector<Column>> run();
+  LayerOutput& output() { return output_; }
+  const Key& column_at_work() const { return column_at_work_; }  // the first key of the column being processed
+
+ private:
+  LayerRange bounds() const;
+  uint64_t split_weight(uint64_t whole) const;
+  Status write_level0();
+  Status write_merged(const StackPart& part);
+  Status write_image(const Column& column);
+  Status add_to_image(const Key& key, const Version& newest);
+  Status copy(std::span<const LayoutEntry> inputs, const KeyRange& keys, Lsn hidden_from);
+  void split(Layout& layout, const Key& key) const;
+
+  const Context context_;
+  const Job& job_;
+  const TimelineIndex& index_;
+  LayerOutput output_;
+  Key column_at_work_;
+  uint64_t inputs_ = 0;  // number of inputs opened so far
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,57 @@
+// Retention describes the LSNs at which a timeline can be read: all LSNs from the cutoff on, and single points before
+// it. This header also has the samples that map LSNs to times. It contains only plain values and pure functions. See
+// docs/internals/engine.md.
+
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "common/base/lsn.h"
+#include "pageserver/layer/key.h"
+
+namespace helium::layer {
+
+using UnixSeconds = int64_t;
+
+// Returns true for the control file, whose versions are all kept. Redo reads it at the LSNs of individual records, and
+// it seldom changes.
+inline bool keeps_whole_history(const KeyRange& keys) {
+  return keys.start.kind() == KeyKind::kControlFile && keys.end <= Key::checkpoint();
+}
+
+struct RetainedPoint {
+  Lsn lsn;
+  // Limits which relation blocks the point retains. All other kinds of keys are always retained.
+  KeyRange rel_blocks = KeyRange::all();
+
+  bool is_for_any_of(const KeyRange& keys) const { return keys.start.kind() < KeyKind::kRelBlock || rel_blocks.overlaps(keys); }
+  bool is_for_all_of(const KeyRange& keys) const;
+  friend bool operator==(const RetainedPoint&, const RetainedPoint&) = default;
+  friend bool operator<(const RetainedPoint& x, const RetainedPoint& y);
+};
+
+struct Retention {
+  Lsn cutoff_lsn;                     // 0 if the whole history is retained
+  std::vector<RetainedPoint> points;  // ascending, all before the cutoff
+
+  bool retains(const KeyRange& keys, Lsn lsn) const;
+  // Returns the lowest LSN at or after `lsn` at which any of the keys may be read.
+  Lsn next_retained(const KeyRange& keys, Lsn lsn) const;
+  friend bool operator==(const Retention&, const Retention&) = default;
+};
+
+// As a lease, this means that `lsn` is retained until `time`. As a sample, it means that the WAL up to `lsn` had
+// arrived at `time`, by this pageserver's clock.
+struct LsnAndTime {
+  Lsn lsn;
+  UnixSeconds time = 0;
+  friend bool operator==(const LsnAndTime&, const LsnAndTime&) = default;
+};
+
+inline constexpr size_t kSamplesMax = 512;
+// Appends the sample if its LSN is newer than the last one. Above kSamplesMax samples, removes the sample whose two
+// neighbours are closest in time.
+void add_sample(std::vector<LsnAndTime>& samples, LsnAndTime sample);
+
+}  // namespace helium::layer

@@ -1,0 +1,76 @@
+// Scheduler has the thread pools, called lanes, on which all stores of a process flush, compact and upload. The number
+// of threads does not depend on the number of timelines.
+//
+// A lane runs one step of each ready task in turn, so a busy timeline cannot starve the others. A failing step is
+// logged once and retried after a delay that doubles up to five seconds. Safe from any thread.
+
+#pragma once
+
+#include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <thread>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/result.h"
+
+namespace helium::layer {
+
+enum class NextStep { kWhenWoken, kAtOnce, kLater };
+
+class Task;
+
+class Lane {
+ public:
+  // `what` is used in log messages, such as "<what> failed, trying again".
+  Lane(std::string what, size_t threads);
+  ~Lane();  // all tasks of the lane must be destroyed first
+
+ private:
+  friend class Task;
+  using TimePoint = std::chrono::steady_clock::time_point;
+  void work();
+  void enqueue_locked(Task& task, std::chrono::milliseconds delay);
+  void after_step_locked(Task& task, const Result<NextStep>& next);
+
+  const std::string what_;
+  std::mutex mutex_;  // also guards the state of the tasks
+  std::condition_variable due_changed_, step_ended_;
+  std::set<std::pair<TimePoint, Task*>> due_;
+  bool stopping_ = false;
+  std::vector<std::thread> threads_;
+};
+
+class Task {
+ public:
+  // A task with a null `lane` never runs.
+  Task(Lane* lane, TimelineId timeline, std::function<Result<NextStep>()> step)
+      : lane_(lane), timeline_(timeline), step_(std::move(step)) {}
+  ~Task() { end(); }
+
+  void wake();  // Ensures that a step starts after this call. Does not shorten the retry delay after a failure.
+  void end();   // Stops the task and waits for a running step. Must not be called from a step.
+
+ private:
+  friend class Lane;
+  Lane* const lane_;
+  const TimelineId timeline_;
+  const std::function<Result<NextStep>()> step_;
+  Lane::TimePoint due_;
+  std::chrono::milliseconds retry_delay_{0};  // 0 if the last step succeeded
+  bool is_running_ = false, is_woken_ = false, has_ended_ = false;
+};
+
+struct Scheduler {
+  Lane flushes{"flushing a layer", 2};
+  Lane jobs{"compacting layers", std::max(2u, std::thread::hardware_concurrency() / 4)};
+  Lane uploads{"uploading layers", 4};
+
+  static const std::shared_ptr<Scheduler>& process_wide();
+};
+
+}  // namespace helium::layer

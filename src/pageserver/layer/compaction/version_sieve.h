@@ -1,0 +1,46 @@
+// VersionSieve filters the versions that are written to a delta layer:
+//
+// - A version that is not visible at any retained LSN is dropped.
+// - Several records that no retained LSN separates are replaced by an image, if that is smaller.
+// - The last record of a long chain is replaced by an image.
+//
+// An image gets the LSN of the newest record that it includes. If the interpreter cannot produce the image, the records
+// are kept.
+// It buffers the versions of one key between two retained LSNs, starting at the last one with will_init. Not thread
+// safe.
+
+#pragma once
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/files/layer_output.h"
+
+namespace helium::layer {
+
+class VersionSieve {
+ public:
+  struct Rules {
+    const Retention& retention;
+    const Interpreter* interpreter;  // may be null
+    uint32_t chain_records;
+    Lsn last_lsn;                    // the input includes all versions of a key up to this LSN
+    Lsn hidden_from = Lsn::max();    // reads at or after this LSN stop at a newer image
+  };
+  VersionSieve(const Rules& rules, LayerOutput& output) : rules_(rules), output_(output) {}
+
+  Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
+  Status finish() { return pass_on(true); }
+  uint64_t images() const { return images_; }
+
+ private:
+  Status pass_on(bool ends_key);
+
+  Rules rules_;
+  LayerOutput& output_;
+  Key key_;
+  Lsn seen_at_;  // the first retained LSN at which the versions in waiting_ are visible
+  std::vector<std::pair<Version, uint64_t>> waiting_;  // buffered versions with their share ids
+  uint32_t chain_ = 0;                                // number of records of key_ since its last version with will_init
+  uint64_t images_ = 0;
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,128 @@
+// LayerBytes manages where the content of one layer file is: on the local disk, in the object store, or in both.
+//
+//   whole    <dir>/NAME has the complete file
+//   partial  <dir>/NAME.N.part is a sparse file with the extents read so far; it becomes whole once it has all of them
+//   remote   the local disk has nothing
+//
+// Data is evicted from the disk only if it is known to be in the object store. Partial files are not reused after a
+// restart. A read succeeds even if the disk has no space for the fetched extent.
+// All functions are safe from any thread. A thread that needs an extent that is being fetched waits for it. Other
+// threads continue.
+
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "common/io/disk.h"
+#include "common/object_store/object_store.h"
+
+namespace helium::layer {
+
+class BlockCache;
+class LayerBytes;
+
+// Tracks and limits the local disk space that the layers of a process use. Over the limit, the least recently used
+// layers are evicted, provided that the object store has them. Layers that are not uploaded yet can exceed the limit.
+// Safe from any thread.
+class DiskBudget {
+ public:
+  explicit DiskBudget(uint64_t limit_bytes = UINT64_MAX) : limit_bytes_(limit_bytes) {}
+
+  // If the limit is exceeded, evicts layers until 90 % of it is in use.
+  void enforce();
+  void give_back(uint64_t bytes);  // Tries to evict `bytes` regardless of the limit. Called when the disk is full.
+
+  uint64_t used_bytes() const { return used_bytes_; }
+  uint64_t fetched_bytes() const { return fetched_bytes_; }
+  uint64_t evictions() const { return evictions_; }
+
+ private:
+  friend class LayerBytes;
+  void shrink_to(uint64_t bytes);
+
+  const uint64_t limit_bytes_;
+  std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, uses_{0};
+  std::atomic<bool> store_is_away_{false};  // the last fetch found the object store unavailable
+  std::mutex probe_mutex_;
+  std::mutex mutex_;  // lock it before the mutex of a layer
+  std::set<LayerBytes*> layers_;
+};
+
+// The context that all layers of one timeline share.
+struct LayerHome {
+  std::shared_ptr<Disk> disk;
+  std::string folder;
+  std::shared_ptr<BlockCache> cache;
+  std::shared_ptr<DiskBudget> budget = std::make_shared<DiskBudget>();
+  std::shared_ptr<ObjectStore> store;  // may be null
+  std::string key_prefix;              // prefix of the layers' object keys
+  uint64_t extent_bytes = 256 << 10;
+  std::function<uint64_t()> random;    // generates the ids of new layers
+};
+
+class LayerBytes {
+ public:
+  static constexpr std::string_view kPartSuffix = ".part";
+  // Validates the bytes that were read, and may replace them with their decoded form.
+  using Decode = std::function<Status(Bytes&)>;
+
+  LayerBytes(std::shared_ptr<const LayerHome> home, std::string name, uint64_t size, bool is_whole);
+  ~LayerBytes();
+
+  const std::string& name() const { return name_; }
+  std::string path() const { return home_->folder + "/" + name_; }
+  uint64_t local_bytes() const { return local_bytes_; }
+
+  // Reads a byte range and passes it through `decode`. If the local bytes cannot be read or `decode` rejects them, they
+  // are fetched from the object store. If the fetched bytes are valid, the local copy is removed.
+  // Errors: those of `decode`, the disk and the object store, and kCorrupt if the file exists nowhere.
+  Result<Bytes> read(uint64_t offset, size_t size, const Decode& decode);
+  // Uploads the whole local file to the object store. Errors: kCorrupt if the local file cannot be read, and kCanceled.
+  Status upload(const std::atomic<bool>& canceled) const;
+  // Gives another timeline the same file under `name`, in each place where this timeline has the whole file. Does not
+  // sync the other timeline's directory.
+  Status share_with(const LayerHome& other, const std::string& name) const;
+  // Downloads the whole file to the local disk. The disk budget may evict it again.
+  Status download(const std::atomic<bool>& canceled);
+
+  bool is_stored() const { return is_stored_; }
+  void set_stored() { is_stored_ = true; }
+  void evict();  // Removes the local copy. A whole file is kept until set_stored() has been called.
+  void retire() { is_retired_ = true; }  // Marks the file as referenced by no index, so that the destructor removes it.
+
+ private:
+  friend class DiskBudget;
+  struct Extents {
+    size_t first, end;
+  };
+
+  std::string part_path() const;
+  Extents extents_of(uint64_t offset, size_t size) const;
+  Result<Bytes> fetch(uint64_t offset, size_t size) const;
+  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, std::unique_lock<std::mutex>& lock);
+  Status keep_locked(Extents extents, ByteView bytes);
+  void drop_locked();
+
+  const std::shared_ptr<const LayerHome> home_;
+  const std::string name_;
+  const uint64_t size_;
+  std::atomic<bool> is_stored_{false}, is_retired_{false};
+  std::atomic<uint64_t> last_use_, local_bytes_{0};
+
+  // Guards the members below. It is held while extents are written, but never during an object store request.
+  std::mutex mutex_;
+  std::condition_variable fetched_;
+  bool is_whole_;
+  uint64_t copy_ = 0;       // changes whenever the local file is removed or renamed
+  std::vector<bool> have_;  // one flag per extent; empty if there is no partial file
+  std::set<size_t> coming_;  // the first extent of each fetch in progress
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,250 @@
+#include "pageserver/layer/files/layer_file.h"
+
+#include <fmt/format.h>
+
+#include "common/base/check.h"
+#include "pageserver/layer/compaction/background.h"
+#include "pageserver/layer/format/key_filter.h"
+#include "pageserver/layer/files/layer_reader.h"
+
+namespace helium::layer {
+
+bool LayerFile::lies_in_data(const LayerHeader& header, const BlockRef& ref) {
+  return ref.offset >= kLayerHeaderSize && ref.size > kBlockHeaderSize && ref.offset <= header.index_offset &&
+         ref.size <= header.index_offset - ref.offset;
+}
+
+Result<Bytes> LayerFile::open_data_block(ByteView sealed, uint64_t offset) {
+  HELIUM_ASSIGN(Bytes raw, unseal_block(sealed, offset));
+  HELIUM_TRY(DataBlock::validate(raw, offset));
+  return raw;
+}
+
+LayerFile::LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local)
+    : cache_(home->cache),
+      desc_(desc),
+      bytes_(std::move(home), layer_name(desc), desc.file_size, is_local),
+      file_id_(BlockCache::new_file_id()) {}
+
+LayerFile::LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
+                     const LayerDesc& desc)
+    : LayerFile(std::make_shared<LayerHome>(LayerHome{std::move(disk), folder.string(), std::move(cache)}), desc, true) {}
+
+std::string LayerFile::at(const char* part, uint64_t offset) const {
+  return fmt::format("read layer '{}': {} at {}", bytes_.path(), part, offset);
+}
+
+template <typename Decode>
+Result<BlockCache::Block> LayerFile::load_part(const char* part, uint64_t offset, size_t size, Caching caching,
+                                               const Decode& decode, Use use) const {
+  if (auto block = cache_->find(file_id_, offset, use)) return block;
+  Result<Bytes> bytes = bytes_.read(offset, size, decode);
+  if (!bytes) return fail(std::move(bytes).error().context(at(part, offset)));
+  auto block = std::make_shared<const Bytes>(std::move(*bytes));
+  if (caching == Caching::kKeep) cache_->insert(file_id_, offset, block, use);
+  return block;
+}
+
+Result<LayerHeader> LayerFile::header() const {
+  HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
+  return *header;
+}
+
+Result<const LayerHeader*> LayerFile::loaded_header() const {
+  if (header_loaded_.load(std::memory_order_acquire)) return &header_;
+  // The header is read without the lock, so that a thread with a ReachLimit never waits for another thread's fetch.
+  LayerHeader header;
+  HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
+    HELIUM_ASSIGN(header, decode_layer_header(bytes));
+    if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
+    return fail(ErrorCode::kCorrupt, "the timeline's index describes another file");
+  }));
+  const std::lock_guard lock(mutex_);
+  if (!header_loaded_.load(std::memory_order_relaxed)) header_ = header;
+  header_loaded_.store(true, std::memory_order_release);
+  return &header_;
+}
+
+Result<BlockCache::Block> LayerFile::index_page(const LayerHeader& header, uint32_t page_no) const {
+  return load_part("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize, kIndexPageSize, Caching::kKeep,
+                   [&](Bytes& page) { return IndexPage::validate(page, page_no); });
+}
+
+Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint32_t page_no) const {
+  return load_part("key filter", header.filter_offset + uint64_t{page_no} * kFilterPageSize, kFilterPageSize, Caching::kKeep,
+                   [&](Bytes& page) { return validate_filter_page(page, page_no); });
+}
+
+Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
+  if (!lies_in_data(header, ref)) return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": lies outside of the data");
+  const auto decode = [&](Bytes& block) -> Status {
+    HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
+    return {};
+  };
+  return load_part("data block", ref.offset, ref.size, caching, decode, works_in_background() ? Use::kInPassing : Use::kNormal);
+}
+
+Result<uint64_t> LayerFile::offset_of(const Key& key) const {
+  HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
+  HELIUM_ASSIGN(const Place place, find_place(*header, {key, Lsn()}));
+  if (!place.page) return kLayerHeaderSize;
+  const BlockRef block = IndexPage(*place.page).block(place.slot);
+  return block.offset + block.size;
+}
+
+Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const Position& position) const {
+  uint32_t page_no = header.index_pages - 1;
+  for (uint32_t level = header.index_levels; level-- > 0;) {
+    HELIUM_ASSIGN(BlockCache::Block block, index_page(header, page_no));
+    const IndexPage page(*block);
+    if (page.level() != level) {
+      return fail(ErrorCode::kCorrupt, at("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
+                                           ": not on the level that its parent says");
+    }
+    const size_t up_to = page.count_up_to(position);
+    if (up_to == 0) return Place{};
+    if (level == 0) return Place{std::move(block), page_no, up_to - 1};
+    page_no = page.child_page(up_to - 1);
+  }
+  CHECK(!"an index has at least one level");
+  return Place{};
+}
+
+Result<LayerFile::Place> LayerFile::first_place(const LayerHeader& header) const {
+  HELIUM_ASSIGN(BlockCache::Block block, index_page(header, 0));
+  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": no leaf");
+  return Place{std::move(block), 0, 0};
+}
+
+Result<bool> LayerFile::move_back(const LayerHeader& header, Place& place) const {
+  if (place.slot > 0) {
+    --place.slot;
+    return true;
+  }
+  if (place.page_no == 0) return false;
+  HELIUM_ASSIGN(place.page, index_page(header, place.page_no - 1));
+  if (!IndexPage(*place.page).is_leaf()) {
+    return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": leaves are not together");
+  }
+  --place.page_no;
+  place.slot = IndexPage(*place.page).count() - 1;
+  return true;
+}
+
+Result<bool> LayerFile::move_on(const LayerHeader& header, Place& place) const {
+  if (place.slot + 1 < IndexPage(*place.page).count()) {
+    ++place.slot;
+    return true;
+  }
+  if (place.page_no + 1 >= header.index_pages) return false;
+  HELIUM_ASSIGN(BlockCache::Block page, index_page(header, place.page_no + 1));
+  if (!IndexPage(*page).is_leaf()) return false;
+  place = {std::move(page), place.page_no + 1, 0};
+  return true;
+}
+
+Result<SharedBytes> LayerFile::value_of(const LayerHeader& header, const BlockCache::Block& block,
+                                        const EntryView& entry) const {
+  if (!entry.reference) return SharedBytes(block, entry.value);
+  BlockCache::Block target = block;
+  if (entry.reference->block.size != 0) {
+    HELIUM_ASSIGN(target, data_block(header, entry.reference->block));
+  }
+  Result<ByteView> value = DataBlock(*target).value_at(entry.reference->value_offset, entry.value_size);
+  if (!value) return fail(std::move(value).error().context(at("data block", entry.reference->block.offset)));
+  return SharedBytes(std::move(target), *value);
+}
+
+Status LayerFile::verify() const {
+  HELIUM_ASSIGN(const LayerHeader header, this->header());
+  for (uint32_t i = 0; i < header.index_pages; ++i) HELIUM_TRY(index_page(header, i));
+  for (uint32_t i = 0; i < header.filter_pages; ++i) HELIUM_TRY(filter_page(header, i));
+  const auto corrupt = [this](const char* what) {
+    return fail(ErrorCode::kCorrupt, fmt::format("read layer '{}': {}", bytes_.path(), what));
+  };
+
+  HELIUM_ASSIGN(Place place, first_place(header));
+  uint64_t expected_offset = kLayerHeaderSize;
+  uint64_t entry_count = 0;
+  uint64_t key_count = 0;
+  Position last;
+  LayerReader reader(*this);
+  for (bool more = true; more;) {
+    const IndexPage page(*place.page);
+    const BlockRef ref = page.block(place.slot);
+    if (ref.offset != expected_offset) return corrupt("data blocks are not contiguous");
+    expected_offset += ref.size;
+    HELIUM_ASSIGN(const BlockCache::Block block, data_block(header, ref));
+    const DataBlock entries(*block);
+    if (entries.entry(0).position != page.position(place.slot)) return corrupt("index and data block differ");
+    HELIUM_ASSIGN(const Place found, find_place(header, page.position(place.slot)));
+    if (!found.page || found.page_no != place.page_no || found.slot != place.slot) {
+      return corrupt("a data block that the index does not lead to");
+    }
+    for (size_t i = 0; i < entries.count(); ++i) {
+      const EntryView entry = entries.entry(i);
+      if (!range().may_hold(entry.position.key, entry.position.lsn)) {
+        return corrupt("a version outside of the layer's range");
+      }
+      if (entry_count > 0 && !(last < entry.position)) return corrupt("data blocks are not sorted");
+      if (entry_count == 0 || entry.position.key != last.key) {
+        ++key_count;
+        HELIUM_ASSIGN(const bool in_filter, reader.may_contain(entry.position.key.hash()));
+        if (!in_filter) return corrupt("a key that the filter lacks");
+      }
+      HELIUM_TRY(value_of(header, block, entry));
+      last = entry.position;
+      ++entry_count;
+    }
+    HELIUM_ASSIGN(more, move_on(header, place));
+  }
+  if (expected_offset != header.index_offset || entry_count != header.entry_count || key_count != header.key_count) {
+    return corrupt("the header's counts differ from the content");
+  }
+  return {};
+}
+
+Status LayerCursor::seek(const Position& from) {
+  block_ = nullptr;
+  HELIUM_ASSIGN(header_, file_->header());
+  HELIUM_ASSIGN(place_, file_->find_place(header_, from));
+  if (!place_.page) {
+    HELIUM_ASSIGN(place_, file_->first_place(header_));
+  }
+  HELIUM_TRY(load_block());
+  i_ = DataBlock(*block_).lower_bound(from);
+  return skip_to_entry();
+}
+
+Status LayerCursor::load_block() {
+  HELIUM_ASSIGN(block_, file_->data_block(header_, IndexPage(*place_.page).block(place_.slot), caching_));
+  return {};
+}
+
+Status LayerCursor::skip_to_entry() {
+  if (i_ == DataBlock(*block_).count()) {
+    block_ = nullptr;
+    HELIUM_ASSIGN(const bool moved, file_->move_on(header_, place_));
+    if (!moved) return {};
+    HELIUM_TRY(load_block());
+    i_ = 0;
+  }
+  entry_ = DataBlock(*block_).entry(i_);
+  return {};
+}
+
+Result<SharedBytes> LayerCursor::value() const { return file_->value_of(header_, block_, entry_); }
+
+ValueRef LayerCursor::value_place() const {
+  const BlockRef here = IndexPage(*place_.page).block(place_.slot);
+  if (!entry_.reference) return {here, entry_.value_offset};
+  return {entry_.reference->block.size == 0 ? here : entry_.reference->block, entry_.reference->value_offset};
+}
+
+Status LayerCursor::next() {
+  CHECK(valid());
+  ++i_;
+  return skip_to_entry();
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,121 @@
+// LayerFile is a handle to one immutable layer file, whether it is local or in the object store (layer_bytes.h).
+//
+// The handle gets the range and the size from the timeline's index, and accesses the file only when a read needs it. It
+// reads the header on first use. For each key it then reads one filter page, one path through the index and one data
+// block (layer_reader.h). Blocks go through the BlockCache. No file stays open between reads, so thousands of layers
+// need no file descriptors.
+// Ownership: layer maps (layer_map.h) and running reads hold a shared_ptr. A layer that a newer map no longer lists
+// therefore stays readable until the last read has finished.
+// Thread safety: all const functions are safe from any thread. A LayerCursor belongs to one thread.
+// Errors: kCorrupt, kTruncated, kTooNew and kIo, with the file name and the offset. A missing file is kCorrupt. Data
+// that is missing or damaged on the local disk is fetched from the object store, whose errors are passed on.
+
+#pragma once
+
+#include <atomic>
+#include <filesystem>
+#include <memory>
+#include <mutex>
+#include <vector>
+
+#include "pageserver/layer/files/block_cache.h"
+#include "pageserver/layer/format/data_block.h"
+#include "common/io/disk.h"
+#include "pageserver/layer/format/index_page.h"
+#include "pageserver/layer/files/layer_bytes.h"
+#include "pageserver/layer/format/layer_header.h"
+
+namespace helium::layer {
+
+// kPassBy bypasses the block cache, so that reading a whole file once evicts nothing.
+enum class Caching { kKeep, kPassBy };
+
+class LayerFile {
+ public:
+  // `is_local` is true if the local directory has the whole file.
+  LayerFile(std::shared_ptr<const LayerHome> home, const LayerDesc& desc, bool is_local);
+  // Creates a handle for a file that exists only in a local directory.
+  LayerFile(std::shared_ptr<Disk> disk, std::shared_ptr<BlockCache> cache, const std::filesystem::path& folder,
+            const LayerDesc& desc);
+
+  const LayerDesc& desc() const { return desc_; }
+  const LayerRange& range() const { return desc_.range; }
+  LayerBytes& bytes() const { return bytes_; }
+
+  // Returns the approximate file offset of the key's versions. Reads only the index.
+  Result<uint64_t> offset_of(const Key& key) const;
+
+  // Returns the header, which is read and validated on first use.
+  Result<LayerHeader> header() const;
+
+  // Reads and checks every byte and every reference of the file.
+  Status verify() const;
+
+ private:
+  friend class LayerCursor;
+  friend class LayerReader;
+
+  // The position of a data block in the index. It can be moved to the adjacent blocks.
+  struct Place {
+    BlockCache::Block page;  // a leaf page
+    uint32_t page_no = 0;
+    size_t slot = 0;
+  };
+
+  Result<const LayerHeader*> loaded_header() const;
+  Result<BlockCache::Block> index_page(const LayerHeader& header, uint32_t page_no) const;
+  Result<BlockCache::Block> filter_page(const LayerHeader& header, uint32_t page_no) const;
+  Result<BlockCache::Block> data_block(const LayerHeader& header, const BlockRef& ref, Caching caching = Caching::kKeep) const;
+  // Returns a part of the file from the cache, or reads it and validates it with `decode`.
+  template <typename Decode>
+  Result<BlockCache::Block> load_part(const char* part, uint64_t offset, size_t size, Caching caching, const Decode& decode,
+                                      Use use = Use::kNormal) const;
+  static bool lies_in_data(const LayerHeader& header, const BlockRef& ref);
+  static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
+
+  // Finds the last data block that begins at or before `position`. The page is null if all blocks begin after it.
+  Result<Place> find_place(const LayerHeader& header, const Position& position) const;
+  Result<Place> first_place(const LayerHeader& header) const;
+  // Move `place` to the previous or the next data block. Return false if there is none.
+  Result<bool> move_back(const LayerHeader& header, Place& place) const;
+  Result<bool> move_on(const LayerHeader& header, Place& place) const;
+  Result<SharedBytes> value_of(const LayerHeader& header, const BlockCache::Block& block, const EntryView& entry) const;
+
+  std::string at(const char* part, uint64_t offset) const;
+
+  const std::shared_ptr<BlockCache> cache_;
+  const LayerDesc desc_;
+  mutable LayerBytes bytes_;
+  const uint64_t file_id_;
+  mutable std::mutex mutex_;                        // guards the assignment of header_
+  mutable std::atomic<bool> header_loaded_{false};  // once true, header_ no longer changes
+  mutable LayerHeader header_;
+};
+
+// Iterates over the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.
+class LayerCursor {
+ public:
+  explicit LayerCursor(std::shared_ptr<const LayerFile> file, Caching caching = Caching::kKeep)
+      : file_(std::move(file)), caching_(caching) {}
+
+  Status seek(const Position& from);  // moves to the first version at or after `from`
+  bool valid() const { return block_ != nullptr; }
+  const EntryView& entry() const { return entry_; }  // requires valid()
+  Result<SharedBytes> value() const;
+  ValueRef value_place() const;  // equal for versions that share their value
+  Status next();
+
+ private:
+  Status load_block();
+  Status skip_to_entry();  // loads entry i_, moving to the next block at the end of this one
+
+  std::shared_ptr<const LayerFile> file_;
+  Caching caching_;
+  LayerHeader header_;
+  LayerFile::Place place_;
+  BlockCache::Block block_;
+  size_t i_ = 0;
+  EntryView entry_;
+};
+
+}  // namespace helium::layer

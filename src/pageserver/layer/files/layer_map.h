@@ -1,0 +1,44 @@
+// A LayerMap is one version of a timeline's index, together with a handle for each of its layer files.
+//
+// It is an immutable snapshot. A change creates a new map and swaps one pointer, so readers keep working on the old
+// map. While a reader holds a map, its layers are removed neither from the disk nor from the object store. Safe from
+// any thread.
+
+#pragma once
+
+#include <memory>
+#include <unordered_map>
+
+#include "common/base/partition.h"
+#include "pageserver/layer/files/layer_file.h"
+#include "pageserver/layer/format/timeline_index.h"
+
+namespace helium::layer {
+
+struct LayerMap {
+  using Files = std::unordered_map<uint64_t, std::shared_ptr<const LayerFile>>;  // keyed by LayerDesc::identity()
+  TimelineIndex index;
+  Files files;
+
+  const std::shared_ptr<const LayerFile>& file_of(const LayoutEntry& entry) const { return files.at(entry.layer->identity()); }
+};
+
+// Returns the entries of `stack` that a read at `at` may need, oldest first. They start with the newest image at or
+// before `at`.
+inline std::span<const LayoutEntry> entries_for(const std::vector<LayoutEntry>& stack, Lsn at) {
+  const size_t end = count_while(stack.size(), [&](size_t i) { return stack[i].covers.lsns.start() <= at; });
+  size_t begin = end;
+  while (begin > 0 && !stack[--begin].covers.is_image()) {
+  }
+  return std::span(stack).subspan(begin, end - begin);
+}
+
+// Implements Layout::ShareBefore. Weights only determine when compaction is due, so an unreadable file yields an
+// estimate instead of an error.
+inline double share_before(const LayerFile& file, const KeyRange& keys, const Key& key) {
+  const auto begin = file.offset_of(keys.start), at = file.offset_of(key), end = file.offset_of(keys.end);
+  if (!begin || !at || !end || *begin == *end) return 0.5;
+  return static_cast<double>(*at - *begin) / static_cast<double>(*end - *begin);
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,83 @@
+// LayerWriter writes one layer file from sorted input.
+//
+// Add versions in ascending (key, LSN) order. finish() writes the index, the filter and the header, and syncs the file.
+// The caller then syncs the directory and publishes the layer in the timeline's index. The destructor removes an
+// unfinished file.
+// Memory: one data block, a 1 MB buffer, 38 bytes per block, 8 bytes per key, and a map of the values that several keys
+// share.
+// Not thread safe. Errors: those of Disk. After an error, the writer can only be destroyed.
+
+#pragma once
+
+#include <filesystem>
+#include <memory>
+#include <unordered_map>
+#include <vector>
+
+#include "pageserver/layer/format/data_block.h"
+#include "common/io/disk.h"
+#include "pageserver/layer/format/index_page.h"
+#include "pageserver/layer/format/layer_header.h"
+
+namespace helium::layer {
+
+// Smaller values are stored repeatedly, because a reference would take about as much space and cost a second block
+// read.
+inline constexpr size_t kSharedValueSizeMin = 64;
+
+struct Packing {
+  BlockCodec codec;
+  size_t block_bytes;  // a block is closed at this uncompressed size
+};
+inline constexpr Packing kPackedFast{BlockCodec::kLz4, 32 << 10};  // for data that will soon be rewritten
+// Uses small blocks, so that a read decompresses only one page, or the records of a few pages.
+inline constexpr Packing kPackedSmall{BlockCodec::kZstd, 12 << 10};
+
+class LayerWriter {
+ public:
+  static Result<std::unique_ptr<LayerWriter>> create(std::shared_ptr<Disk> disk, const std::filesystem::path& path,
+                                                     const LayerRange& range, Packing packing = kPackedFast);
+  ~LayerWriter();
+  LayerWriter(const LayerWriter&) = delete;
+  LayerWriter& operator=(const LayerWriter&) = delete;
+
+  // Adds a version. Versions with the same nonzero `share_id` must have identical values, which the layer can then
+  // store once.
+  Status add(const Position& position, ValueKind kind, bool will_init, ByteView value, uint64_t share_id = 0);
+  uint64_t entry_count() const { return header_.entry_count; }
+  // Precondition: at least one version was added.
+  Result<LayerHeader> finish();
+
+ private:
+  struct SharedValue {
+    size_t block_index;
+    uint32_t value_offset;
+    uint32_t value_size;
+  };
+  LayerWriter(std::shared_ptr<Disk> disk, std::filesystem::path path, std::unique_ptr<WritableFile> file);
+  Status close_block();
+  // These append at file_offset_. put() copies `bytes`. room() returns buffer space to write into, and advance()
+  // commits `size` bytes of that space.
+  Status put(ByteView bytes);
+  MutableByteView room(size_t size);
+  Status advance(size_t size);
+  Status write_out();
+
+  const std::shared_ptr<Disk> disk_;
+  const std::filesystem::path path_;
+  std::unique_ptr<WritableFile> file_;
+  Packing packing_ = kPackedFast;
+  LayerHeader header_;
+  bool finished_ = false;
+  Bytes buffer_;
+  size_t buffered_ = 0;       // bytes in buffer_ that are not yet written to file_
+  uint64_t file_offset_ = 0;  // end of all data appended so far; the open block will start here
+  DataBlockBuilder block_;
+  Position block_first_;
+  Position last_;
+  std::vector<LeafEntry> leaves_;
+  std::vector<uint64_t> key_hashes_;
+  std::unordered_map<uint64_t, SharedValue> shared_;
+};
+
+}  // namespace helium::layer

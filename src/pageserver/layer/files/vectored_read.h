@@ -1,0 +1,51 @@
+// VectoredRead looks up several keys together in the layers of successive snapshots, newest first.
+//
+// Each file is visited once, for all unfinished keys that it covers. If the version cache has an entry for a key, the
+// LSNs that this entry covers are not searched. An error in a file fails only the keys that needed that file. A
+// retryable error (kUnavailable, kCanceled) fails the whole read. Not thread safe.
+
+#pragma once
+
+#include "pageserver/layer/store_state.h"
+#include "pageserver/layer/files/version_cache.h"
+
+namespace helium::layer {
+
+struct KeyRead {
+  KeyRead(const Key& key, Lsn after) : key(key), hash(key.hash()), after(after) {}
+
+  Key key;
+  uint64_t hash;
+  Lsn after;                            // the reader wants only versions after this LSN
+  // after the read, this is set only if it directly precedes the versions in `found`
+  std::optional<CachedVersion> cached;
+  std::vector<Version> found;           // the versions found in layers, newest first
+  Status status;
+  bool has_ended = false, is_put_off = false;
+  uint32_t files_visited = 0, files_skipped = 0;
+
+  Lsn search_after() const { return cached ? std::max(after, cached->checked_lsn) : after; }
+  bool wants(Lsn lsn) const { return !has_ended && lsn > search_after(); }
+};
+
+class VectoredRead {
+ public:
+  VectoredRead(std::span<KeyRead> keys, Until until, Caching caching) : keys_(keys), until_(until), caching_(caching) {}
+
+  Status through(const StoreSnapshot& snapshot, Lsn at);
+  bool wants(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
+
+ private:
+  void note_collected(KeyRead& read, bool has_ended) const;
+  void through(const MemLayer& layer);
+  Status through(const LayerMap& map, const std::vector<LayoutEntry>& stack, std::span<KeyRead> keys);
+  Status through(const LayerMap& map, const LayoutEntry& entry, std::span<KeyRead> keys);
+
+  const std::span<KeyRead> keys_;
+  const Until until_;
+  const Caching caching_;
+  Lsn at_;
+  std::vector<KeyRead*> passed_;  // the keys that passed the filter of the current file
+};
+
+}  // namespace helium::layer

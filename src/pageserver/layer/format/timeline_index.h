@@ -1,0 +1,98 @@
+// TimelineIndex is the content of <timeline>/index and of its copies in the object store. It is the only mutable file
+// of a timeline. It lists exactly the layer files in use, and the LSN up to which they are complete. It is always
+// replaced as a whole (Disk::replace_file).
+// The full specification, with an annotated hex dump, is in docs/formats/timeline_index.md.
+//
+//   offset  size  field
+//        0     4  magic                kTimelineIndexMagic
+//        4     2  format_version       2; version 1 can be read too
+//        6     2  flags                1: has an ancestor
+//        8     8  file_size
+//       16    16  timeline_id
+//       32     8  start_lsn
+//       40     8  disk_consistent_lsn
+//       48    16  ancestor_id          zeros without an ancestor
+//       64     8  ancestor_lsn         0 without an ancestor
+//       72     8  sequence             1 at creation, incremented at each replacement
+//       80     4  metadata_size
+//       84     4  layer_count
+//       88     …  metadata, the caller's opaque bytes
+//        …     …  layers: range (kind u16, zero u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64),
+//                 file_size u64, and since version 2 id u64, weight u64
+//        …     …  since version 2, sections: tag u32, size u32, content. A section with an unknown tag is skipped
+//                 if the tag has kOptionalSection set. Otherwise the index is too new.
+//        …     4  crc32c over everything before it
+//
+// Integers are little-endian. All functions are pure and safe from any thread.
+
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/bytes.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "pageserver/layer/format/layout.h"
+#include "pageserver/layer/compaction/retention.h"
+
+namespace helium::layer {
+
+inline constexpr uint32_t kTimelineIndexMagic = 0x58494C54;  // "TLIX" in file order
+inline constexpr uint16_t kTimelineIndexFormatVersion = 2;
+inline constexpr size_t kTimelineIndexFixedSize = 88;
+inline constexpr uint32_t kOptionalSection = 1u << 31;
+
+// Orders the indexes of a timeline. The index with the highest version is the current one.
+struct IndexVersion {
+  // The generation of the claim under which the index was written (remote_tenant.h), or 0 before the first claim.
+  uint32_t generation = 0;
+  uint64_t sequence = 0;
+  friend auto operator<=>(const IndexVersion&, const IndexVersion&) = default;
+};
+
+struct TimelineIndex {
+  struct Ancestor {
+    TimelineId id;
+    Lsn lsn;
+    friend bool operator==(const Ancestor&, const Ancestor&) = default;
+  };
+  TimelineId timeline_id;
+  Lsn start_lsn;
+  Lsn disk_consistent_lsn;
+  std::optional<Ancestor> ancestor;
+  IndexVersion version{0, 1};
+  Bytes metadata;
+  Layout layout;
+  Retention retention;
+  std::vector<LsnAndTime> leases;
+  std::vector<LsnAndTime> samples;  // ascending
+  Lsn inherited_lsn;                // For a promoted branch, the start of the history that it took over. Otherwise 0.
+  TimelineId former_ancestor;  // Set until the promotion is finished (tenant_store_promote.cc). Otherwise all zeros.
+  Lsn archived_lsn;                 // the timeline is archived while this equals disk_consistent_lsn
+  // Leases by standby name. The store only persists them. Its caller must keep the cutoff at or before each of them.
+  std::map<std::string, LsnAndTime> standby_leases{};
+
+  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // where its own layers start
+  Lsn birth_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
+  bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }
+  // The columns have all data up to this LSN, and level 0 has the later data.
+  Lsn compacted_lsn() const { return layout.level0.empty() ? disk_consistent_lsn : layout.level0.front().covers.floor_lsn(); }
+  // Returns the next index for a branch that discards its content in order to ingest its WAL again.
+  TimelineIndex emptied(Bytes new_metadata) const {
+    return {timeline_id, start_lsn, start_lsn, ancestor, {version.generation, version.sequence + 1}, std::move(new_metadata),
+            {},          {},        leases,    {},       {}, {}, {}, standby_leases};
+  }
+  friend bool operator==(const TimelineIndex&, const TimelineIndex&) = default;
+};
+
+Bytes encode_timeline_index(const TimelineIndex& index);
+
+// Decodes an index from untrusted bytes. Errors: kTruncated if it is shorter than its header states, kTooNew, and
+// kCorrupt for anything else.
+Result<TimelineIndex> decode_timeline_index(ByteView bytes);
+
+}  // namespace helium::layer

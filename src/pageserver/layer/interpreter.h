@@ -1,0 +1,44 @@
+// Interpreter gives a store the meaning of its otherwise opaque values. The store needs it to create page images and to
+// collect garbage.
+//
+// The store calls it from flush and job threads, and only at retained LSNs. No lock that reads need is held during a
+// call, because the interpreter reads from the store.
+
+#pragma once
+
+#include <vector>
+
+#include "pageserver/layer/compaction/retention.h"
+
+namespace helium::layer {
+
+inline constexpr uint64_t kPageBytes = 8192;
+
+// The set of blocks that exist at one LSN. Blocks have no tombstones, so the sizes of forks and SLRU segments determine
+// which blocks are live. A block that is created again never depends on its earlier versions (docs/internals/invariants.md, 17).
+class LiveBlocks {
+ public:
+  void add(const KeyRange& blocks);  // Adds the blocks of one fork or segment. Ranges must be added in ascending order.
+
+  bool contains(const Key& key) const;  // always true for keys other than blocks and zero ranges
+  uint64_t count(const KeyRange& keys) const;
+
+ private:
+  std::vector<KeyRange> runs_;
+};
+
+class Interpreter {
+ public:
+  virtual ~Interpreter() = default;
+
+  // Returns false while an ancestor has not yet reached the branch point. No job may run in that state.
+  virtual bool is_ready() const = 0;
+  // Reconstructs the page of a block at `at`. After an error the store keeps the block's versions unchanged, so a page
+  // that fails redo continues to fail.
+  virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
+  virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
+  // Returns the earlier points that reads at `point` depend on, which are the sources of copied databases.
+  virtual Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint& point) const = 0;
+};
+
+}  // namespace helium::layer

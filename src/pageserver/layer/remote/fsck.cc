@@ -1,0 +1,78 @@
+#include "pageserver/layer/remote/fsck.h"
+
+#include "pageserver/layer/compaction/history.h"
+#include "pageserver/layer/testing/memory_disk.h"
+
+namespace helium::layer {
+namespace {
+
+bool is_of_content(const Error& error) {
+  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated || error.code == ErrorCode::kTooNew ||
+         error.code == ErrorCode::kNotFound;
+}
+
+Status verify_object(const RemoteTenant& remote, const TimelineId& timeline, const LayerDesc& layer) {
+  const std::string prefix = remote.layer_prefix(timeline), key = prefix + layer_name(layer);
+  Result<Bytes> bytes = remote.store()->get(key);
+  if (!bytes)
+    return fail(bytes.error().code == ErrorCode::kNotFound ? Error{ErrorCode::kNotFound, key + " is missing"} : bytes.error());
+  if (bytes->size() != layer.file_size) return fail(ErrorCode::kCorrupt, key + " has a wrong size");
+  const auto disk = std::make_shared<MemoryDisk>(std::move(*bytes));
+  return LayerFile(disk, std::make_shared<BlockCache>(16 << 20), prefix.substr(0, prefix.size() - 1), layer).verify();
+}
+
+Status check_ancestor(const TimelineIndex& index, const std::map<TimelineId, TimelineIndex>& indexes) {
+  if (!index.ancestor) return {};
+  const auto ancestor = indexes.find(index.ancestor->id);
+  if (ancestor == indexes.end())
+    return fail(ErrorCode::kCorrupt, "its ancestor " + to_string(index.ancestor->id) + " is not there");
+  return check_retained(ancestor->second, ancestor->second.retention, KeyRange::all(), index.ancestor->lsn);
+}
+
+}  // namespace
+
+Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(const FsckReport&)>& progress) {
+  HELIUM_ASSIGN(auto listing, remote.list());
+  FsckReport report;
+  const auto problem = [&](const TimelineId& id, const Error& error) {
+    report.problems.push_back("timeline " + to_string(id) + ": " + error.message);
+  };
+  std::map<TimelineId, TimelineIndex> indexes;
+  for (const auto& [id, there] : listing) {
+    if (there.indexes.empty() || there.is_deleted()) continue;
+    ++report.timelines;
+    Result<TimelineIndex> index = remote.get_index(id, there.newest());
+    if (index) indexes.emplace(id, std::move(*index));
+    else if (index.error().code == ErrorCode::kNotFound)
+      return fail(ErrorCode::kUnavailable, "indexes changed while they were read: try again");
+    else if (is_of_content(index.error())) problem(id, index.error());
+    else return fail(std::move(index).error());
+  }
+  const auto is_still_named = [&](const TimelineId& id, const LayerDesc& layer) -> Result<bool> {
+    HELIUM_ASSIGN(auto now, remote.list(id));
+    if (now[id].is_deleted()) return false;
+    HELIUM_ASSIGN(const TimelineIndex index, remote.get_index(id, now[id].newest()));
+    return std::ranges::count(index.layout.layers(), layer) > 0;
+  };
+  for (const auto& [id, index] : indexes) {
+    if (const Status hangs = check_ancestor(index, indexes); !hangs) problem(id, hangs.error());
+    for (const LayerDesc& layer : index.layout.layers()) {
+      listing[id].layers.erase(layer_name(layer));
+      if (const Status whole = verify_object(remote, id, layer); !whole) {
+        if (!is_of_content(whole.error())) return fail(whole.error());
+        HELIUM_ASSIGN(const bool counts, is_still_named(id, layer));
+        if (counts) problem(id, whole.error());
+      }
+      ++report.layers;
+      report.layer_bytes += layer.file_size;
+      if (progress) progress(report);
+    }
+  }
+  for (const auto& [id, there] : listing) {
+    report.unnamed_layers += there.layers.size();
+    for (const auto& [name, size] : there.layers) report.unnamed_bytes += size;
+  }
+  return report;
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,22 @@
+// fsck checks that a tenant's data in the object store is complete and undamaged. It reads the current indexes and
+// every layer that they reference. It changes nothing and needs no claim.
+//
+// A running pageserver may remove a layer between the listing and the read. That is not reported as a problem if a
+// newer index no longer references the layer.
+
+#pragma once
+
+#include "pageserver/layer/remote/remote_tenant.h"
+
+namespace helium::layer {
+
+struct FsckReport {
+  uint64_t timelines = 0, layers = 0, layer_bytes = 0;
+  uint64_t unnamed_layers = 0, unnamed_bytes = 0;  // layers that no index references yet, or any more
+  std::vector<std::string> problems;
+};
+
+// Calls `progress` after each layer. Fails if a request to the object store fails. Damage is listed in the report.
+Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(const FsckReport&)>& progress = {});
+
+}  // namespace helium::layer

@@ -1,0 +1,184 @@
+#include "pageserver/layer/remote/remote_tenant.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+
+#include "common/base/crc32c.h"
+#include "common/base/log.h"
+
+namespace helium::layer {
+namespace {
+
+constexpr size_t kIdDigits = 32;
+constexpr std::string_view kClaimHead = "helium claim 1\nowner ";
+
+template <typename Number>
+bool parse_all_hex(std::string_view digits, Number& number) {
+  return digits.size() == 2 * sizeof(number) && std::from_chars(digits.begin(), digits.end(), number, 16).ptr == digits.end();
+}
+
+std::string with_generation(const std::string& prefix, uint32_t generation) { return fmt::format("{}{:08x}", prefix, generation); }
+std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:08x}\n", crc32c(as_bytes(text))); }
+
+}  // namespace
+
+Bytes encode_claim(std::string_view owner, uint64_t nonce) {
+  std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHead, owner, nonce);
+  text += checksum_line(text);
+  return Bytes(as_bytes(text).begin(), as_bytes(text).end());
+}
+
+Result<std::string> decode_claim(ByteView bytes) {
+  std::string_view text = as_text(bytes);
+  const size_t last_line = text.rfind("crc32c ");
+  if (last_line == text.npos || text.substr(last_line) != checksum_line(text.substr(0, last_line))) {
+    return fail(ErrorCode::kCorrupt, "claim: checksum mismatch");
+  }
+  if (!text.starts_with(kClaimHead)) return fail(ErrorCode::kTooNew, "claim: a later version of Helium wrote it");
+  text.remove_prefix(kClaimHead.size());
+  return std::string(text.substr(0, text.find('\n')));
+}
+
+Status remove_objects(ObjectStore& store, std::string_view prefix) {
+  HELIUM_ASSIGN(std::vector<ObjectInfo> objects, store.list(prefix));
+  std::vector<std::string> keys;
+  for (ObjectInfo& object : objects) keys.push_back(std::move(object.key));
+  return store.remove_many(keys);
+}
+
+Result<std::set<TenantId>> RemoteTenant::list_tenants(ObjectStore& store) {
+  constexpr std::string_view kClaims = "claims/";
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list(kClaims));
+  std::set<TenantId> tenants;
+  for (const ObjectInfo& claim : claims) {
+    if (const auto tenant = parse_tenant_id(claim.key.substr(kClaims.size(), kIdDigits))) tenants.insert(*tenant);
+  }
+  return tenants;
+}
+
+std::string RemoteTenant::index_key(const TimelineId& timeline, IndexVersion version) const {
+  return fmt::format("{}index/{}/{:08x}-{:016x}", prefix(), to_string(timeline), version.generation, version.sequence);
+}
+
+Result<std::vector<uint32_t>> RemoteTenant::generations_in(const std::string& prefix) const {
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store_->list(prefix));
+  std::vector<uint32_t> generations;
+  for (const ObjectInfo& object : objects) {
+    if (uint32_t generation = 0; parse_all_hex(std::string_view(object.key).substr(prefix.size()), generation))
+      generations.push_back(generation);
+  }
+  return generations;
+}
+
+// Creates the object unless it exists. An existing object with the same content counts as success, because the response
+// to an earlier attempt may have been lost.
+Status RemoteTenant::put_once(const std::string& key, ByteView content) {
+  Status put = store_->put(key, content, PutMode::kIfAbsent);
+  if (put || put.error().code != ErrorCode::kExists) return put;
+  HELIUM_ASSIGN(const Bytes there, store_->get(key));
+  return std::ranges::equal(there, content) ? Status() : put;
+}
+
+Result<Claim> RemoteTenant::newest_claim() const {
+  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
+  if (generations.empty()) return Claim();
+  const std::string key = with_generation(claim_prefix(), generations.back());
+  HELIUM_ASSIGN(const Bytes bytes, store_->get(key));
+  Result<std::string> owner = decode_claim(bytes);
+  if (!owner) return fail(std::move(owner).error().context("read " + key));
+  return Claim{generations.back(), std::move(*owner)};
+}
+
+Status RemoteTenant::claim(const Claim& claim) {
+  HELIUM_TRY(put_once(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
+  // The put may have succeeded only because a later owner had removed the old claims, so check for a newer one.
+  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
+  if (!generations.empty() && generations.back() > claim.generation) return fail(lose());
+  generation_ = claim.generation;
+  // Keep a few old claims, so that a concurrent listing cannot miss both the new claim and the previous one.
+  for (size_t i = 0; i + 4 < generations.size(); ++i) (void)store_->remove(with_generation(claim_prefix(), generations[i]));
+  return {};
+}
+
+Status RemoteTenant::confirm() {
+  if (is_lost_) return fail(lose());
+  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
+  if (generation_ == 0 || generations.empty() || generations.back() < generation_) {
+    return fail(ErrorCode::kUnavailable, fmt::format("{} does not have our claim of tenant {}", store_->describe(), tenant_));
+  }
+  if (generations.back() > generation_) return fail(lose());
+  return {};
+}
+
+Error RemoteTenant::lose() {
+  if (!is_lost_.exchange(true))
+    log::warn("the tenant is no longer ours: nothing of it is published or deleted from here", {{"tenant", tenant_}});
+  return {ErrorCode::kFenced,
+          fmt::format("tenant {} no longer belongs to this pageserver: 'helium tenant attach' takes it back", tenant_)};
+}
+
+Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<TimelineId> only) const {
+  std::map<TimelineId, RemoteObjects> timelines;
+  for (const bool of_indexes : {true, false}) {
+    const std::string folder = prefix() + (of_indexes ? "index/" : "layers/");
+    HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store_->list(only ? folder + to_string(*only) + "/" : folder));
+    for (const ObjectInfo& object : objects) {
+      const std::string_view rest = std::string_view(object.key).substr(folder.size());
+      const auto timeline = parse_timeline_id(rest.substr(0, rest.find('/')));
+      if (!timeline || rest.size() <= kIdDigits + 10) continue;  // ignore objects that Helium did not write
+      const std::string_view name = rest.substr(kIdDigits + 1);
+      if (IndexVersion version;
+          of_indexes && parse_all_hex(name.substr(0, 8), version.generation) && parse_all_hex(name.substr(9), version.sequence)) {
+        timelines[*timeline].indexes.insert(version);
+      } else if (!of_indexes && parse_layer_name(name)) {
+        timelines[*timeline].layers.emplace(name, object.size);
+      }
+    }
+  }
+  return timelines;
+}
+
+Result<TimelineIndex> RemoteTenant::get_index(const TimelineId& timeline, IndexVersion version) const {
+  const std::string key = index_key(timeline, version);
+  HELIUM_ASSIGN(const Bytes bytes, store_->get(key));
+  Result<TimelineIndex> index = decode_timeline_index(bytes);
+  if (index && (index->timeline_id != timeline || index->version != version))
+    index = fail(ErrorCode::kCorrupt, "it is another index");
+  if (!index) return fail(std::move(index).error().context(fmt::format("read {} of {}", key, store_->describe())));
+  return index;
+}
+
+Status RemoteTenant::put_index(const TimelineIndex& index) {
+  return put_once(index_key(index.timeline_id, index.version), encode_timeline_index(index));
+}
+
+Status RemoteTenant::remove_timeline(const TimelineId& timeline) {
+  const IndexVersion tombstone{generation_, RemoteObjects::kTombstone};
+  HELIUM_TRY(confirm());
+  HELIUM_TRY(put_once(index_key(timeline, tombstone), as_bytes("deleted\n")));
+  HELIUM_TRY(confirm());
+  HELIUM_ASSIGN(auto timelines, list(timeline));
+  std::vector<std::string> keys;
+  for (const auto& [name, size] : timelines[timeline].layers) keys.push_back(layer_prefix(timeline) + name);
+  for (const IndexVersion version : timelines[timeline].indexes) {
+    if (version < tombstone) keys.push_back(index_key(timeline, version));
+  }
+  return store_->remove_many(keys);
+}
+
+Status RemoteTenant::remove_all() { return remove_objects(*store_, prefix()); }
+
+Result<Bytes> RemoteTenant::get_config() const {
+  HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(prefix() + "config/"));
+  return generations.empty() ? Bytes() : store_->get(with_generation(prefix() + "config/", generations.back()));
+}
+
+Status RemoteTenant::put_config(ByteView config) {
+  HELIUM_TRY(confirm());
+  HELIUM_TRY(store_->put(with_generation(prefix() + "config/", generation_), config, PutMode::kReplace));
+  return confirm();
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,90 @@
+// RemoteTenant gives access to a tenant's objects in the object store, and tracks this process's right to change them.
+//
+//   claims/TENANT/GENERATION                           the tenant's owner; the highest generation is current
+//   tenants/TENANT/index/TIMELINE/GENERATION-SEQUENCE  the highest is current; sequence kTombstone marks a deletion
+//   tenants/TENANT/layers/TIMELINE/NAME
+//   tenants/TENANT/config/GENERATION                   the highest is current
+//
+// Each run of an owner claims a new generation. Any process may upload objects. An irreversible action, such as a
+// deletion or an acknowledgement to a client, must first upload the object that it depends on and then call confirm().
+// This guarantees that either the next owner sees the upload or the action does not happen.
+// docs/formats/object_store.md describes the contents of the objects. Errors: those of the object store, and kFenced if
+// another process owns the tenant. Safe from any thread.
+
+#pragma once
+
+#include <atomic>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+
+#include "pageserver/layer/format/timeline_index.h"
+#include "common/object_store/object_store.h"
+
+namespace helium::layer {
+
+struct Claim {
+  static constexpr std::string_view kNobody = "nobody", kDeleted = "deleted";  // special values of `owner`
+  uint32_t generation = 0;
+  std::string owner;
+};
+Bytes encode_claim(std::string_view owner, uint64_t nonce);
+Result<std::string> decode_claim(ByteView bytes);  // Returns the owner. Errors: kCorrupt, kTooNew.
+
+// The objects of one timeline in the object store.
+struct RemoteObjects {
+  static constexpr uint64_t kTombstone = UINT64_MAX;
+  std::set<IndexVersion> indexes;
+  std::map<std::string, uint64_t> layers;  // size in bytes, by layer name
+
+  IndexVersion newest() const { return indexes.empty() ? IndexVersion() : *indexes.rbegin(); }
+  bool is_deleted() const { return newest().sequence == kTombstone; }
+};
+
+class RemoteTenant {
+ public:
+  RemoteTenant(std::shared_ptr<ObjectStore> store, const TenantId& tenant) : store_(std::move(store)), tenant_(to_string(tenant)) {}
+  static Result<std::set<TenantId>> list_tenants(ObjectStore& store);
+
+  const std::shared_ptr<ObjectStore>& store() const { return store_; }
+  std::string layer_prefix(const TimelineId& timeline) const { return prefix() + "layers/" + to_string(timeline) + "/"; }
+  std::string index_key(const TimelineId& timeline, IndexVersion version) const;
+
+  Result<Claim> newest_claim() const;  // returns generation 0 if there is no claim
+  // Claims a generation. On success it belongs to this process, and was the newest at some moment during the call.
+  Status claim(const Claim& claim);
+  uint32_t generation() const { return generation_; }  // 0 until a claim has succeeded
+  // Succeeds if our claim was the newest at some moment during this call.
+  Status confirm();
+  bool is_lost() const { return is_lost_; }
+  Error lose();  // Marks the tenant as permanently lost, and returns the kFenced error that reports it.
+
+  // Lists the objects of all timelines, or of the timeline `only`. Indexes are listed before layers, because a layer is
+  // uploaded before any index that references it.
+  Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only = std::nullopt) const;
+  Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version) const;
+  Status put_index(const TimelineIndex& index);
+  Status remove_timeline(const TimelineId& timeline);  // leaves a tombstone
+  Status remove_all();                                 // keeps the claims
+
+  Result<Bytes> get_config() const;  // returns no bytes if there is no configuration
+  Status put_config(ByteView config);
+
+ private:
+  std::string prefix() const { return "tenants/" + tenant_ + "/"; }
+  std::string claim_prefix() const { return "claims/" + tenant_ + "/"; }
+  Result<std::vector<uint32_t>> generations_in(const std::string& prefix) const;  // in ascending order
+  Status put_once(const std::string& key, ByteView content);
+
+  const std::shared_ptr<ObjectStore> store_;
+  const std::string tenant_;
+  const uint64_t nonce_ = random_u64();  // distinguishes our claim from that of another run
+  std::atomic<uint32_t> generation_{0};
+  std::atomic<bool> is_lost_{false};
+};
+
+// Removes all objects whose keys start with `prefix`.
+Status remove_objects(ObjectStore& store, std::string_view prefix);
+
+}  // namespace helium::layer

@@ -1,0 +1,61 @@
+// Uploader uploads a timeline's newest index to the object store, and removes the objects that this index no longer
+// references.
+//
+// It uploads the layers, then the index, and then confirms the claim. Only after that does it advance
+// remote_consistent_lsn and remove objects. The index must be of our own generation. Otherwise a delayed upload from an
+// earlier run could supersede it and reference objects that we have removed.
+// Pending removals are not persisted. After a crash they are found again by listing the objects. Safe from any thread.
+
+#pragma once
+
+#include "pageserver/layer/remote/remote_tenant.h"
+#include "pageserver/layer/store_state.h"
+
+namespace helium::layer {
+
+class Uploader {
+ public:
+  Uploader(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
+      : state_(state), options_(options), canceled_(canceled) {}
+
+  // Enables uploads. `there` must have been listed under our claim, and must have no index newer than the local one.
+  // Nothing is removed before the time `remove_from`. Calls after the first have no effect.
+  void begin(const RemoteObjects& there, UnixSeconds remove_from);
+  bool has_work() const;  // false before begin()
+  // Makes the current index, or a later one, the current index in the object store.
+  // Errors: kUnavailable before begin(), kFenced, kCanceled.
+  Status upload();
+  // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
+  // are left for a later call.
+  Status remove_unnamed();
+  void wait() const { const std::lock_guard lock(mutex_); }
+
+  Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
+  Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // the latest upload by this run; 0 before the first
+
+ private:
+  struct StoredLayer {
+    std::weak_ptr<const LayerFile> file;
+    // The highest sequence of an index that references this layer and was, or may have been, uploaded.
+    uint64_t named_at = 0;
+  };
+  Status put_layers(const LayerMap& map);
+  Status take_own_version();
+
+  StoreState& state_;
+  const StoreOptions& options_;
+  const std::atomic<bool>& canceled_;
+  std::atomic<uint64_t> uploaded_lsn_{0}, confirmed_lsn_{0};
+
+  // Guards the members below. It is held during uploads, and nothing but uploading needs it.
+  mutable std::mutex mutex_;
+  bool has_begun_ = false;
+  UnixSeconds remove_from_ = 0;
+  // The local index version at begin(). The object store may have different content under that version.
+  IndexVersion found_;
+  IndexVersion uploaded_;
+  std::set<IndexVersion> indexes_;
+  std::map<std::string, StoredLayer> layers_;  // the layers that may be in the object store, by name
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,380 @@
+// Goal: flushes, jobs, uploads and eviction run in the background alongside a writer and a reader, and disk space is
+// reclaimed.
+// Method: the model's toy database runs on a real directory with the real scheduler. This lets TSan check the
+// threading, which the model cannot exercise.
+
+#include <gtest/gtest.h>
+
+#include <list>
+#include <thread>
+
+#include "common/base/testing/sanitized.h"
+#include "pageserver/layer/testing/fault_disk.h"
+#include "pageserver/layer/remote/fsck.h"
+#include "pageserver/layer/files/layer_bytes.h"
+#include "pageserver/layer/testing/toy_database.h"
+#include "pageserver/layer/compaction/pace.h"
+#include "pageserver/layer/tenant_store.h"
+#include "pageserver/layer/testing/test_support.h"
+
+namespace helium::layer {
+namespace {
+
+class StoreJobs : public ::testing::Test {
+ protected:
+  void SetUp() override {
+    options_.limits.column_bytes = 100'000;
+    options_.limits.gain_bytes = 1000;
+    options_.extent_bytes = 4096;
+    options_.cache = std::make_shared<BlockCache>(0);
+    options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
+    std::filesystem::create_directory(folder_.path() / "timelines");
+    while (wal_.size() < 1200) wal_.push_back(model::next_record(wal_.back(), fate_));
+  }
+  void start() {
+    tenant_ = std::make_unique<TenantStore>(folder_.path(), options_, "a");
+    ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+    store_ = *tenant_->create({TimelineId{{1}}, wal_[0].lsn});
+    reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });
+    store_->set_interpreter(reader_.get());
+  }
+  void restart() {
+    tenant_.reset();
+    options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
+    tenant_ = std::make_unique<TenantStore>(folder_.path(), options_, "a");
+    ASSERT_TRUE(is_ok(tenant_->load()));
+    store_ = tenant_->members()[0].store;
+  }
+  void flush_upto(size_t end) {
+    write_upto(end);
+    ASSERT_TRUE(is_ok(store_->flush_and_wait()));
+  }
+  void write_upto(size_t end) {
+    for (; written_ + 1 < end; ++written_) ASSERT_TRUE(is_ok(wal_[written_ + 1].write_to(*store_)));
+    ASSERT_TRUE(is_ok(store_->freeze(wal_[written_].lsn, {})));
+  }
+  ::testing::AssertionResult reads(size_t i) const {
+    const Result<model::Database> read = reader_->read_all(wal_[i].lsn);
+    return read ? ::testing::AssertionResult(*read == wal_[i].after) : is_ok(read);
+  }
+  static bool happens(const std::function<bool()>& condition) {
+    for (int i = 0; i < 12'000 && !condition(); ++i) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    return condition();
+  }
+  std::shared_ptr<TimelineStore> branch(uint8_t id) {
+    auto made = *tenant_->create({TimelineId{{id}}, wal_[written_].lsn, store_, wal_[written_].lsn});
+    made->set_interpreter(&readers_.emplace_back(*made, model::Bug::kNone, [] { return true; }));
+    return made;
+  }
+  size_t objects() const { return objects_->list(options_.remote->layer_prefix(store_->timeline_id()))->size(); }
+
+  const TemporaryFolder folder_;
+  const std::shared_ptr<MemoryStore> objects_ = std::make_shared<MemoryStore>();
+  StoreOptions options_ = StoreOptions::defaults();
+  model::Fate fate_;
+  std::vector<model::Record> wal_{{Lsn(1000)}};
+  std::atomic<size_t> written_ = 0;
+  std::shared_ptr<TimelineStore> store_;
+  std::unique_ptr<model::ToyReader> reader_;
+  std::list<model::ToyReader> readers_;
+  std::unique_ptr<TenantStore> tenant_;
+};
+
+TEST(Pace, WhatWasNotUsedCountsForASecond) {
+  using std::chrono::seconds;
+  const Pace::Clock::time_point now(seconds(100));
+  Pace pace(1000);
+  EXPECT_EQ(pace.book(1000, now), now);
+  EXPECT_EQ(pace.book(3000, now), now + seconds(3));
+  EXPECT_EQ(pace.book(2000, now + seconds(60)), now + seconds(61));
+}
+
+TEST_F(StoreJobs, AJobWaitsForItsBudgetAndFlushesReadsAndAStopDoNot) {
+  options_.job_pace = std::make_shared<Pace>(1);
+  start();
+  for (size_t end = 100; end <= 500; end += 100) flush_upto(end);
+  ASSERT_TRUE(happens([&] { return options_.job_pace->book(0, {}) > Pace::Clock::now(); }));
+  flush_upto(600);
+  EXPECT_TRUE(reads(599));
+  tenant_->stop();
+  EXPECT_EQ(options_.counters->jobs, 0u);
+}
+
+TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
+  options_.budget = std::make_shared<DiskBudget>(100'000);
+  start();
+  {
+    const std::jthread reader([&](std::stop_token stop) {
+      for (size_t i = 0; !stop.stop_requested(); i += 97) ASSERT_TRUE(reads(i % (written_ + 1)));
+    });
+    for (size_t end = 20; end <= wal_.size(); end += 20) write_upto(end);
+    ASSERT_TRUE(
+        happens([&] { return store_->remote_consistent_lsn() == wal_.back().lsn && options_.budget->used_bytes() <= 100'000; }));
+  }
+  EXPECT_TRUE(reads(100));
+  EXPECT_GT(options_.budget->fetched_bytes(), 0u);
+  for (size_t files = 19; files < options_.counters->reads_by_files.size(); ++files)
+    EXPECT_EQ(options_.counters->reads_by_files[files], 0u);
+
+  const auto weight = [&] {
+    uint64_t sum = 0;
+    for (const LayerDesc& layer : store_->index()->layout.layers()) sum += layer.weight;
+    return sum;
+  };
+  const uint64_t before = weight();
+  ASSERT_TRUE(is_ok(store_->forget_before(wal_.back().lsn, 0)));
+  EXPECT_TRUE(happens([&] { return weight() < before / 3 && objects() == store_->index()->layout.layers().size(); }))
+      << weight() << " of " << before;
+  EXPECT_TRUE(reads(wal_.size() - 1));
+  EXPECT_EQ(reader_->read_all(wal_[100].lsn).error().code, ErrorCode::kLsnTooOld);
+}
+
+TEST_F(StoreJobs, DamageIsMendedFromTheStoreAndFsckNamesThatOfTheStore) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(30);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  EXPECT_TRUE(fsck(*options_.remote)->problems.empty());
+  const std::string name = layer_name(store_->index()->layout.layers()[0]),
+                    key = options_.remote->layer_prefix(store_->timeline_id()) + name;
+  const std::filesystem::path path = folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name;
+  const Bytes good = *objects_->get(key);
+  Bytes bad = good;
+  bad[150] ^= std::byte{1};
+  ASSERT_TRUE(is_ok(real_disk()->replace_file(path, bad)));
+  ASSERT_TRUE(is_ok(objects_->put(key, bad, PutMode::kReplace)));
+  EXPECT_EQ(reader_->read_all(wal_[29].lsn).error().code, ErrorCode::kCorrupt);
+  EXPECT_TRUE(std::filesystem::exists(path)) << "the store has nothing better";
+  EXPECT_TRUE(fsck(*options_.remote)->problems.at(0).contains(name));
+
+  ASSERT_TRUE(is_ok(objects_->put(key, good, PutMode::kReplace)));
+  EXPECT_TRUE(reads(29));
+  EXPECT_TRUE(real_disk()->read_all(path).value_or(good) == good);
+}
+
+TEST_F(StoreJobs, ALayerStaysInTheStoreWhileAReaderHasIt) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(10);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  auto held = store_->index();
+  ASSERT_TRUE(is_ok(store_->run_job({.compact_upto_lsn = Lsn::max()})));
+  ASSERT_TRUE(is_ok(store_->upload()));
+  EXPECT_EQ(objects(), 2u);
+  held.reset();
+  ASSERT_TRUE(is_ok(store_->upload()));
+  EXPECT_EQ(objects(), 1u);
+}
+
+TEST_F(StoreJobs, AnEmptyStoreInThePlaceOfOursGetsNothingButByOrder) {
+  options_.scheduler = nullptr;
+  start();
+  ASSERT_TRUE(is_ok(tenant_->write_config(as_bytes("90 days"))));
+  flush_upto(10);
+  ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
+  EXPECT_FALSE(store_->upload());
+  store_->evict();
+  EXPECT_GT(store_->stats().resident_bytes, 0u);
+  restart();
+  EXPECT_FALSE(tenant_->attach(TenantStore::Take::kIfOurs));
+  EXPECT_TRUE(objects_->list("")->empty());
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kFromAnybody)));
+  EXPECT_TRUE(is_ok(store_->upload()));
+  EXPECT_EQ(as_text(*tenant_->read_config()), "90 days");
+  store_->evict();
+  ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
+  restart();
+  EXPECT_FALSE(tenant_->attach(TenantStore::Take::kFromAnybody)) << "the earlier one has the only copy";
+}
+
+TEST_F(StoreJobs, ARestoredDiskDoesNotOutgrowTheStoreWhileThatIsAway) {
+  options_.scheduler = nullptr;
+  start();
+  const std::filesystem::path index = folder_.path() / "timelines" / to_string(store_->timeline_id()) / "index";
+  const Bytes backup = *real_disk()->read_all(index);
+  flush_upto(50);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(real_disk()->replace_file(index, backup)));
+  restart();
+  written_ = 0;
+  for (size_t end = 2; end < 10; ++end) flush_upto(end);
+  restart();
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  EXPECT_EQ(tenant_->members()[0].store->disk_consistent_lsn(), wal_[49].lsn);
+}
+
+TEST_F(StoreJobs, ALateTombstoneOfTheEarlierOwnerDeletesNothing) {
+  options_.scheduler = nullptr;
+  start();
+  restart();
+  ASSERT_TRUE(is_ok(TenantStore(folder_.path(), options_, "b").attach(TenantStore::Take::kFromAnybody)));
+  ASSERT_TRUE(is_ok(
+      objects_->put(options_.remote->index_key(store_->timeline_id(), {1, RemoteObjects::kTombstone}), {}, PutMode::kIfAbsent)));
+  EXPECT_FALSE(options_.remote->list()->at(store_->timeline_id()).is_deleted());
+}
+
+TEST_F(StoreJobs, ADiskThatIsFullOfWhatIsNotUploadedEmptiesItself) {
+  const auto disk = std::make_shared<FaultDisk>(0);
+  options_.disk = disk;
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(10);
+  disk->set_full(true);
+  restart();
+  ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  EXPECT_FALSE(store_->upload());
+  EXPECT_EQ(store_->stats().resident_bytes, 0u);
+}
+
+TEST_F(StoreJobs, AJobThatFailsRestsAndIsTriedAgain) {
+  const auto disk = std::make_shared<FaultDisk>(0);
+  const auto now = std::make_shared<std::atomic<UnixSeconds>>(1000);
+  options_.clock = [now] { return now->load(); };
+  options_.disk = disk;
+  options_.remote = nullptr;
+  start();
+  disk->before_read([] { return fail(ErrorCode::kIo, "a bad cable"); });
+  for (size_t end = 2; end < 20; ++end) write_upto(end);  // more than the limit of level 0, but ingest continues
+  ASSERT_TRUE(happens([&] { return store_->stats().level0_layers == 18; }));
+  EXPECT_EQ(options_.counters->job_errors, 1u);
+  disk->before_read(nullptr);
+  *now += 2;
+  EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
+  *now = 500;  // the clock had been wrong from the start
+  ASSERT_TRUE(is_ok(store_->correct_samples()));
+  EXPECT_EQ(store_->index()->samples.back().time, 500);
+}
+
+// Regression found by the model: the layers directory was created only at open, so a power loss during the first flush
+// could leave the index without it.
+TEST_F(StoreJobs, AnIndexFromTheStoreComesWithItsFolderOfLayers) {
+  options_.scheduler = nullptr;
+  start();
+  for (int i = 0; i < 20; ++i) {
+    const auto machine = std::make_shared<model::Machine>(fate_);
+    options_.disk = machine;
+    options_.remote = std::make_shared<RemoteTenant>(objects_, TenantId());
+    ASSERT_TRUE(is_ok(machine->make_folders("timelines")));
+    ASSERT_TRUE(is_ok(TenantStore("", options_, "a").attach(TenantStore::Take::kIfOurs)));
+    machine->forget_unsynced();
+    ASSERT_TRUE(machine->exists("timelines/" + to_string(store_->timeline_id()) + "/layers"));
+  }
+}
+
+// Regression found by the model: a process was killed after renaming its index, the next process reported that index as
+// durable, and then the power failed.
+TEST_F(StoreJobs, WithoutAnObjectStoreTheIndexThatIsOpenedIsDurable) {
+  options_.scheduler = nullptr;
+  options_.remote = nullptr;
+  for (int i = 0; i < 20; ++i) {
+    const auto machine = std::make_shared<model::Machine>(fate_);
+    options_.disk = machine;
+    ASSERT_TRUE(is_ok(machine->make_folders("t/layers")));
+    ASSERT_TRUE(is_ok(machine->replace_file("t/next", encode_timeline_index({TimelineId{{1}}, Lsn(8), Lsn(16)}))));
+    ASSERT_TRUE(is_ok(machine->rename("t/next", "t/index")));
+    ASSERT_TRUE(is_ok(TimelineStore::open("t", nullptr, options_)));
+    machine->forget_unsynced();
+    ASSERT_TRUE(machine->exists("t/index"));
+  }
+}
+
+TEST_F(StoreJobs, WhatAnEarlierOwnerMayReadStaysAlsoOverARestart) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(30);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->run_job({Lsn::max()})));
+  ASSERT_TRUE(is_ok(RemoteTenant(objects_, TenantId()).claim({2, "b"})));
+  const auto objects_after_a_start = [&] {
+    restart();
+    EXPECT_TRUE(tenant_->attach(TenantStore::Take::kFromAnybody) && store_->upload());
+    return objects();
+  };
+  const size_t with_replaced = objects_after_a_start();
+  EXPECT_EQ(objects_after_a_start(), with_replaced);
+  options_.clock = [later = options_.clock() + kLeasePeriod] { return later; };
+  EXPECT_EQ(objects_after_a_start(), with_replaced - 1);
+}
+
+TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndWakesThoughLevel0IsFull) {
+  const auto scheduler = std::exchange(options_.scheduler, nullptr);
+  start();
+  for (size_t end = 2; end < 15; ++end) flush_upto(end);
+  ASSERT_TRUE(is_ok(store_->archive()));
+  EXPECT_EQ(store_->run_job({Lsn::max()}), false);
+  options_.scheduler = scheduler;
+  restart();
+  store_->set_interpreter(&readers_.emplace_back(*store_, model::Bug::kNone, [] { return true; }));
+  write_upto(20);
+  EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
+}
+
+TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatCannotUpload) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(10);
+  const auto heir = branch(2);
+  ASSERT_TRUE(is_ok(heir->archive()));
+  store_ = branch(3);
+  flush_upto(20);
+  std::filesystem::remove_all(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers");
+  EXPECT_EQ(tenant_->promote(heir->timeline_id(), [] {}).error().code, ErrorCode::kCorrupt);
+  EXPECT_TRUE(is_ok(tenant_->check_may_forget()));
+  ASSERT_TRUE(tenant_->remove(store_->timeline_id()) && tenant_->finish_removals());
+  ASSERT_TRUE(is_ok(tenant_->promote(heir->timeline_id(), [] {})));
+  EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
+}
+
+// Regression found by the long storm test: a promotion attaches the tenant again while other timelines keep removing
+// layers that they no longer reference.
+TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(6);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(tenant_->reopen(branch(2)->timeline_id(), std::nullopt)));
+  int asked = 0;
+  objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
+    return operation == MemoryStore::Operation::kSize && ++asked == 1 ? fail(ErrorCode::kNotFound, "removed meanwhile") : Status();
+  };
+  EXPECT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
+  objects_->before = nullptr;
+  EXPECT_GE(asked, 1);
+}
+
+TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithItsName) {
+  options_.scheduler = nullptr;
+  start();
+  flush_upto(6);
+  ASSERT_TRUE(is_ok(store_->upload()));
+  const std::string name = layer_name(store_->index()->layout.layers()[0]);
+  const std::string key = options_.remote->layer_prefix(store_->timeline_id()) + name;
+  const Bytes good = *objects_->get(key);
+  for (size_t bit = 0; bit < 8 * good.size(); bit += kSanitized ? 101 : 1) {
+    Bytes bad = good;
+    bad[bit / 8] ^= std::byte(1u << bit % 8);
+    ASSERT_TRUE(real_disk()->replace_file(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers" / name, bad));
+    ASSERT_TRUE(objects_->put(key, bad, PutMode::kReplace));
+    restart();
+    reader_ = std::make_unique<model::ToyReader>(*store_, model::Bug::kNone, [] { return true; });
+    const Result<model::Database> read = reader_->read_all(wal_[5].lsn);
+    ASSERT_TRUE(read ? *read == wal_[5].after : read.error().message.contains(name)) << "bit " << bit;
+    ASSERT_TRUE(objects_->put(key, good, PutMode::kReplace));
+    ASSERT_TRUE(reads(5)) << "bit " << bit;
+  }
+  std::printf("%zu bits\n", 8 * good.size());
+}
+
+TEST(Claim, IsAsTheDocumentSaysAndEveryFlippedBitIsSeen) {
+  Bytes claim = encode_claim("5d2c/1", 0x1234);
+  EXPECT_EQ(as_text(claim), "helium claim 1\nowner 5d2c/1\nnonce 0000000000001234\ncrc32c 51d42e32\n");
+  EXPECT_EQ(*decode_claim(claim), "5d2c/1");
+  for (size_t bit = 0; bit < 8 * claim.size(); ++bit) {
+    claim[bit / 8] ^= std::byte(1u << bit % 8);
+    EXPECT_FALSE(decode_claim(claim)) << bit;
+    claim[bit / 8] ^= std::byte(1u << bit % 8);
+  }
+}
+
+}  // namespace
+}  // namespace helium::layer

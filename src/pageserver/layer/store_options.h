@@ -1,0 +1,75 @@
+// The settings and shared resources of the stores in a process. Layer sizes here are weights, which are bytes before
+// compression.
+
+#pragma once
+
+#include <array>
+#include <atomic>
+#include <functional>
+#include <memory>
+
+#include "pageserver/layer/compaction/retention.h"
+
+namespace helium {
+class Disk;  // common/io/disk.h
+}
+
+namespace helium::layer {
+
+class BlockCache;    // pageserver/layer/files/block_cache.h
+class DiskBudget;    // pageserver/layer/files/layer_bytes.h
+class Pace;          // pageserver/layer/compaction/pace.h
+class RemoteTenant;  // pageserver/layer/remote/remote_tenant.h
+class VersionCache;  // pageserver/layer/files/version_cache.h
+struct Scheduler;    // pageserver/layer/compaction/scheduler.h
+
+// Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + deltas + 1 files
+// of a timeline. While they lag, it searches at most level0_files_max + 2 * deltas + 1.
+struct JobLimits {
+  size_t level0_files = 4;           // level 0 is compacted into the columns when it has this many files
+  size_t level0_files_max = 9;       // flushes wait while level 0 has this many files
+  size_t deltas = 4;                 // more deltas than this above a column's newest image are merged
+  // The target size of a column and of a layer file. An entry of twice this size splits its column.
+  // HELIUM_LAYER_COLUMN_BYTES overrides the default.
+  uint64_t column_bytes = 64 << 20;
+  uint64_t job_bytes = 256 << 20;    // how much of level 0 one job compacts
+  uint64_t gain_bytes = 1 << 20;     // no data is rewritten for a smaller gain
+  uint32_t chain_records = 64;       // a chain of this many records of a block in one file ends with an image
+  // A read through this many ancestors counts as one deep read, and through twice as many as two.
+  size_t deep_ancestors = 8;
+  // A branch gets its own images after this many deep reads, if there was also one for each of its blocks.
+  uint64_t deep_reads = 1024;
+};
+
+// Totals over all stores that share this object.
+struct StoreCounters {
+  // Histogram of single-key reads by the number of files searched. The last bucket includes all higher counts.
+  std::array<std::atomic<uint64_t>, 33> reads_by_files{};
+  std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};  // file sizes
+  std::atomic<uint64_t> jobs{0}, job_errors{0}, upload_errors{0};
+};
+
+struct StoreOptions {
+  // should_freeze() is true from this size on. HELIUM_LAYER_FREEZE_BYTES overrides the default.
+  uint64_t freeze_bytes = 64 << 20;
+  size_t max_frozen_layers = 4;      // freeze() waits while this many layers are not flushed yet
+  uint64_t extent_bytes = 256 << 10;  // the unit of fetches from the object store
+  JobLimits limits;
+  std::shared_ptr<BlockCache> cache;
+  std::shared_ptr<VersionCache> versions;
+  std::shared_ptr<Disk> disk;
+  std::shared_ptr<DiskBudget> budget;
+  std::shared_ptr<Pace> job_pace;  // limits the weight that jobs write per second; null means no limit
+  std::shared_ptr<StoreCounters> counters;
+  std::function<UnixSeconds()> clock;
+  std::function<uint64_t()> random;
+  // If null, there is no background work. Only flush_and_wait(), run_job() and upload() make progress.
+  std::shared_ptr<Scheduler> scheduler;
+  std::shared_ptr<RemoteTenant> remote;  // null if there is no object store; the local disk is then authoritative
+
+  // Returns options with the real disk and clock, the process-wide caches and scheduler, no disk limit and no object
+  // store. Overrides from the environment are applied.
+  static StoreOptions defaults();
+};
+
+}  // namespace helium::layer

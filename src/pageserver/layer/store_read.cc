@@ -1,0 +1,128 @@
+#include <algorithm>
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/store_impl.h"
+#include "pageserver/layer/files/vectored_read.h"
+
+namespace helium::layer {
+namespace {
+
+// Appends the cached version to the versions that were found. Returns true if the cached version is the whole result.
+// In that case it also extends the LSN range for which the cache entry is known to be valid.
+bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& read) {
+  if (!read.cached) return false;
+  CachedVersion& cached = *read.cached;
+  if (cached.version && cached.version->lsn <= read.after) return false;
+  const bool is_all = read.found.empty();
+  if (is_all && ticket.checked_lsn > cached.checked_lsn) {
+    cached.checked_lsn = ticket.checked_lsn;
+    cache.insert(ticket.store_id, read.key, cached);
+  }
+  if (cached.version) read.found.push_back(std::move(*cached.version));
+  return is_all;
+}
+
+}  // namespace
+
+// Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
+// whether `at` is retained.
+Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
+  VectoredRead read(keys, until, caching);
+  CacheTicket ticket;
+  size_t ancestors = 0;
+  for (const StoreImpl* store = this;; store = store->source_, ++ancestors) {
+    if (store->ancestor_ && at < store->start_lsn_) continue;
+    const uint64_t cache_id = store->cache_id_;
+    const Lsn settled_before = store->settled_lsn_;  // loaded before the snapshot, so that the snapshot includes it
+    const std::shared_ptr<const StoreSnapshot> snapshot = store->state_->snapshot();
+    const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
+    if (std::exchange(asks_cache, false)) {
+      ticket = {cache_id, std::min(at, settled_lsn)};
+      for (KeyRead& key : keys) {
+        key.cached = options_.versions->find(cache_id, key.key);
+        if (key.cached && at < key.cached->from_lsn) key.cached.reset();
+      }
+    } else if (settled_lsn < at) {
+      ticket = {};  // this ancestor has not reached the branch point yet
+    }
+    HELIUM_TRY(read.through(*snapshot, at));
+    at = std::min(at, store->start_lsn_);
+    if (!store->ancestor_ || !read.wants(at)) break;
+  }
+  count_reads(keys, ancestors);
+  return ticket;
+}
+
+void StoreImpl::count_reads(std::span<const KeyRead> keys, size_t ancestors) const {
+  auto& by_files = options_.counters->reads_by_files;
+  for (const KeyRead& key : keys) {
+    by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
+    if (key.files_visited > 0) layers_visited_.fetch_add(key.files_visited, std::memory_order_relaxed);
+    if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
+  }
+  const uint64_t deep = keys.size() * (ancestors / options_.limits.deep_ancestors);
+  if (deep > 0 && (deep_reads_ += deep) % options_.limits.deep_reads < deep) job_task_.wake();
+}
+
+Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
+  std::vector<KeyRead> keys;
+  keys.reserve(blocks.size());
+  for (const BlockQuery& block : blocks) {
+    CHECK(block.key.is_block());
+    keys.emplace_back(block.key, block.after).found.reserve(4);
+  }
+  const Caching caching = std::ranges::all_of(blocks, &BlockQuery::is_scanned) ? Caching::kPassBy : Caching::kKeep;
+  const bool asks_cache = std::ranges::all_of(blocks, &BlockQuery::asks_cache);
+  HELIUM_ASSIGN(const CacheTicket ticket, read(keys, at, Until::kWillInit, asks_cache, caching));
+  std::vector<BlockHistory> histories;
+  histories.reserve(keys.size());
+  for (KeyRead& key : keys) {
+    const bool is_cached = finish_from_cache(*options_.versions, ticket, key);
+    const bool is_settled = !key.found.empty() && key.found.front().lsn <= ticket.checked_lsn;
+    if (key.status) histories.push_back({key.key, std::move(key.found), !is_cached && is_settled ? ticket : CacheTicket()});
+    else histories.push_back({key.key, fail(std::move(key.status).error()), {}, key.is_put_off});
+  }
+  return histories;
+}
+
+void StoreImpl::remember(const BlockHistory& history, SharedBytes page) const {
+  if (!history.ticket) return;
+  const Lsn lsn = history.versions->front().lsn;
+  options_.versions->insert(history.ticket.store_id, history.key,
+                            {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
+}
+
+Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) const {
+  KeyRead one(key, Lsn());
+  HELIUM_ASSIGN(const CacheTicket ticket, read({&one, 1}, at, Until::kFirst, !key.is_block() && !may_come_late(key)));
+  HELIUM_TRY(one.status);
+  const bool may_remember = !finish_from_cache(*options_.versions, ticket, one) && ticket;
+  if (one.found.empty()) {
+    // Absence is cached for this LSN only. The key may have existed earlier, because an image keeps no tombstone.
+    if (may_remember) options_.versions->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
+    return std::nullopt;
+  }
+  Version& newest = one.found.front();
+  if (may_remember && newest.lsn <= ticket.checked_lsn && newest.bytes.size() <= kPageBytes) {
+    newest.bytes = SharedBytes::copy_of(newest.bytes);
+    options_.versions->insert(ticket.store_id, key, {newest.lsn, ticket.checked_lsn, newest});
+  }
+  return std::move(newest);
+}
+
+Result<std::vector<Version>> StoreImpl::read_stored(const VersionQuery& query) const {
+  KeyRead one(query.key, query.after);
+  HELIUM_TRY(read({&one, 1}, query.at, query.until, false));
+  HELIUM_TRY(one.status);
+  return std::move(one.found);
+}
+
+Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at) const {
+  return read_stored({key, at, Lsn(), Until::kWillInit});
+}
+
+Result<std::vector<Version>> StoreImpl::list_versions(const Key& key, Lsn after, Lsn at) const {
+  return read_stored({key, at, after, Until::kAll});
+}
+
+}  // namespace helium::layer

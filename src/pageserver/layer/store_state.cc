@@ -1,0 +1,160 @@
+#include "pageserver/layer/store_state.h"
+
+#include "common/base/log.h"
+#include "pageserver/layer/remote/remote_tenant.h"
+
+namespace helium::layer {
+
+Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir) {
+  HELIUM_ASSIGN(const Bytes bytes, disk.read_all(dir / "index"));
+  Result<TimelineIndex> index = decode_timeline_index(bytes);
+  if (!index) return fail(std::move(index).error().context("read '" + (dir / "index").string() + "'"));
+  return index;
+}
+
+StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline)
+    : index_path_(dir / "index"),
+      clock_(options.clock),
+      home_(std::make_shared<LayerHome>(LayerHome{
+          options.disk, dir / "layers", options.cache, options.budget, options.remote ? options.remote->store() : nullptr,
+          options.remote ? options.remote->layer_prefix(timeline) : "", options.extent_bytes, options.random})) {}
+
+Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
+                                                     TimelineIndex index) {
+  std::unique_ptr<StoreState> state(new StoreState(dir, options, index.timeline_id));
+  HELIUM_ASSIGN(LayerMap::Files files, state->open_files(index));
+  state->snapshot_ = std::make_shared<const StoreSnapshot>(StoreSnapshot{
+      std::make_shared<MemLayer>(), {}, std::make_shared<const LayerMap>(LayerMap{std::move(index), std::move(files)})});
+  return state;
+}
+
+// A layer that the index does not list was either left by a crash, or belongs to a newer index that was replaced by an
+// older copy and may be restored. It is therefore removed only if all layers of the index are present and the index has
+// reached that layer's end LSN.
+Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
+  Disk& disk = *home_->disk;
+  if (!disk.exists(home_->folder)) HELIUM_TRY(disk.make_folders(home_->folder));
+  HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_folder(home_->folder));
+  // Sorted, so that the model test is deterministic. The names of partial files differ between runs.
+  std::map<std::string, uint64_t> sizes;
+  for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
+
+  LayerMap::Files files;
+  bool has_all = true;
+  for (const LayerDesc& layer : index.layout.layers()) {
+    const auto found = sizes.extract(layer_name(layer));
+    const auto& file = files[layer.identity()] = std::make_shared<const LayerFile>(home_, layer, !found.empty());
+    if ((found && found.mapped() == layer.file_size) || (home_->store && index.version.generation > 0)) continue;
+    has_all = false;
+    log::error(found ? "layer file has a wrong size, reads that need it will fail"
+                     : "layer file is missing, reads that need it will fail",
+               {{"path", file->bytes().path()}, {"expected", layer.file_size}});
+  }
+  for (const auto& [name, size] : sizes) {
+    const std::string path = home_->folder + "/" + name;
+    const std::optional<LayerDesc> layer = parse_layer_name(name);
+    if (name.ends_with(LayerBytes::kPartSuffix)) {
+      (void)disk.remove_file(path);
+    } else if (layer && has_all && (layer->id != 0 || layer->range.last_lsn() > index.disk_consistent_lsn)) {
+      leftovers_.push_back(*layer);
+    } else {
+      log::warn("a file that the index does not name: it is not used, and stays", {{"path", path}});
+    }
+  }
+  // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
+  // previous index references files that are about to be removed, and because without an object store we report this
+  // index as durable.
+  if (!leftovers_.empty() || !home_->store) HELIUM_TRY(disk.sync_folder(std::filesystem::path(index_path_).parent_path()));
+  birth_lsn_ = index.birth_lsn();
+  remove_leftovers(index.disk_consistent_lsn);
+  return files;
+}
+
+void StoreState::remove_leftovers(Lsn upto) {
+  std::erase_if(leftovers_, [&](const LayerDesc& layer) {
+    if (layer.range.last_lsn() > upto && layer.range.lsns.start() > birth_lsn_) return false;
+    const std::string path = home_->folder + "/" + layer_name(layer);
+    log::info("removing a layer file that the index does not name", {{"path", path}});
+    const Status removed = home_->disk->remove_file(path);
+    return removed || removed.error().code == ErrorCode::kNotFound;
+  });
+}
+
+std::shared_ptr<const StoreSnapshot> StoreState::snapshot() const {
+  const std::lock_guard lock(snapshot_mutex_);
+  return snapshot_;
+}
+
+void StoreState::change_snapshot(const std::function<void(StoreSnapshot&)>& change) {
+  std::shared_ptr<const StoreSnapshot> before;  // freed after the lock is released
+  const std::lock_guard lock(snapshot_mutex_);
+  auto next = std::make_shared<StoreSnapshot>(*snapshot_);
+  change(*next);
+  before = std::exchange(snapshot_, std::move(next));
+}
+
+void StoreState::freeze_open_layer() {
+  change_snapshot([](StoreSnapshot& next) {
+    next.frozen.insert(next.frozen.begin(), std::exchange(next.open, std::make_shared<MemLayer>()));
+  });
+}
+
+Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed) {
+  const std::lock_guard lock(publish_mutex_);
+  if (is_closed_) return fail(ErrorCode::kCanceled, "the timeline is closed");
+  const std::shared_ptr<const LayerMap> before = map();
+  auto next = std::make_shared<LayerMap>(LayerMap{before->index, {}});
+  TimelineIndex& index = next->index;
+  change(index);
+  if (generation_ != 0 || !home_->store)
+    index.version = {std::max(generation_, index.version.generation), index.version.sequence + 1};
+  add_sample(index.samples, {index.disk_consistent_lsn, clock_()});
+  HELIUM_TRY(index.layout.check(index.disk_consistent_lsn));
+  HELIUM_TRY(home_->disk->replace_file(index_path_, encode_timeline_index(index)));
+  for (const LayerDesc& layer : std::exchange(in_doubt_, {})) leftovers_.push_back(layer);
+  remove_leftovers(index.disk_consistent_lsn);
+
+  for (const LayerDesc& layer : index.layout.layers()) {
+    const auto known = before->files.find(layer.identity());
+    next->files[layer.identity()] =
+        known != before->files.end() ? known->second : std::make_shared<const LayerFile>(home_, layer, true);
+  }
+  for (const auto& [identity, file] : before->files) {
+    if (!next->files.contains(identity)) file->bytes().retire();
+  }
+  change_snapshot([&](StoreSnapshot& snapshot) {
+    snapshot.map = next;
+    if (flushed == nullptr) return;
+    CHECK(!snapshot.frozen.empty() && snapshot.frozen.back().get() == flushed);
+    snapshot.frozen.pop_back();
+  });
+  on_published();
+  return {};
+}
+
+bool StoreState::may_be_on_disk(const Status& published) {
+  const ErrorCode code = published ? ErrorCode() : published.error().code;
+  return code != ErrorCode::kNoSpace && code != ErrorCode::kCanceled && code != ErrorCode::kCorrupt;
+}
+
+void StoreState::remove_after_next_index(const std::vector<LayerDesc>& layers) {
+  const std::lock_guard lock(publish_mutex_);
+  in_doubt_.insert(in_doubt_.end(), layers.begin(), layers.end());
+}
+
+void StoreState::make_room_for_flush(Lsn upto) {
+  const std::lock_guard lock(publish_mutex_);
+  remove_leftovers(upto);
+}
+
+void StoreState::begin_generation(uint32_t generation) {
+  const std::lock_guard lock(publish_mutex_);
+  generation_ = generation;
+}
+
+void StoreState::close() {
+  const std::lock_guard lock(publish_mutex_);
+  is_closed_ = true;
+}
+
+}  // namespace helium::layer

@@ -1,0 +1,76 @@
+// StoreState holds the current state of a store, both in memory (the snapshot) and on disk (<dir>/index).
+//
+// Flushes, jobs, cutoffs and leases all take effect through publish(), and not before. Safe from any thread. Readers
+// wait at most for the copy of one pointer.
+
+#pragma once
+
+#include <mutex>
+
+#include "pageserver/layer/files/layer_map.h"
+#include "pageserver/layer/files/mem_layer.h"
+#include "pageserver/layer/store_options.h"
+
+namespace helium::layer {
+
+// The state that a read works on. It is immutable except for the open layer, which only grows.
+struct StoreSnapshot {
+  std::shared_ptr<MemLayer> open;
+  std::vector<std::shared_ptr<MemLayer>> frozen;  // newest first
+  std::shared_ptr<const LayerMap> map;
+};
+
+Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir);
+
+class StoreState {
+ public:
+  // Compares the directory with the index. Logs missing files, and removes crash leftovers that cannot be needed.
+  static Result<std::unique_ptr<StoreState>> open(const std::filesystem::path& dir, const StoreOptions& options,
+                                                  TimelineIndex index);
+
+  const std::shared_ptr<const LayerHome>& home() const { return home_; }
+  std::shared_ptr<const StoreSnapshot> snapshot() const;
+  std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
+  void freeze_open_layer();
+
+  // Applies `change` to a copy of the current index and writes it durably. Any new layers must already be durable.
+  // Readers then atomically get the new index and stop seeing `flushed`, which must be the oldest frozen layer. Files
+  // that the new index no longer lists are removed when their last reader finishes.
+  // Errors: those of the disk, and kCorrupt if the new layout is invalid.
+  Status publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed = nullptr);
+  // Returns true if publish() may have written the index, in which case the new layers must be kept.
+  static bool may_be_on_disk(const Status& published);
+  void make_room_for_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
+  void remove_after_next_index(const std::vector<LayerDesc>& layers);
+  // Call this once the local index has been compared with the one in the object store. With an object store, the index
+  // version does not advance before that. Otherwise a stale local index could overtake the remote one while the object
+  // store is unavailable.
+  void begin_generation(uint32_t generation);
+  void close();  // Makes publish() fail with kCanceled, because another store may use the directory from now on.
+
+  std::function<void()> on_published;  // must be set before the first publish()
+
+ private:
+  StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline);
+  Result<LayerMap::Files> open_files(const TimelineIndex& index);
+  void change_snapshot(const std::function<void(StoreSnapshot&)>& change);
+  void remove_leftovers(Lsn upto);
+
+  const std::string index_path_;
+  const std::function<UnixSeconds()> clock_;
+  const std::shared_ptr<const LayerHome> home_;
+
+  std::mutex publish_mutex_;
+  // Files left by an earlier run. This and the next members are guarded by publish_mutex_.
+  std::vector<LayerDesc> leftovers_;
+  std::vector<LayerDesc> in_doubt_;   // layers that an index whose write failed may reference
+  // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
+  Lsn birth_lsn_;
+  bool is_closed_ = false;
+  uint32_t generation_ = 0;
+
+  mutable std::mutex snapshot_mutex_;
+  std::shared_ptr<const StoreSnapshot> snapshot_;
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,179 @@
+#include <fmt/format.h>
+
+#include "pageserver/layer/store_impl.h"
+#include "pageserver/layer/compaction/version_sieve.h"
+
+namespace helium::layer {
+
+Status check_put(const Put& put) {
+  const auto kind = static_cast<uint8_t>(put.kind);
+  if (kind < static_cast<uint8_t>(ValueKind::kImage) || kind > static_cast<uint8_t>(ValueKind::kData)) {
+    return fail(ErrorCode::kInvalid, fmt::format("put {}: unknown value kind {}", to_string(put.key), kind));
+  }
+  if (!put.will_init && put.kind != ValueKind::kRecord) {
+    return fail(ErrorCode::kInvalid, fmt::format("put {}: a {} stands by itself", to_string(put.key), to_string(put.kind)));
+  }
+  if (put.bytes.size() > kValueSizeMax) return fail(ErrorCode::kInvalid, fmt::format("put {}: too large", to_string(put.key)));
+  if (!(put.key < Key::max())) return fail(ErrorCode::kInvalid, "put: no such key");
+  return {};
+}
+
+Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
+  for (const Put& put : puts) HELIUM_TRY(check_put(put));
+  const std::lock_guard lock(write_mutex_);
+  if (lsn < last_write_lsn_ || lsn <= frozen_lsn_ || lsn == Lsn::max()) {
+    return fail(ErrorCode::kInvalid, fmt::format("write at {}: the last write was at {}, frozen is up to {}",
+                                                 to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
+  }
+  if (lsn <= settled_lsn_.load() && !std::ranges::all_of(puts, may_come_late, &Put::key))
+    return fail(ErrorCode::kInvalid, fmt::format("write at {}: that LSN is settled", to_string(lsn)));
+  last_write_lsn_ = lsn;
+  settle(Lsn(lsn.bytes() - 1));
+  open_layer_->put(lsn, puts);
+  return {};
+}
+
+void StoreImpl::expect(std::span<const uint64_t> key_hashes) {
+  const std::lock_guard lock(write_mutex_);
+  open_layer_->expect(key_hashes);
+}
+
+void StoreImpl::settle(Lsn lsn) {
+  if (lsn > settled_lsn_.load()) settled_lsn_.store(lsn, std::memory_order_release);
+}
+
+uint64_t StoreImpl::open_bytes() const {
+  const std::shared_ptr<const StoreSnapshot> now = state_->snapshot();
+  return now->open->empty() ? 0 : now->open->memory();
+}
+
+uint64_t StoreImpl::memory_bytes() const {
+  const std::shared_ptr<const StoreSnapshot> now = state_->snapshot();
+  uint64_t bytes = now->open->empty() ? 0 : now->open->memory();
+  for (const auto& layer : now->frozen) bytes += layer->memory();
+  return bytes;
+}
+
+bool StoreImpl::should_freeze() const {
+  const uint64_t bytes = open_bytes();
+  return bytes > 0 && bytes >= options_.freeze_bytes;
+}
+
+bool StoreImpl::freeze_would_wait() const {
+  const std::lock_guard lock(mutex_);
+  return queue_.size() >= options_.max_frozen_layers;
+}
+
+Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
+  const std::lock_guard write_lock(write_mutex_);
+  if (last_record_lsn < last_write_lsn_ || last_record_lsn < frozen_lsn_ || last_record_lsn == Lsn::max()) {
+    return fail(ErrorCode::kInvalid, fmt::format("freeze at {}: the last write was at {}, frozen is up to {}",
+                                                 to_string(last_record_lsn), to_string(last_write_lsn_),
+                                                 to_string(frozen_lsn_)));
+  }
+  std::unique_lock lock(mutex_);
+  const std::shared_ptr<MemLayer> open = state_->snapshot()->open;
+  if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == metadata_queued_) return {};
+  changed_.wait(lock, [this] { return queue_.size() < options_.max_frozen_layers || stopping_; });
+  if (stopping_) return fail(ErrorCode::kCanceled, "freeze: stopped");
+
+  FlushItem item;
+  item.last_record_lsn = last_record_lsn;
+  item.metadata = metadata;
+  if (!open->empty()) {
+    item.layer = open;
+    item.lsns = LsnRange(frozen_lsn_ + 1, last_record_lsn + 1);
+    state_->freeze_open_layer();
+    open_layer_ = state_->snapshot()->open.get();
+  }
+  queue_.push_back(std::move(item));
+  metadata_queued_ = std::move(metadata);
+  frozen_lsn_ = last_write_lsn_ = last_record_lsn;
+  settle(last_record_lsn);
+  flush_task_.wake();
+  return {};
+}
+
+Status StoreImpl::flush_and_wait() {
+  std::unique_lock lock(mutex_);
+  size_t left = queue_.size();
+  lock.unlock();
+  for (; left > 0; --left) HELIUM_TRY(flush_oldest());
+  return {};
+}
+
+// Returns true if flushes must wait for compaction. This bounds the cost of reads when WAL arrives faster than jobs
+// run. Flushes do not wait while the level 0 job fails or the timeline is archived, nor for layers of the first
+// release, which kept its whole history in level 0.
+bool StoreImpl::waits_for_jobs() const {
+  const std::shared_ptr<const LayerMap> map = state_->map();
+  const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
+  return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 && interpreter_ != nullptr &&
+         !compactor_.level0_is_stuck() && !map->index.is_archived();
+}
+
+Result<NextStep> StoreImpl::flush_step() {
+  if (waits_for_jobs()) return NextStep::kLater;
+  HELIUM_ASSIGN(const bool flushed, flush_oldest());
+  return flushed ? NextStep::kAtOnce : NextStep::kWhenWoken;
+}
+
+Result<bool> StoreImpl::flush_oldest() {
+  const std::lock_guard flush_lock(flush_mutex_);
+  std::unique_lock lock(mutex_);
+  if (queue_.empty()) return false;
+  if (stopping_) return fail(ErrorCode::kCanceled, "flush: stopped");
+  FlushItem& item = queue_.front();
+  lock.unlock();
+  if (Status done = flush(item); !done) {
+    ++flush_errors_;
+    if (done.error().code == ErrorCode::kNoSpace) options_.budget->give_back(options_.limits.job_bytes);
+    return fail(std::move(done).error());
+  }
+  item.layer.reset();
+  lock.lock();
+  queue_.pop_front();
+  changed_.notify_all();
+  return true;
+}
+
+Status StoreImpl::flush(FlushItem& item) {
+  if (item.layer && !item.written) {
+    state_->make_room_for_flush(item.last_record_lsn);
+    HELIUM_ASSIGN(item.written, write_level0(item));
+  }
+  const auto change = [&](TimelineIndex& index) {
+    index.disk_consistent_lsn = item.last_record_lsn;
+    index.metadata = item.metadata;
+    if (item.written) index.layout.level0.push_back(*item.written);
+  };
+  return state_->publish(change, item.layer.get());
+}
+
+Result<LayoutEntry> StoreImpl::write_level0(const FlushItem& item) {
+  const LayerRange range{LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
+  LayerOutput output(*state_->home(), range, kPackedFast, UINT64_MAX, stopping_);
+  const Retention everything;
+  VersionSieve sieve({everything, interpreter_, options_.limits.chain_records, range.last_lsn()}, output);
+  output.begin(range);
+  HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
+    return sieve.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
+                     entry.shared ? reinterpret_cast<uintptr_t>(entry.data) : 0);
+  }));
+  HELIUM_TRY(sieve.finish());
+  HELIUM_TRY(output.end());
+  HELIUM_TRY(output.finish());
+  output.keep();
+  ++flushes_;
+  hot_images_ += sieve.images();
+  options_.counters->flushed_bytes += output.layers().front().file_size;
+  return output.entries().front();
+}
+
+Status StoreImpl::set_metadata(Bytes metadata) {
+  const std::lock_guard lock(write_mutex_);
+  metadata_queued_.reset();
+  return state_->publish([&](TimelineIndex& index) { index.metadata = metadata; });
+}
+
+}  // namespace helium::layer

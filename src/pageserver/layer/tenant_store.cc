@@ -1,0 +1,300 @@
+#include "pageserver/layer/tenant_store.h"
+
+#include "common/base/log.h"
+#include "common/base/quantity.h"
+#include "pageserver/layer/store_state.h"
+#include "pageserver/layer/unfinished_folder.h"
+
+namespace helium::layer {
+namespace {
+
+constexpr uint64_t kUploadWaitedFor = 512 << 20;  // the most bytes of an ancestor's upload that a creation waits for
+
+// Orders the timelines so that each comes after its ancestor, unless they form a cycle.
+std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<TimelineId>> ancestors) {
+  std::vector<TimelineId> order;
+  while (!ancestors.empty()) {
+    std::vector<TimelineId> upwards;
+    for (auto next = ancestors.extract(ancestors.begin()); next; next = ancestors.extract(next.mapped().value_or(TimelineId()))) {
+      upwards.push_back(next.key());
+    }
+    order.insert(order.end(), upwards.rbegin(), upwards.rend());
+  }
+  return order;
+}
+
+Status keep_trying(const TenantStore::TryAgain& try_again, const std::function<Status()>& step) {
+  Status done = step();
+  while (!done && try_again && try_again(done.error())) done = step();
+  return done;
+}
+
+}  // namespace
+
+std::filesystem::path TenantStore::folder_of(const TimelineId& id, std::string_view suffix) const {
+  return dir_ / "timelines" / (to_string(id) += suffix);
+}
+
+std::optional<TenantStore::Member> TenantStore::find(const TimelineId& id) const {
+  const std::lock_guard lock(mutex_);
+  const auto found = members_.find(id);
+  return found == members_.end() ? std::nullopt : std::optional(found->second);
+}
+
+void TenantStore::put(Member member) {
+  const std::lock_guard lock(mutex_);
+  if (member.former_ancestor.is_valid()) promotions_.insert(member.id);
+  else promotions_.erase(member.id);
+  std::swap(members_[member.id], member);
+}
+
+std::vector<TenantStore::Member> TenantStore::members() const {
+  const std::lock_guard lock(mutex_);
+  std::map<TimelineId, std::optional<TimelineId>> ancestors;
+  for (const auto& [id, member] : members_) ancestors[id] = member.ancestor_id;
+  std::vector<Member> members;
+  for (const TimelineId& id : ancestors_first(std::move(ancestors))) members.push_back(members_.at(id));
+  return members;
+}
+
+void TenantStore::stop() {
+  for (const Member& member : members()) {
+    if (member.store) member.store->stop();
+  }
+}
+
+// --- loading ---
+
+Status TenantStore::load() {
+  Disk& disk = *options_.disk;
+  HELIUM_ASSIGN(const std::vector<std::string> folders, disk.list_folders(dir_ / "timelines"));
+  std::map<TimelineId, Result<TimelineIndex>> indexes;
+  for (const auto& [id, error] : unreadable_) indexes.emplace(id, fail(error));
+  for (const std::string& name : folders) {
+    const auto id = parse_timeline_id(name.substr(0, name.find('.')));
+    if (!id) continue;
+    if (name == to_string(*id)) {
+      indexes.emplace(*id, read_index(disk, folder_of(*id)));
+    } else if (UnfinishedFolder::name_of(name) == to_string(*id)) {
+      UnfinishedFolder::remove(disk, dir_ / "timelines" / name);
+    } else if (name == folder_of(*id, kDeletedSuffix).filename()) {
+      const std::lock_guard lock(mutex_);
+      removals_[*id];
+    }
+  }
+  std::map<TimelineId, std::optional<TimelineId>> ancestors;
+  for (const auto& [id, index] : indexes)
+    ancestors[id] = index && index->ancestor ? std::optional(index->ancestor->id) : std::nullopt;
+  {
+    const std::lock_guard lock(mutex_);
+    members_.clear();
+    promotions_.clear();
+  }
+  for (const TimelineId& id : ancestors_first(std::move(ancestors))) put(open(id, indexes.extract(id).mapped()));
+  return {};
+}
+
+TenantStore::Member TenantStore::open(const TimelineId& id, const Result<TimelineIndex>& index) const {
+  Member member{.id = id, .hides_point = true};
+  if (!index) {
+    member.broken = index.error().code == ErrorCode::kNotFound ? missing_file(folder_of(id) / "index") : index.error().message;
+    // so that no index from the object store replaces it
+    if (index.error().code == ErrorCode::kTooNew) member.loaded.generation = UINT32_MAX;
+    return member;
+  }
+  if (index->timeline_id != id) {
+    member.broken = "'" + (folder_of(id) / "index").string() + "' is the index of timeline " + to_string(index->timeline_id);
+    return member;
+  }
+  member.loaded = index->version;
+  member.former_ancestor = index->former_ancestor;
+  member.hides_point = index->ancestor.has_value();
+  if (index->ancestor) member.ancestor_id = index->ancestor->id;
+  const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
+    const std::optional<Member> ancestor = find(ancestor_id);
+    // Otherwise open() holds the branch point next, or there is no ancestor to hold it.
+    member.hides_point = ancestor && !ancestor->store;
+    if (ancestor && ancestor->store) return ancestor->store;
+    return fail(ErrorCode::kNotFound, "its ancestor " + to_string(ancestor_id) + " is not there");
+  };
+  auto store = TimelineStore::open(folder_of(id), resolve, options_);
+  if (store) member.store = std::move(*store);
+  else member.broken = store.error().message;
+  return member;
+}
+
+Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) {
+  if (const std::optional<Member> member = find(id); member && member->store) member->store->stop();
+  const auto make_empty = [&]() -> Status {
+    HELIUM_ASSIGN(const TimelineIndex old, read_index(*options_.disk, folder_of(id)));
+    return put_local_index(old.emptied(*metadata));
+  };
+  Status emptied = metadata ? make_empty() : Status();
+  put(open(id, read_index(*options_.disk, folder_of(id))));
+  is_attached_ = false;  // the new store must be compared with the object store again
+  return emptied;
+}
+
+// --- creating and deleting ---
+
+Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill,
+                                                           const TryAgain& try_again) {
+  HELIUM_TRY(check_attached());
+  HELIUM_TRY(check_no_promotion());
+  HELIUM_TRY(keep_trying(try_again, [&] { return prepare_store_for(create); }));
+  const TimelineId id = create.timeline_id;
+  {
+    const std::lock_guard lock(mutex_);
+    if (members_.contains(id)) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " exists already");
+    if (removals_.contains(id) || tombstones_.contains(id)) {
+      return fail(ErrorCode::kInvalid,
+                  "timeline " + to_string(id) + " was deleted, or its creation failed: begin again, with another id");
+    }
+    if (!being_created_.insert(id).second) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " is being created");
+  }
+  create.store = options_;
+  const auto create_here = [&]() -> Result<std::shared_ptr<TimelineStore>> {
+    UnfinishedFolder folder(*options_.disk, folder_of(id));
+    HELIUM_TRY(folder.clear());
+    {
+      HELIUM_ASSIGN(const auto store, TimelineStore::create(folder.path(), create));
+      if (fill) HELIUM_TRY(fill(*store));
+    }
+    HELIUM_TRY(folder.publish());
+    HELIUM_ASSIGN(auto store, TimelineStore::open(folder_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
+    folder.keep();
+    if (options_.remote) store->begin_uploads({}, 0);
+    put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "", store->index()->version});
+    return store;
+  };
+  Result<std::shared_ptr<TimelineStore>> store = create_here();
+  if (!store) {
+    if (create.ancestor) create.ancestor->release(id);
+  } else if (Status stored = keep_trying(try_again, [&] { return (*store)->upload(); }); !stored) {
+    (*store)->stop();
+    // The upload of its index may still complete. If this fails too, a timeline remains whose creation was never
+    // acknowledged.
+    (void)mark_deleted(id);
+    store = fail(std::move(stored).error());
+  }
+  const std::lock_guard lock(mutex_);
+  being_created_.erase(id);
+  return store;
+}
+
+// Ensures that the object store has the ancestors of a new branch. The ancestor that holds the branch point needs an
+// index uploaded by this run, because a delayed index of an earlier run would not know the branch point. Older
+// ancestors only need to have some index there.
+Status TenantStore::prepare_store_for(const CreateOptions& create) {
+  if (!options_.remote) return {};
+  bool may_hold = true;
+  for (auto above = create.ancestor; above; above = above->ancestor()) {
+    const bool is_there = (may_hold ? above->remote_consistent_lsn() : above->uploaded_lsn()).is_valid();
+    may_hold = may_hold && create.ancestor_lsn < above->start_lsn();
+    if (is_there) continue;
+    if (const uint64_t bytes = above->stats().unstored_bytes; bytes > kUploadWaitedFor) {
+      return fail(ErrorCode::kUnavailable, "timeline " + to_string(above->timeline_id()) + " has " + format_size(bytes) +
+                                               " to upload first: try again later");
+    }
+    HELIUM_TRY(above->upload());
+  }
+  // Fail now if the object store is unavailable, so that the timeline id is not used up.
+  return options_.remote->confirm();
+}
+
+Status TenantStore::remove(const TimelineId& id) {
+  HELIUM_TRY(check_attached());
+  const std::optional<Member> member = find(id);
+  // A broken timeline blocks the promotion, so it may always be deleted.
+  if (member && member->store) HELIUM_TRY(check_no_promotion(id));
+  {
+    const std::lock_guard lock(mutex_);
+    const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
+    if (has_remains && !member) removals_[id];
+    if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
+    for (const auto& [other_id, other] : members_) {
+      if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.hides_point || member->hides_point))) continue;
+      return fail(ErrorCode::kExists, "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken, and may be") +
+                                          " a branch of " + to_string(id) + ": delete that first");
+    }
+  }
+  if (options_.remote) HELIUM_TRY(options_.remote->confirm());
+  if (member->store) member->store->stop();
+  Status marked = mark_deleted(id);
+  if (find(id)) (void)reopen(id, std::nullopt);
+  else unreadable_.erase(id);
+  return marked;
+}
+
+Status TenantStore::mark_deleted(const TimelineId& id) {
+  Disk& disk = *options_.disk;
+  HELIUM_TRY(disk.exists(folder_of(id)) ? disk.rename(folder_of(id), folder_of(id, kDeletedSuffix))
+                                        : disk.make_folder(folder_of(id, kDeletedSuffix)));
+  {
+    const std::lock_guard lock(mutex_);
+    promotions_.erase(id);
+    const auto member = members_.extract(id);
+    removals_[id] = member ? member.mapped().ancestor_id : std::nullopt;
+  }
+  return disk.sync_folder(dir_ / "timelines");
+}
+
+bool TenantStore::has_removals() const {
+  const std::lock_guard lock(mutex_);
+  return !removals_.empty();
+}
+
+Status TenantStore::finish_removals(const std::function<Status(const TimelineId&)>& also) {
+  HELIUM_TRY(check_attached());
+  for (const auto& [id, ancestor_id] : std::map(removals_)) {
+    HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));  // the rename may not have been synced yet
+    if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
+    if (also) HELIUM_TRY(also(id));
+    HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
+    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->release(id);
+    log::info("timeline deleted", {{"timeline", id}});
+    const std::lock_guard lock(mutex_);
+    removals_.erase(id);
+    tombstones_.insert(id);
+  }
+  return {};
+}
+
+Status TenantStore::check_may_forget() const {
+  HELIUM_TRY(check_attached());
+  HELIUM_TRY(check_no_promotion());
+  const std::lock_guard lock(mutex_);
+  if (!removals_.empty())
+    return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted: try again");
+  for (const auto& [id, member] : members_) {
+    if (!member.hides_point) continue;
+    return fail(ErrorCode::kCorrupt,
+                "all history stays until timeline " + to_string(id) + " is mended or deleted: " + member.broken);
+  }
+  return {};
+}
+
+// --- settings ---
+
+Result<Bytes> TenantStore::read_config() const {
+  if (options_.remote) {
+    HELIUM_ASSIGN(const Bytes stored, options_.remote->get_config());
+    if (!stored.empty()) {
+      (void)options_.disk->replace_file(dir_ / "config", stored);
+      return stored;
+    }
+  }
+  Result<Bytes> config = options_.disk->read_all(dir_ / "config");
+  // The tenant now has an object store, or a different one.
+  if (config && options_.remote) HELIUM_TRY(options_.remote->put_config(*config));
+  return !config && config.error().code == ErrorCode::kNotFound ? Bytes() : config;
+}
+
+Status TenantStore::write_config(ByteView config) {
+  HELIUM_TRY(check_attached());
+  if (options_.remote) HELIUM_TRY(options_.remote->put_config(config));
+  const Status kept = options_.disk->replace_file(dir_ / "config", config);
+  return options_.remote ? Status() : kept;
+}
+
+}  // namespace helium::layer

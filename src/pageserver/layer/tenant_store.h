@@ -1,0 +1,130 @@
+// TenantStore manages the tree of timeline stores of one tenant, on the local disk and in the object store.
+//
+//   <dir>/timelines/TIMELINE/          a timeline (store.h)
+//   <dir>/timelines/TIMELINE.partial/  a timeline that is being created (unfinished_folder.h)
+//   <dir>/timelines/TIMELINE.deleted/  a deleted timeline that may still have objects in the object store
+//   <dir>/config                       the caller's opaque settings; used if the object store has none
+//   <dir>/shared_until                 Unix time, in decimal, until which an earlier owner may still read
+//
+// load() needs only the local disk, so timelines serve reads and ingest WAL while the object store is unavailable.
+// attach() claims the tenant in the object store. From then on the stores upload, and timelines can be created and
+// deleted. A timeline without a valid index, either local or remote, is marked as broken together with its branches,
+// and none of its data is removed.
+// Errors: those of the disk and the object store, kUnavailable if the tenant is not attached, and kFenced if another
+// process owns it.
+// Thread safety: any number of create() and const calls may run concurrently. The caller must ensure that any other
+// call overlaps only with const calls.
+
+#pragma once
+
+#include <map>
+#include <mutex>
+
+#include "pageserver/layer/remote/remote_tenant.h"
+#include "pageserver/layer/store.h"
+
+namespace helium::layer {
+
+// The time in seconds for which an earlier owner may keep reading the layers of its last index.
+inline constexpr UnixSeconds kLeasePeriod = 600;
+
+class TenantStore {
+ public:
+  struct Member {
+    TimelineId id;
+    std::optional<TimelineId> ancestor_id;
+    std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
+    std::string broken;
+    IndexVersion loaded;       // the version of the index that was loaded from the disk
+    bool hides_point = false;  // the timeline may have a branch point that is not being held
+    TimelineId former_ancestor;  // set while the timeline is being promoted
+  };
+
+  // `owner` identifies this pageserver in claims. It must stay the same across restarts.
+  TenantStore(std::filesystem::path dir, StoreOptions options, std::string owner)
+      : dir_(std::move(dir)), options_(std::move(options)), owner_(std::move(owner)) {}
+  ~TenantStore() { stop(); }
+
+  Status load();  // reads the index of each timeline, but no layer
+  void stop();
+  std::vector<Member> members() const;  // ancestors first
+
+  enum class Take { kIfOurs, kFromAnybody };
+  // Claims the tenant in the object store. If that has newer indexes than the disk, all stores are stopped and loaded
+  // again, even if the call then fails.
+  Status attach(Take take);
+  Status check_attached() const;  // always succeeds without an object store
+  bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
+  const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
+
+  // create() creates a timeline, which is durable when the call returns, also in the object store. `fill` may import
+  // data into it. After an error the timeline is deleted. `try_again` decides whether to retry each time the object
+  // store fails, and may sleep first.
+  // Errors: kExists, and kInvalid if a timeline with this id was deleted.
+  using TryAgain = std::function<bool(const Error&)>;
+  Result<std::shared_ptr<TimelineStore>> create(CreateOptions create, const std::function<Status(TimelineStore&)>& fill = {},
+                                                const TryAgain& try_again = {});
+  // Stops the timeline's store and makes the deletion durable on the local disk. May be repeated.
+  // Errors: kNotFound, and kExists if the timeline has branches.
+  Status remove(const TimelineId& id);
+  // Completes all pending deletions, including those of earlier runs. For each timeline it writes the tombstone,
+  // removes the objects, calls `also`, removes the directory, and finally releases the branch point.
+  Status finish_removals(const std::function<Status(const TimelineId&)>& also = {});
+  bool has_removals() const;
+  // promote() makes a branch independent by giving it the data that it sees in its ancestors. Siblings that branched
+  // off at or before its branch point become its branches. The stores of all these timelines are replaced, even if the
+  // call fails. `on_replaced` is called immediately afterwards, because the old stores no longer flush.
+  // May be repeated. Precondition: the ancestors are flushed.
+  using OnReplaced = std::function<void()>;
+  Status promote(const TimelineId& id, const OnReplaced& on_replaced);
+  // completes interrupted promotions, including those of earlier runs
+  Status finish_promotions(const OnReplaced& on_replaced);
+  // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If `of`
+  // is given, it fails only if that timeline is the promoted branch or its former ancestor, which must not be deleted.
+  Status check_no_promotion(std::optional<TimelineId> of = std::nullopt) const;
+  // Stops the timeline's store and opens it again. If `metadata` is given, the timeline is reset to the empty state
+  // that create() produced. The caller must then reopen the timeline's branches too.
+  Status reopen(const TimelineId& id, std::optional<Bytes> metadata);
+  // Succeeds if all branch points are held, so that cutoffs may advance. Otherwise the error gives the reason.
+  Status check_may_forget() const;
+
+  Result<Bytes> read_config() const;  // returns no bytes if there is no configuration
+  Status write_config(ByteView config);
+
+ private:
+  using Listing = std::map<TimelineId, RemoteObjects>;
+  std::filesystem::path folder_of(const TimelineId& id, std::string_view suffix = "") const;
+  Member open(const TimelineId& id, const Result<TimelineIndex>& index) const;
+  std::optional<Member> find(const TimelineId& id) const;
+  void put(Member member);
+  Status prepare_store_for(const CreateOptions& create);
+  Status mark_deleted(const TimelineId& id);
+  // tenant_store_promote.cc
+  Status upload_all_concerned(const Member& branch);
+  Status finish_promotion(Member root, const OnReplaced& on_replaced);
+  Status reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced);
+  // tenant_store_attach.cc
+  Status claim(Take take);
+  Status begin_sharing(bool with_earlier_owner);
+  Status catch_up(const Listing& listing);
+  Status put_local_index(const TimelineIndex& index);
+
+  const std::filesystem::path dir_;
+  const StoreOptions options_;
+  const std::string owner_;
+  std::atomic<bool> is_attached_{false}, was_deleted_{false};
+  // Set while catch_up() is incomplete. The members may then be stopped, or differ from the disk.
+  bool was_interrupted_ = false;
+  UnixSeconds remove_from_ = 0;
+  std::map<TimelineId, Error> unreadable_;  // newer indexes in the object store that could not be decoded
+
+  mutable std::mutex mutex_;  // guards the members below; never held during disk I/O
+  std::map<TimelineId, Member> members_;
+  std::set<TimelineId> being_created_, tombstones_, promotions_;
+  // Timelines that have layers but no index in the object store. The layers are kept until the timeline is deleted.
+  std::set<TimelineId> without_index_;
+  // Pending deletions, each with the ancestor that holds its branch point.
+  std::map<TimelineId, std::optional<TimelineId>> removals_;
+};
+
+}  // namespace helium::layer

@@ -1,0 +1,142 @@
+// TenantStore::promote() turns a branch into a root timeline, and its older siblings into its branches. The steps are:
+//
+//   1. The branch gets a local index that lists all layers that it reads, and its `former_ancestor`.
+//   2. That index is uploaded.
+//   3. Each sibling's index is changed to name the branch as its ancestor, and is uploaded.
+//   4. `former_ancestor` is cleared.
+//
+// Between steps 1 and 4, the object store may have the old tree or the new one, regardless of the local disk. During
+// that time no cutoff advances, no timeline is created, and neither the branch nor its former ancestor can be deleted.
+// A run that finds a `former_ancestor` resumes at step 2, with index versions higher than those of any upload still in
+// flight.
+
+#include "common/base/log.h"
+#include "pageserver/layer/tenant_store.h"
+
+namespace helium::layer {
+namespace {
+
+using Member = TenantStore::Member;
+
+Status check_none_is_broken(const std::vector<Member>& members) {
+  for (const Member& member : members) {
+    if (member.store) continue;
+    return fail(ErrorCode::kCorrupt,
+                "no branch is promoted until timeline " + to_string(member.id) + " is mended or deleted: " + member.broken);
+  }
+  return {};
+}
+
+// Returns the timelines that become branches of `root`. They branched off the former ancestor no later than `root` did,
+// and `root` retains every LSN that they and their own branches read there.
+std::set<TimelineId> followers_of(const TimelineIndex& root, const TimelineId& former, const std::vector<Member>& members) {
+  std::set<TimelineId> followers;
+  // for each timeline: the follower that it reads through, and the LSN
+  std::map<TimelineId, std::pair<TimelineId, Lsn>> reads;
+  for (const Member& member : members) {
+    if (!member.ancestor_id) continue;
+    const Lsn start_lsn = member.store->start_lsn();
+    if (const auto above = reads.find(*member.ancestor_id); above != reads.end()) {
+      reads[member.id] = {above->second.first, std::min(above->second.second, start_lsn)};
+    } else if (start_lsn <= root.start_lsn && (member.ancestor_id == former || member.ancestor_id == root.timeline_id)) {
+      reads[member.id] = {member.id, start_lsn};
+      followers.insert(member.id);
+    }
+  }
+  for (const auto& [id, read] : reads) {
+    if (!root.retention.retains(KeyRange::all(), read.second)) followers.erase(read.first);
+  }
+  return followers;
+}
+
+// Returns `tops` and all their descendants, ancestors first.
+std::vector<TimelineId> trees_of(std::set<TimelineId> tops, const std::vector<Member>& members) {
+  std::vector<TimelineId> all;
+  for (const Member& member : members) {
+    if (member.ancestor_id && tops.contains(*member.ancestor_id)) tops.insert(member.id);
+    if (tops.contains(member.id)) all.push_back(member.id);
+  }
+  return all;
+}
+
+}  // namespace
+
+Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced) {
+  HELIUM_TRY(finish_promotions(on_replaced));
+  const std::optional<Member> member = find(id);
+  if (!member) return fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
+  HELIUM_TRY(check_none_is_broken(members()));
+  if (!member->ancestor_id) return {};
+  HELIUM_TRY(check_may_forget());
+  HELIUM_TRY(upload_all_concerned(*member));
+
+  const Result<TimelineIndex> root = member->store->stop_as_root();
+  const Status written = root ? put_local_index(*root) : fail(root.error());
+  // This also runs after an error, so that the new store removes the unused links.
+  HELIUM_TRY(reopen_trees({id}, on_replaced));
+  return written ? finish_promotions(on_replaced) : written;
+}
+
+// Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
+// timeline that cannot upload fail the promotion before it starts.
+Status TenantStore::upload_all_concerned(const Member& branch) {
+  for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->upload());
+  for (const Member& each : members()) {
+    if (each.ancestor_id == branch.ancestor_id && each.store->start_lsn() <= branch.store->start_lsn())
+      HELIUM_TRY(each.store->upload());
+  }
+  return {};
+}
+
+Status TenantStore::reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced) {
+  for (const TimelineId& id : trees_of(std::move(tops), members())) (void)reopen(id, std::nullopt);
+  on_replaced();
+  const Status attached = attach(Take::kIfOurs);
+  on_replaced();  // attach() may have reloaded all stores
+  return attached;
+}
+
+Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
+  const std::lock_guard lock(mutex_);
+  for (const TimelineId& id : promotions_) {
+    if (of && of != id && of != members_.at(id).former_ancestor) continue;
+    return fail(ErrorCode::kUnavailable,
+                "timeline " + to_string(id) + " is being promoted: try again; to promote it again tells what that waits for");
+  }
+  return {};
+}
+
+Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
+  HELIUM_TRY(check_attached());
+  while (!promotions_.empty()) {
+    HELIUM_TRY(check_none_is_broken(members()));
+    HELIUM_TRY(finish_promotion(*find(*promotions_.begin()), on_replaced));
+  }
+  return {};
+}
+
+Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
+  const TimelineId former_id = std::exchange(root.former_ancestor, {});
+  HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // its index may not have been synced yet
+  HELIUM_TRY(root.store->upload());
+  std::set<TimelineId> moved;
+  for (const TimelineId& id : followers_of(*root.store->index(), former_id, members())) {
+    const Member follower = *find(id);
+    HELIUM_TRY(follower.store->amend([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
+    HELIUM_TRY(follower.store->upload());
+    if (follower.ancestor_id != root.id) moved.insert(id);
+  }
+  HELIUM_TRY(root.store->amend([](TimelineIndex& index) { index.former_ancestor = {}; }));
+  HELIUM_TRY(root.store->upload());
+  put(root);
+  log::info("timeline promoted", {{"timeline", root.id}, {"siblings", moved.size()}});
+
+  const std::optional<Member> former = find(former_id);
+  const Status reopened = reopen_trees(std::move(moved), on_replaced);
+  for (const TimelineId& id : trees_of({root.id}, members())) {
+    if (former) former->store->release(id);
+  }
+  return reopened;
+}
+
+}  // namespace helium::layer

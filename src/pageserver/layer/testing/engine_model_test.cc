@@ -1,0 +1,92 @@
+// Goal: under any sequence of jobs, cutoffs, crashes and changes of owner, a read returns either an error or what a
+// store without garbage collection would return, and all data that was guaranteed to be retained can be read.
+// Method: see model/schedule.h. HELIUM_ENGINE_SEED=N and HELIUM_ENGINE_SEEDS=COUNT select the schedules.
+
+#include <gtest/gtest.h>
+
+#include <cstdlib>
+
+#include "common/base/log.h"
+#include "common/base/testing/sanitized.h"
+#include "pageserver/layer/testing/schedule.h"
+
+namespace helium::layer::model {
+namespace {
+
+class EngineModel : public ::testing::Test {
+ protected:
+  EngineModel() { log::set_level(log::Level::kError); }
+  ~EngineModel() override { log::set_level(log::Level::kInfo); }
+
+  static uint64_t from_environment(const char* name, uint64_t otherwise) {
+    const char* text = std::getenv(name);
+    return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
+  }
+
+  static void run_seeds(uint64_t count, int steps) {
+    const uint64_t first = from_environment("HELIUM_ENGINE_SEED", 1);
+    count = from_environment("HELIUM_ENGINE_SEEDS", count);
+    Outcome sum;
+    for (uint64_t seed = first; seed < first + count; ++seed) {
+      const Outcome outcome = run_schedule({.seed = seed, .steps = steps});
+      EXPECT_EQ(outcome.violation, "") << "HELIUM_ENGINE_SEED=" << seed << " HELIUM_ENGINE_SEEDS=1";
+      EXPECT_TRUE(seed % 20 != 0 || run_schedule({.seed = seed, .steps = steps}) == outcome)
+          << "seed " << seed << " does not repeat";
+      for (const auto figure :
+           {&Outcome::jobs, &Outcome::cutoffs, &Outcome::deletions, &Outcome::promotions, &Outcome::takeovers, &Outcome::reads})
+        sum.*figure += outcome.*figure;
+    }
+    std::printf("%lu schedules: %lu jobs, %lu cutoffs, %lu deletions, %lu promotions, %lu take-overs, %lu databases read\n",
+                count, sum.jobs, sum.cutoffs, sum.deletions, sum.promotions, sum.takeovers, sum.reads);
+  }
+
+  static void cut_everywhere(uint64_t seed, int steps, uint64_t stride) {
+    const Outcome whole = run_schedule({.seed = seed, .steps = steps, .is_calm = true});
+    for (uint64_t cut = 0; cut < whole.operations; cut += stride) {
+      ASSERT_EQ(run_schedule({.seed = seed, .steps = steps, .is_calm = true, .cut_before = cut}).violation, "")
+          << "seed " << seed << ", operation " << cut;
+    }
+    std::printf("seed %lu: %lu operations\n", seed, whole.operations);
+  }
+};
+
+TEST_F(EngineModel, SchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 10 : 1000, 120); }
+TEST_F(EngineModel, LongSchedulesKeepWhatWasPromised) { run_seeds(kSanitized ? 200 : 10'000, 600); }
+
+// Regression: the first upload of a timeline was interrupted and the disk was lost. No deletion removed the uploaded
+// layers.
+TEST_F(EngineModel, SchedulesThatOnceFailedKeepWhatWasPromised) { EXPECT_EQ(run_schedule({.seed = 27809}).violation, ""); }
+
+// Regression: files were removed in hash table order, which made the schedule nondeterministic.
+TEST_F(EngineModel, AScheduleThatOnceDidNotRepeatDoes) {
+  const Outcome first = run_schedule({.seed = 89640});
+  for (int again = 0; again < 5; ++again) EXPECT_TRUE(run_schedule({.seed = 89640}) == first);
+}
+
+TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
+  constexpr int kSteps = 50;
+  for (uint64_t seed = 1; seed < 1000; ++seed) {  // find the first seed that has all kinds of work
+    const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .is_calm = true});
+    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
+      return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
+  }
+  FAIL() << "schedules do too little";
+}
+
+TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
+  for (uint64_t seed = 1; seed <= (kSanitized ? 1 : 20); ++seed) cut_everywhere(seed, 120, 1);
+}
+
+TEST_F(EngineModel, EveryPlantedBugIsFound) {
+  if (kSanitized) GTEST_SKIP() << "it tries the model, not the engine";
+  for (int bug = 1; bug < static_cast<int>(Bug::kCount); ++bug) {
+    uint64_t seed = 0;
+    std::string violation;
+    while (violation.empty() && seed < 1000) violation = run_schedule({.seed = ++seed, .bug = static_cast<Bug>(bug)}).violation;
+    EXPECT_NE(violation, "") << "bug " << bug;
+    std::printf("bug %d, seed %lu: %.100s\n", bug, seed, violation.c_str());
+  }
+}
+
+}  // namespace
+}  // namespace helium::layer::model

@@ -1,0 +1,39 @@
+// The engine's model test. Two pageservers take one tenant over from each other, in a single thread, following a
+// schedule derived from a seed.
+//
+// The steps are WAL ingest, flushes, jobs, cutoffs, leases, branches, promotions, deletions, uploads, evictions,
+// archiving, file damage, kills, power losses, lost disks, and take-overs between any two object store requests. The
+// model checks that:
+// - Every read, by the owner or not, returns the correct data or an error.
+// - The owner can read everything that must be retained: the history window, branch points and leases. It never needs
+//   WAL that was reported as safe to drop.
+// - Jobs terminate and keep the layout within its bounds. At the end, the object store alone has all data, undamaged,
+//   and has no unreferenced objects.
+
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "pageserver/layer/testing/machine.h"
+
+namespace helium::layer::model {
+
+struct Schedule {
+  uint64_t seed = 0;
+  int steps = 120;
+  Bug bug = Bug::kNone;
+  bool is_calm = false;              // if true, no operation fails at random
+  uint64_t cut_before = UINT64_MAX;  // the power fails before this disk or object store operation
+};
+
+struct Outcome {
+  std::string violation;  // empty if all checks passed
+  uint64_t operations = 0, jobs = 0, cutoffs = 0, deletions = 0, promotions = 0, takeovers = 0, fetched_bytes = 0, reads = 0;
+  friend bool operator==(const Outcome&, const Outcome&) = default;
+};
+
+// Runs one schedule. The same schedule always gives the same outcome.
+Outcome run_schedule(const Schedule& schedule);
+
+}  // namespace helium::layer::model

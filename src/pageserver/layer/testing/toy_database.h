@@ -1,0 +1,181 @@
+// A toy database for engine tests. It has only those features of PostgreSQL that make storage difficult.
+//
+// Relations grow, shrink, are dropped and are created again. Databases are copied by reference, and redo fails for some
+// records. A page is a single number that depends on every record since the last one that initialized it. Each WAL
+// record carries the expected state of the database, which is computed without a store.
+
+#pragma once
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/layer/testing/machine.h"
+#include "pageserver/layer/store.h"
+
+namespace helium::layer::model {
+
+// A record that fails redo, and also the value of the page after such a record.
+inline constexpr uint64_t kRefused = 0;
+inline uint64_t redo(uint64_t page, uint64_t record) {
+  return page == kRefused || record == kRefused ? kRefused : (page * 31 + record) | 1;
+}
+
+struct Size {
+  uint32_t blocks = 0;
+  uint32_t from_database = 0;  // the source database, if the relation is a copy
+  uint64_t from_blocks = 0;
+  Lsn from_lsn;
+};
+struct Relation {
+  Size size;
+  std::vector<uint64_t> pages;
+  Lsn sized_at;
+  friend bool operator==(const Relation& x, const Relation& y) { return x.pages == y.pages && x.sized_at == y.sized_at; }
+};
+using Database = std::map<Key, Relation>;  // keyed by each relation's size key
+
+struct Record {
+  struct Change {
+    Key key;
+    ValueKind kind;
+    bool will_init;
+    Bytes bytes;
+  };
+  Lsn lsn;
+  Database after;
+  std::vector<Change> changes;
+
+  Status write_to(TimelineStore& store) const {
+    std::vector<Put> puts;
+    for (const Change& change : changes) {  // adjacent changes with equal bytes share one value
+      const bool is_shared = !puts.empty() && std::ranges::equal(puts.back().bytes, change.bytes);
+      puts.push_back({change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
+    }
+    return store.write(lsn, puts);
+  }
+};
+
+template <typename T>
+Bytes padded(const T& value, size_t size = sizeof(T)) {
+  Bytes bytes(size);
+  store(bytes.data(), value);
+  return bytes;
+}
+
+inline Record next_record(const Record& last, Fate& fate) {
+  Record record{last.lsn + 8, last.after, {}};
+  const auto any_rel = [&] { return pg::RelTag{1, 1 + uint32_t(fate.below(3)), uint32_t(fate.below(2)), pg::Fork::kMain}; };
+  const auto resize = [&](const pg::RelTag& rel, size_t blocks) {
+    Relation& relation = record.after[Key::rel_size(rel)];
+    relation.pages.resize(relation.size.blocks = uint32_t(blocks));
+    relation.size.from_blocks = std::min(relation.size.from_blocks, blocks);
+    relation.sized_at = record.lsn;
+    record.changes.push_back({Key::rel_size(rel), ValueKind::kData, true, padded(relation.size)});
+  };
+  const pg::RelTag rel = any_rel();
+  if (fate.one_in(25)) {
+    record.after.erase(Key::rel_size(rel));
+    record.changes.push_back({Key::rel_size(rel), ValueKind::kTombstone, true, {}});
+    return record;
+  }
+  Relation& relation = record.after[Key::rel_size(rel)];
+  const pg::RelTag source{1, any_rel().dbnode, rel.relnode, pg::Fork::kMain};
+  if (fate.one_in(25)) {
+    resize(rel, fate.below(relation.pages.size() + 1));
+  } else if (last.after.contains(Key::rel_size(source)) && fate.one_in(20)) {
+    relation.pages = last.after.at(Key::rel_size(source)).pages;
+    relation.size = {0, source.dbnode, relation.pages.size(), last.lsn};
+    resize(rel, relation.pages.size());
+  } else {
+    const uint64_t number = fate.one_in(40) ? kRefused : fate.random() | 1;
+    const Bytes bytes = padded(number, fate.one_in(3) ? 5000 : 8 + fate.below(900));
+    const size_t first = fate.below(std::min<size_t>(relation.pages.size() + 1, 4)), end = first + 1 + fate.below(2),
+                 had = relation.pages.size();
+    if (end > had) resize(rel, end);
+    for (size_t block = first; block < end; ++block) {
+      const bool will_init = block >= had || fate.one_in(12);
+      relation.pages[block] = will_init ? number : redo(relation.pages[block], number);
+      record.changes.push_back({Key::rel_block(rel, uint32_t(block)), ValueKind::kRecord, will_init, bytes});
+    }
+  }
+  return record;
+}
+
+class ToyReader final : public Interpreter {
+ public:
+  ToyReader(const TimelineStore& store, Bug bug, std::function<bool()> is_ready)
+      : store_(store), bug_(bug), is_ready_(std::move(is_ready)) {}
+
+  Result<Database> read_all(Lsn at) const {
+    HELIUM_ASSIGN(Database database, sizes(at));
+    for (auto& [key, relation] : database) {
+      for (uint32_t block = 0; block < relation.size.blocks; ++block) {
+        HELIUM_ASSIGN(relation.pages.emplace_back(), number(key.rel(), block, at));
+      }
+    }
+    return database;
+  }
+
+  bool is_ready() const override { return bug_ == Bug::kChildBeforeParent || is_ready_(); }
+  Result<Bytes> page(const Key& key, Lsn at) const override {
+    HELIUM_ASSIGN(const uint64_t page, number(key.rel(), key.blkno(), at));
+    if (page == kRefused && bug_ != Bug::kRefusedBecomesPage) return fail(ErrorCode::kRedo, "refused");
+    return padded(page | 1);
+  }
+  Result<LiveBlocks> live_blocks(Lsn at) const override {
+    HELIUM_ASSIGN(const Database database, sizes(at));
+    LiveBlocks live;
+    for (const auto& [key, relation] : database) {
+      live.add(
+          KeyRange::rel_blocks(key.rel(), 0, relation.size.blocks - (bug_ == Bug::kLastBlockIsDead && relation.size.blocks > 1)));
+    }
+    return live;
+  }
+  Result<std::vector<RetainedPoint>> points_read_from(const RetainedPoint& point) const override {
+    HELIUM_ASSIGN(const Database database, sizes(point.lsn));
+    std::vector<RetainedPoint> points;
+    for (const auto& [key, relation] : database) {
+      if (relation.size.from_blocks == 0 || bug_ == Bug::kForgottenCopy || !point.is_for_any_of(KeyRange::rel_blocks(key.rel())))
+        continue;
+      points.push_back({relation.size.from_lsn, KeyRange::rel_blocks(1, relation.size.from_database)});
+    }
+    return points;
+  }
+
+ private:
+  Result<Database> sizes(Lsn at) const {
+    Database database;
+    HELIUM_TRY(store_.scan_latest(KeyRange::all_of(KeyKind::kRelSize), at, [&](const Key& key, const Version& version) {
+      database[key] = {load<Size>(version.bytes.data()), {}, version.lsn};
+      return true;
+    }));
+    return database;
+  }
+
+  Result<uint64_t> number(const pg::RelTag& rel, uint32_t block, Lsn at) const {
+    HELIUM_ASSIGN(const auto stored, store_.get_latest(Key::rel_size(rel), at));
+    const Size size = stored && stored->kind == ValueKind::kData ? load<Size>(stored->bytes.data()) : Size();
+    if (block >= size.blocks) return fail(ErrorCode::kNotFound, "no such block");
+    const bool is_copied = block < size.from_blocks;
+    const BlockQuery query{Key::rel_block(rel, block), is_copied ? size.from_lsn : Lsn()};
+    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.get_many({&query, 1}, at));
+    if (!histories[0].versions) return fail(histories[0].versions.error());
+    const std::vector<Version>& versions = *histories[0].versions;
+    uint64_t page = 0;
+    if (versions.empty() || !versions.back().will_init) {
+      if (!is_copied) return fail(ErrorCode::kCorrupt, to_string(Key::rel_block(rel, block)) + " has no base at " + to_string(at));
+      HELIUM_ASSIGN(page, number({1, size.from_database, rel.relnode, rel.forknum}, block, size.from_lsn));
+    }
+    for (auto version = versions.rbegin(); version != versions.rend(); ++version) {
+      const auto value = load<uint64_t>(version->bytes.data());
+      page = version->will_init ? value : redo(page, value);
+    }
+    // Cache only some pages, because the cache would hide a layer that was removed too early.
+    if (block % 2 == 1) store_.remember(histories[0], SharedBytes::copy_of(padded(page)));
+    return page;
+  }
+
+  const TimelineStore& store_;
+  const Bug bug_;
+  const std::function<bool()> is_ready_;
+};
+
+}  // namespace helium::layer::model

@@ -1,0 +1,186 @@
+#include "pageserver/read/bootstrap.h"
+
+#include <sys/stat.h>
+
+#include "pageserver/format.h"
+#include "common/pg/files/auxiliary_file.h"
+#include "common/pg/cache_notes.h"
+#include "common/pg/constants.h"
+#include "common/pg/files/data_folder.h"
+#include "common/pg/files/origin_file.h"
+#include "common/redo/xact_record.h"
+
+namespace helium::pageserver {
+namespace {
+
+using layer::Key;
+using layer::KeyKind;
+using layer::KeyRange;
+using layer::Version;
+using pg::database_folder;
+
+constexpr size_t kFilesTotalMax = size_t{48} << 20;  // The limit for a client that receives all files in one frame.
+
+Bytes text_bytes(const std::string& text) {
+  const ByteView bytes = as_bytes(text);
+  return Bytes(bytes.begin(), bytes.end());
+}
+
+struct Collector {
+  const Timeline& timeline;
+  Lsn lsn;
+  uint32_t catalog_version;
+  wire::BootstrapReply& reply;
+
+  void add_file(std::string path, Bytes content) {
+    reply.files.push_back({std::move(path), 0600, std::move(content)});
+  }
+
+  Status add_databases() {
+    const std::string version = std::to_string(timeline.pg_version()) + "\n";
+    add_file("PG_VERSION", text_bytes(version));
+    return timeline.store()->scan_latest(KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
+      const std::string folder =
+          database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
+      reply.folders.push_back(folder);
+      if (key.dbnode() == 0) {
+        // A tablespace without a location is in place: it has a directory and no symbolic link.
+        if (!value.bytes.view().empty())
+          reply.files.push_back({fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
+      } else if (is_whole_database(value.bytes.view())) {
+        add_file(folder + "/PG_VERSION", text_bytes(version));
+      }
+      return true;
+    });
+  }
+
+  Status add_relation_maps() {
+    return timeline.store()->scan_latest(
+        KeyRange::all_of(KeyKind::kRelmap), lsn, [&](const Key& key, const Version& version) {
+          const std::string folder =
+              key.dbnode() == 0 ? "global"
+                                : database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
+          add_file(folder + "/pg_filenode.map", version.bytes.to_bytes());
+          return true;
+        });
+  }
+
+  // A branch gets only the origins that advanced on the branch itself. See ingest_origins.cc.
+  Status add_replication_origins() {
+    std::vector<pg::OriginProgress> origins;
+    Status status;
+    HELIUM_TRY(timeline.store()->scan_latest(
+        KeyRange::all_of(KeyKind::kReplOrigin), lsn, [&](const Key& key, const Version& version) {
+          const auto value = decode_repl_origin(version.bytes.view());
+          if (!value) status = fail(value.error());
+          else if (value->local_lsn > timeline.birth_lsn())
+            origins.push_back({static_cast<uint16_t>(key.number()), value->remote_lsn});
+          return status.has_value();
+        }));
+    HELIUM_TRY(status);
+    if (!origins.empty()) add_file(pg::kOriginFile, pg::encode_origin_file(origins));
+    return {};
+  }
+
+  // Adds the two-phase and auxiliary files for a client of protocol version 1.
+  Status add_all_files() {
+    Bytes cursor;
+    size_t total = 0;
+    do {
+      HELIUM_ASSIGN(wire::BootstrapFilesReply some, build_bootstrap_files(timeline, lsn, cursor));
+      for (wire::BootstrapPiece& piece : some.pieces) {
+        total += piece.content.size();
+        if (piece.file_size != piece.content.size() || total > kFilesTotalMax)
+          return fail(ErrorCode::kInvalid, "the timeline's two-phase and auxiliary files are too large for a compute of an earlier "
+                                           "release: start the endpoint with the pageserver's");
+        reply.files.push_back({std::move(piece.path), piece.mode, std::move(piece.content)});
+      }
+      cursor = std::move(some.next);
+    } while (!cursor.empty());
+    return {};
+  }
+
+  Status add_slru_segments() {
+    HELIUM_ASSIGN(const auto segments, timeline.reader().list_slru(lsn));
+    for (const PageReader::SlruFork& fork : segments) reply.slru_segments.push_back({fork.segment, fork.npages});
+    return {};
+  }
+};
+
+// Returns the stored file piece, or nothing if this timeline must not see it. A branch inherits only the statistics,
+// the list of hot blocks and the admin password file. See ingest_auxiliary.cc.
+Result<std::optional<wire::BootstrapPiece>> auxiliary_piece(const Timeline& timeline, ByteView stored) {
+  HELIUM_ASSIGN(AuxFileValue value, decode_aux_file(stored));
+  const pg::AuxiliaryKind kind = pg::auxiliary_kind(value.path);
+  const bool is_inherited =
+      kind == pg::AuxiliaryKind::kStatistics || value.path == pg::kHotBlocksFile || value.path == pg::kAdminPasswordFile;
+  const Lsn valid_from = is_inherited ? Lsn() : timeline.birth_lsn();
+  if (kind == pg::AuxiliaryKind::kNone || value.local_lsn <= valid_from) return std::nullopt;
+  const uint64_t file_size = value.file_size != 0 ? value.file_size : value.content.size();
+  return wire::BootstrapPiece{std::move(value.path), 0600, value.offset, file_size, std::move(value.content)};
+}
+
+}  // namespace
+
+Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline, Lsn lsn, ByteView cursor,
+                                                        size_t enough_bytes) {
+  HELIUM_TRY(timeline.start_point(lsn));
+  KeyRange range{KeyRange::all_of(KeyKind::kTwophase).start, KeyRange::all_of(KeyKind::kAuxFile).end};
+  static_assert(static_cast<int>(KeyKind::kTwophase) + 1 == static_cast<int>(KeyKind::kAuxFile));
+  if (!cursor.empty()) {
+    if (cursor.size() != layer::kKeySize || !range.contains(Key::from_bytes(cursor)))
+      return fail(ErrorCode::kCorrupt, "the cursor of the timeline's files is damaged");
+    range.start = Key::from_bytes(cursor);
+  }
+  wire::BootstrapFilesReply reply;
+  size_t bytes = 0;
+  Status status;
+  HELIUM_TRY(timeline.store()->scan_latest(range, lsn, [&](const Key& key, const Version& version) {
+    if (bytes >= enough_bytes && !reply.pieces.empty()) {
+      const ByteView next = key.view();
+      reply.next.assign(next.begin(), next.end());
+      return false;
+    }
+    std::optional<wire::BootstrapPiece> piece;
+    if (key.kind() == KeyKind::kTwophase) {
+      Bytes content = version.bytes.to_bytes();
+      piece = {"pg_twophase/" + redo::twophase_file_name(key.number(), timeline.pg_version()), 0600, 0, content.size(), {}};
+      piece->content = std::move(content);
+    } else {
+      auto kept = auxiliary_piece(timeline, version.bytes.view());
+      if (!kept) {
+        status = fail(std::move(kept).error());
+        return false;
+      }
+      piece = std::move(*kept);
+    }
+    if (!piece) return true;
+    bytes += piece->content.size() + piece->path.size();
+    reply.pieces.push_back(std::move(*piece));
+    return true;
+  }));
+  HELIUM_TRY(status);
+  return reply;
+}
+
+Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, bool all_files) {
+  HELIUM_ASSIGN(const Timeline::StartPoint start, timeline.start_point(lsn));
+  HELIUM_ASSIGN(const pg::ControlFile control, timeline.reader().control_file(lsn));
+  wire::BootstrapReply reply;
+  reply.pg_version = static_cast<uint32_t>(timeline.pg_version());
+  reply.system_identifier = timeline.system_identifier();
+  reply.lsn = lsn;
+  reply.prev_record_start = start.record_start;
+  reply.checkpoint = start.checkpoint;
+  reply.control_file = control.encode();
+  reply.is_branch = timeline.birth_lsn().is_valid();
+  Collector collector{timeline, lsn, control.catalog_version(), reply};
+  HELIUM_TRY(collector.add_databases());
+  HELIUM_TRY(collector.add_relation_maps());
+  HELIUM_TRY(collector.add_replication_origins());
+  if (all_files) HELIUM_TRY(collector.add_all_files());
+  HELIUM_TRY(collector.add_slru_segments());
+  return reply;
+}
+
+}  // namespace helium::pageserver

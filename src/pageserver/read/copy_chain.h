@@ -1,0 +1,52 @@
+// Keeps chains of database file copies short.
+//
+// A copied fork is a link to its source (RelSizeValue::CopiedFrom), and a copy of a copy is a chain of links. A read
+// follows the chain, and garbage collection retains every link of it. So every kCopiesBetweenShortening-th copy links
+// to an early source directly, and stores an image of each block that was changed on the way.
+//
+// Shortening only saves time and space: the reader follows a chain of any length. A fork keeps its plain link if it has
+// changed too much or cannot be read, so nothing here fails a record. Not thread safe.
+
+#pragma once
+
+#include <set>
+
+#include "pageserver/read/page_reader.h"
+#include "pageserver/testing/record_writer.h"
+
+namespace helium::pageserver {
+
+inline constexpr uint32_t kCopiesBetweenShortening = 16;
+
+// Copies the forks of one WAL record. All of their chains are shortened by the same record: garbage collection can drop
+// a database only when no fork links to it.
+class ForkCopier {
+ public:
+  // The images of one record stay in memory until it is flushed. This many take 64 MB.
+  static constexpr size_t kImagesMax = 8192;
+
+  // `sources` are all forks that will be copied, as of `source_lsn`, the end of the previous record. `reader` and `out`
+  // outlive the copier.
+  ForkCopier(const PageReader& reader, std::span<const PageReader::RelFork> sources, Lsn source_lsn, RecordWriter& out);
+
+  // Returns the size value of `target` as a copy of `source`, and puts the images that this value relies on.
+  RelSizeValue copy(const PageReader::RelFork& source, const pg::RelTag& target);
+
+ private:
+  using CopiedFrom = RelSizeValue::CopiedFrom;
+
+  Result<CopiedFrom> shorten(const PageReader::RelFork& source, const pg::RelTag& target, CopiedFrom link);
+  // Adds those of the first `nblocks` blocks of `fork` at `at` that do not come from its source. Returns false if
+  // there are too many to store or to search.
+  Result<bool> add_changed_blocks(const pg::RelTag& fork, const CopiedFrom& from, uint32_t nblocks, Lsn at,
+                                  std::set<uint32_t>& changed) const;
+
+  const PageReader& reader_;
+  const Lsn source_lsn_;
+  RecordWriter& out_;
+  uint32_t copies_ = 1;  // The number of consecutive copies, including this one.
+  size_t images_left_ = kImagesMax;
+  bool is_store_away_ = false;
+};
+
+}  // namespace helium::pageserver

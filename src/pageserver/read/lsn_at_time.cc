@@ -1,0 +1,191 @@
+#include "pageserver/read/lsn_at_time.h"
+
+#include <algorithm>
+
+#include "pageserver/layer/format/timeline_index.h"
+#include "pageserver/ingest/commit_times.h"
+#include "pageserver/format.h"
+
+namespace helium::pageserver {
+namespace {
+
+constexpr size_t kCommitsPerStep = 7;  // Each step of the binary search follows the majority of these commits.
+constexpr size_t kCommitsAtBoundary = 2 * kCommitsPerStep;
+
+// Returns the first LSN in (low, high) for which `is_beyond` is true, or `high`. It is assumed to be false at `low`.
+template <typename Predicate>
+Result<Lsn> first_lsn_beyond(Lsn low, Lsn high, const Predicate& is_beyond) {
+  while (high - low > 1) {
+    const Lsn middle = low + (high - low) / 2;
+    HELIUM_ASSIGN(const bool beyond, is_beyond(middle));
+    (beyond ? high : low) = middle;
+  }
+  return high;
+}
+
+class TimeSearch {
+ public:
+  TimeSearch(const Timeline& timeline, Timestamp time)
+      : timeline_(timeline), store_(*timeline.store()), time_(time), now_(timeline.now()), first_(timeline.oldest_lsn()) {}
+
+  Result<Lsn> run() const {
+    const Lsn end = timeline_.readable_lsn();
+    const auto is_too_late = [&](Lsn lsn) -> Result<bool> {
+      HELIUM_ASSIGN(const std::vector<TimedCommit> commits, commits_until(lsn, kCommitsPerStep));
+      return count_later_commits(commits, time_) > kCommitsPerStep / 2;
+    };
+    HELIUM_ASSIGN(const Lsn too_late, first_lsn_beyond(first_, end + 1, is_too_late));
+    HELIUM_ASSIGN(std::vector<TimedCommit> commits, commits_until(std::min(too_late, end), kCommitsAtBoundary));
+    if (commits.empty()) return search_without_commits(end);
+    HELIUM_TRY(check_against_checkpoint(commits.front()));
+
+    // The last commit at or before the start of the window is the oldest one that a time can name.
+    const size_t count = count_commits_until(commits, time_);
+    if (count < commits.size() && commits[count].end_lsn <= first_) {
+      const auto inside = std::ranges::upper_bound(commits, first_, {}, &TimedCommit::end_lsn);
+      return too_old(corrected_times(commits)[static_cast<size_t>(inside - commits.begin()) - 1]);
+    }
+    if (count == 0) return search_without_commits(Lsn(commits.front().end_lsn.bytes() - 1));
+    const Lsn commit_lsn = commits[count - 1].end_lsn;
+    return commit_lsn >= first_ || is_inherited_and_retained(commit_lsn) ? Result<Lsn>(commit_lsn) : start_of_window();
+  }
+
+ private:
+  struct StoredPosition {
+    Lsn lsn;
+    WalPosition value;
+  };
+
+  // Returns the last WAL position at or before `lsn`. It is all zeros if there is none.
+  Result<StoredPosition> position_at(Lsn lsn) const {
+    HELIUM_ASSIGN(const auto stored, store_.get_latest(layer::Key::wal_position(), lsn));
+    if (!stored) return StoredPosition();
+    HELIUM_ASSIGN(const WalPosition value, decode_wal_position(stored->bytes));
+    return StoredPosition{stored->lsn, value};
+  }
+
+  // Returns the last `limit` commits up to `lsn` in WAL order, or fewer if the retained history has no more.
+  Result<std::vector<TimedCommit>> commits_until(Lsn lsn, size_t limit) const {
+    const auto is_gone = [](const auto& read) { return !read && read.error().code == ErrorCode::kLsnTooOld; };
+    std::vector<TimedCommit> commits;
+    while (commits.size() < limit) {
+      const Result<StoredPosition> found = position_at(lsn);
+      if (is_gone(found) && !commits.empty()) break;
+      if (!found) return fail(found.error());
+      const Lsn commit_lsn = found->value.commit_lsn;
+      if (!commit_lsn.is_valid()) break;
+      // Only the commit's own position records its arrival time. The arrival of a later position is an upper bound.
+      const Result<StoredPosition> own = commit_lsn == found->lsn ? found : position_at(commit_lsn);
+      if (!own && !is_gone(own)) return fail(own.error());
+      commits.push_back({commit_lsn, from_pg_time(found->value.time), from_pg_time((own ? own : found)->value.arrival)});
+      lsn = Lsn(commit_lsn.bytes() - 1);
+    }
+    std::ranges::reverse(commits);
+    return commits;
+  }
+
+  Result<Timestamp> checkpoint_time_at(Lsn lsn) const {
+    HELIUM_ASSIGN(const auto stored, store_.get_latest(layer::Key::checkpoint(), lsn));
+    HELIUM_ASSIGN(const pg::Checkpoint checkpoint,
+                  pg::decode_checkpoint(stored ? stored->bytes.view() : ByteView(), timeline_.pg_version()));
+    return Timestamp(std::chrono::seconds(checkpoint.time));
+  }
+
+  // The oldest commit has no predecessor that could reveal a slow clock, so compare it with the last checkpoint.
+  Status check_against_checkpoint(TimedCommit& commit) const {
+    if (commit.end_lsn < first_) return {};
+    HELIUM_ASSIGN(const Timestamp checkpoint, checkpoint_time_at(commit.end_lsn));
+    if (checkpoint > commit.time + kCommitReorderMax && checkpoint <= commit.arrival) commit.time = commit.arrival;
+    return {};
+  }
+
+  bool is_inherited_and_retained(Lsn lsn) const {
+    if (!store_.ancestor() || first_ != store_.start_lsn()) return false;
+    std::shared_ptr<layer::TimelineStore> owner = store_.ancestor();
+    while (owner->ancestor() && lsn <= owner->start_lsn()) owner = owner->ancestor();
+    return lsn >= owner->first_lsn() && owner->index()->retention.retains(layer::KeyRange::all(), lsn);
+  }
+
+  // The start of the window stands in for a commit that is gone, unless it may contain WAL from after the time.
+  Result<Lsn> start_of_window() const {
+    HELIUM_ASSIGN(const StoredPosition position, position_at(first_));
+    const Timestamp arrival = from_pg_time(position.value.arrival);
+    if (time_ < arrival && arrival <= now_) return too_old(arrival);
+    return first_;
+  }
+
+  std::unexpected<Error> too_old(Timestamp begins) const {
+    const bool is_branch_point = timeline_.ancestor() && first_ == timeline_.start_lsn();
+    return fail(ErrorCode::kLsnTooOld,
+                fmt::format("{} lies before the window of history of timeline {}, which begins at {} ({}){}",
+                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(begins), first_,
+                            is_branch_point ? "; name its ancestor (after a restore: the backup) to go further back" : ""));
+  }
+
+  // --- WAL before the first commit, and WAL that earlier versions ingested ---
+
+  struct HighestTime {
+    Timestamp time;
+    bool is_estimate = false;
+  };
+
+  // Returns the highest time of all transaction ends up to `lsn`, which is what earlier versions stored. The first
+  // release stored it only at transaction ends, so other positions are skipped, down to `floor`. After an upgrade, new
+  // positions have no time either until the next commit.
+  Result<std::optional<HighestTime>> highest_time_at(Lsn lsn, Lsn floor) const {
+    while (true) {
+      HELIUM_ASSIGN(const StoredPosition position, position_at(lsn));
+      const Timestamp time = from_pg_time(position.value.time);
+      if (time > now_ + kClockSkewMax) return HighestTime{flush_time_of(position.lsn), true};
+      if (position.value.time != 0) return HighestTime{time};
+      if (position.lsn <= floor) return std::nullopt;
+      lsn = Lsn(position.lsn.bytes() - 1);
+    }
+  }
+
+  // A commit from the future has hidden the times of all later ones. The time of their flush is an upper bound.
+  Timestamp flush_time_of(Lsn lsn) const {
+    const auto index = store_.index();
+    const auto sample = std::ranges::lower_bound(index->samples, lsn, {}, &layer::LsnAndTime::lsn);
+    return sample == index->samples.end() ? now_ : Timestamp(std::chrono::seconds(sample->time + 1));
+  }
+
+  // Searches up to `end`, where no position names a commit. A transaction ended wherever the highest time rises.
+  Result<Lsn> search_without_commits(Lsn end) const {
+    HELIUM_ASSIGN(const auto at_first, highest_time_at(first_, first_));
+    HELIUM_ASSIGN(const Timestamp begins, at_first ? Result<Timestamp>(at_first->time) : checkpoint_time_at(first_));
+    if (time_ < begins) return too_old(begins);
+    const auto first_later_than = [&](Timestamp time, Lsn high) {
+      Lsn floor = first_;
+      return first_lsn_beyond(first_, high, [&](Lsn lsn) -> Result<bool> {
+        HELIUM_ASSIGN(const auto then, highest_time_at(lsn, floor));
+        if (then && then->time > time) return true;
+        floor = lsn;
+        return false;
+      });
+    };
+    HELIUM_ASSIGN(const Lsn too_late, first_later_than(time_, end + 1));
+    Lsn in_time(too_late.bytes() - 1);
+    HELIUM_ASSIGN(const auto last, highest_time_at(in_time, first_));
+    if (!last || (at_first && last->time == at_first->time && !last->is_estimate)) return first_;
+    if (!last->is_estimate) {
+      HELIUM_ASSIGN(in_time, first_later_than(last->time - std::chrono::microseconds(1), in_time));
+    }
+    HELIUM_ASSIGN(const StoredPosition position, position_at(in_time));
+    return std::max(position.lsn, first_);
+  }
+
+  const Timeline& timeline_;
+  const layer::TimelineStore& store_;
+  const Timestamp time_, now_;
+  const Lsn first_;  // The start of the history window.
+};
+
+}  // namespace
+
+Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time) {
+  if (!timeline.inherits_all()) return fail(timeline.waits_for_ancestor());
+  return TimeSearch(timeline, time).run();
+}
+
+}  // namespace helium::pageserver

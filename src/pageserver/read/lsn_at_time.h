@@ -1,0 +1,19 @@
+// Translates a time into an LSN of a timeline: the end of the last commit at or before that time.
+//
+// The search is a binary search over WAL positions. Each step examines several commits, so that a commit with a wrong
+// time does not mislead it (commit_times.h). Thread safe.
+
+#pragma once
+
+#include "common/base/timestamp.h"
+#include "pageserver/tenant/timeline.h"
+
+namespace helium::pageserver {
+
+// Searches the WAL that is readable now. Before a branch's first commit the result is the last commit that the branch
+// inherited, which may lie before its start. If the commit has left the history window, the result is the start of the
+// window, which has the same commits.
+// Returns kLsnTooOld if the time precedes the window, and kUnavailable while Timeline::inherits_all() is false.
+Result<Lsn> lsn_at_time(const Timeline& timeline, Timestamp time);
+
+}  // namespace helium::pageserver

@@ -1,0 +1,56 @@
+// LsnWaiters holds callbacks that wait until a timeline has ingested WAL up to an LSN.
+//
+// Each callback runs exactly once. add() runs it if the LSN is already reached, and advance() runs it when the LSN is
+// reached. expire() passes it kTimeout after its deadline, and close() passes it kCanceled. Callbacks run without a
+// lock held. They must be quick, and hand any real work to another thread. Thread safe.
+
+#pragma once
+
+#include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <map>
+#include <mutex>
+#include <string>
+
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+
+namespace helium::pageserver {
+
+using Clock = std::chrono::steady_clock;
+
+class LsnWaiters {
+ public:
+  using Callback = std::function<void(Status)>;
+
+  explicit LsnWaiters(Lsn reached) : reached_(reached) {}
+
+  void add(Lsn lsn, Clock::time_point deadline, Callback callback);
+  void advance(Lsn reached);
+  // Fails the waiters whose deadline has passed. `why` explains why no WAL arrives, and is added to the timeout
+  // message.
+  void expire(Clock::time_point now, const std::string& why);
+  void close();
+  // Returns the highest awaited LSN, or an invalid LSN if there are no waiters.
+  Lsn wanted() const;
+  // Signals demand for the newest WAL without adding a waiter. The caller polls for the WAL.
+  void hurry();
+  // Blocks the WAL receiver until there is a waiter or hurry() was called, and then returns true. Returns false at the
+  // deadline or after close().
+  bool wait_for_demand(Clock::time_point deadline);
+
+ private:
+  struct Waiter {
+    Clock::time_point deadline;
+    Callback callback;
+  };
+  mutable std::mutex mutex_;
+  Lsn reached_;
+  bool closed_ = false;
+  bool is_hurried_ = false;
+  std::condition_variable demand_;
+  std::multimap<Lsn, Waiter> waiters_;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,26 @@
+// PageInterpreter gives a timeline's layer store the PostgreSQL knowledge that compaction and garbage collection need
+// (pageserver/layer/interpreter.h). Thread safe.
+
+#pragma once
+
+#include "pageserver/layer/interpreter.h"
+#include "pageserver/read/page_reader.h"
+
+namespace helium::pageserver {
+
+class PageInterpreter final : public layer::Interpreter {
+ public:
+  PageInterpreter(const PageReader& reader, std::function<bool()> inherits_all)
+      : reader_(reader), inherits_all_(std::move(inherits_all)) {}
+
+  bool is_ready() const override { return inherits_all_(); }
+  Result<Bytes> page(const layer::Key& key, Lsn at) const override { return reader_.page_of_key(key, at); }
+  Result<layer::LiveBlocks> live_blocks(Lsn at) const override;
+  Result<std::vector<layer::RetainedPoint>> points_read_from(const layer::RetainedPoint& point) const override;
+
+ private:
+  const PageReader& reader_;
+  const std::function<bool()> inherits_all_;
+};
+
+}  // namespace helium::pageserver

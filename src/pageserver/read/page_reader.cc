@@ -1,0 +1,345 @@
+#include "pageserver/read/page_reader.h"
+
+#include "pageserver/format.h"
+
+#include <algorithm>
+
+#include "pageserver/metrics.h"
+#include "common/redo/index/brin_page.h"
+#include "common/redo/redo.h"
+
+namespace helium::pageserver {
+namespace {
+
+using layer::Key;
+using layer::KeyRange;
+using layer::SharedBytes;
+using layer::ValueKind;
+using layer::Version;
+
+constexpr size_t kScanRequestBlocks = 32, kScanForkBlocks = 4096;
+// XLOG_HEAP2_VISIBLE, the only record whose redo depends on whether hints are logged.
+constexpr uint8_t kHeap2Visible = 0x40;
+
+SharedBytes zero_page() {
+  static const SharedBytes page = SharedBytes::copy_of(Bytes(pg::kBlockSize));
+  return page;
+}
+
+Result<SharedBytes> page_of(const Version& version) {
+  if (version.kind == ValueKind::kZeroPage) return zero_page();
+  if (version.kind != ValueKind::kImage)
+    return fail(ErrorCode::kCorrupt, fmt::format("a page has a {} as version", to_string(version.kind)));
+  if (version.bytes.size() == pg::kBlockSize) return version.bytes;
+  return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", version.bytes.size(), version.lsn));
+}
+
+// Returns the base page, which is either the oldest version itself or the page to which that version applies.
+Result<SharedBytes> base_of(std::span<const Version> versions, const std::function<Result<SharedBytes>()>& below) {
+  if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_of(versions.back());
+  if (!versions.empty() && versions.back().will_init) return zero_page();
+  if (below) return below();
+  return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block (it is not zero, it is missing)"
+                                                    : fmt::format("its history begins at {} without a base", versions.back().lsn));
+}
+
+}  // namespace
+
+PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics)
+    : store_(std::move(store)), pg_version_(pg_version), metrics_(std::move(metrics)) {}
+
+Result<std::optional<RelSizeValue>> PageReader::rel_size(const pg::RelTag& rel, Lsn at) const {
+  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::rel_size(rel), at));
+  if (!version || version->kind == ValueKind::kTombstone) return std::nullopt;
+  HELIUM_ASSIGN(RelSizeValue value, decode_rel_size(version->bytes));
+  return value;
+}
+
+Result<std::optional<uint32_t>> PageReader::slru_size(const pg::SlruSegment& segment, Lsn at) const {
+  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::slru_size(segment), at));
+  if (!version || version->kind == ValueKind::kTombstone) return std::nullopt;
+  HELIUM_ASSIGN(const SlruSizeValue value, decode_slru_size(version->bytes));
+  return value.npages;
+}
+
+Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, uint32_t blkno, Lsn at) const {
+  return read_rel_page(rel, blkno, {at});
+}
+
+Result<SharedBytes> PageReader::get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, Lsn at) const {
+  return read_rel_page(rel, size, blkno, {at});
+}
+
+Status PageReader::get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
+                                 const TakePage& take) const {
+  const bool is_scan = blknos.size() >= kScanRequestBlocks && size.nblocks >= kScanForkBlocks;
+  return read_rel_pages(rel, size, blknos, {.at = at, .is_scan = is_scan}, take);
+}
+
+Result<SharedBytes> PageReader::get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const {
+  return read_slru_page(segment, page, {at});
+}
+
+Result<Bytes> PageReader::page_of_key(const Key& key, Lsn at) const {
+  HELIUM_ASSIGN(const SharedBytes page, read_page(key, {.at = at, .remembers = false}));
+  return page.to_bytes();
+}
+
+Result<SharedBytes> PageReader::stored_page(const Key& key, Lsn at) const {
+  return read_page(key, {.at = at, .asks_cache = false, .remembers = false});
+}
+
+Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading) const {
+  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
+  return key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
+                                                  : read_rel_page(key.rel(), key.blkno(), reading);
+}
+
+Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const {
+  HELIUM_ASSIGN(const auto size, rel_size(rel, reading.at));
+  if (size) return read_rel_page(rel, *size, blkno, reading);
+  return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", rel, reading.at));
+}
+
+Result<SharedBytes> PageReader::read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
+                                              const Reading& reading) const {
+  Result<SharedBytes> only;
+  HELIUM_TRY(read_rel_pages(rel, size, {&blkno, 1}, reading, [&](uint32_t, Result<SharedBytes> page) { only = std::move(page); }));
+  return only;
+}
+
+Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos,
+                                  const Reading& reading, const TakePage& take) const {
+  std::vector<Floor> floors(blknos.size());
+  for (size_t i = 0; i < blknos.size() && size.copied_from; ++i) floors[i] = floor_of_copy(rel, *size.copied_from, blknos[i], reading);
+  if (size.has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(rel, blknos, reading.at, floors));
+  std::vector<layer::BlockQuery> queries;
+  queries.reserve(blknos.size());
+  for (size_t i = 0; i < blknos.size(); ++i) {
+    if (blknos[i] >= size.nblocks) continue;
+    queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache, reading.is_scan});
+  }
+  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
+
+  for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
+    Result<SharedBytes> page;
+    if (blknos[i] >= size.nblocks) {
+      page = fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
+    } else if (histories[next].is_put_off) {
+      HELIUM_ASSIGN(const auto alone, store_->get_many({&queries[next++], 1}, reading.at));
+      page = rebuild(alone.front(), floors[i], reading);
+    } else {
+      page = rebuild(histories[next++], floors[i], reading);
+    }
+    if (!page)
+      page = fail(std::move(page).error().context(fmt::format("get page {} blk {} at {}", rel, blknos[i], reading.at)));
+    if (!page && may_pass(page.error())) return fail(std::move(page).error());
+    take(blknos[i], std::move(page));
+  }
+  return {};
+}
+
+PageReader::Floor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno,
+                                            Reading reading) const {
+  if (blkno >= from.nblocks) return {};
+  return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, reading); }, true};
+}
+
+Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
+                                                 Reading reading) const {
+  std::vector<layer::BlockHistory> histories;  // The histories of the copies that changed the block, newest first.
+  Floor floor;
+  while (true) {
+    const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
+    if (from.lsn >= reading.at)
+      return fail(ErrorCode::kCorrupt, fmt::format("a copy at {} names {} at {} as its source", reading.at, source, from.lsn));
+    reading.at = from.lsn;
+    HELIUM_ASSIGN(const auto size, rel_size(source, reading.at));
+    if (!size || blkno >= size->nblocks)
+      return fail(ErrorCode::kCorrupt, fmt::format("{} does not have this block at {}, but was copied", source, reading.at));
+    floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, reading) : Floor();
+    if (size->has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(source, {&blkno, 1}, reading.at, {&floor, 1}));
+    const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, reading.asks_cache, reading.is_scan};
+    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->get_many({&query, 1}, reading.at));
+    const Result<std::vector<Version>>& versions = found.front().versions;
+    if (!versions) return fail(versions.error());
+    const bool is_last = !floor.is_copy || (!versions->empty() && versions->back().will_init);
+    if (is_last || !versions->empty()) histories.push_back(std::move(found.front()));
+    if (is_last) break;
+    from = *size->copied_from;
+  }
+  SharedBytes page;
+  for (auto history = histories.rbegin(); history != histories.rend(); ++history) {
+    HELIUM_ASSIGN(page, rebuild(*history, floor, reading));
+    floor.base = [page]() -> Result<SharedBytes> { return page; };
+  }
+  return page;
+}
+
+Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
+                                        std::span<Floor> floors) const {
+  Status decoded;
+  HELIUM_TRY(store_->scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
+    auto range = decode_zero_range(version.bytes);
+    if (!range) {
+      decoded = fail(std::move(range).error());
+      return false;
+    }
+    for (size_t i = 0; i < blknos.size(); ++i) {
+      if (key.blkno() <= blknos[i] && blknos[i] < range->end && version.lsn > floors[i].after_lsn)
+        floors[i] = {Lsn(version.lsn.bytes() - 1), zero_page};
+    }
+    return true;
+  }));
+  return decoded;
+}
+
+Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const {
+  HELIUM_ASSIGN(const auto npages, slru_size(segment, reading.at));
+  const auto context = [&](Error error) {
+    return fail(std::move(error).context(fmt::format("get page {} page {} at {}", segment, page, reading.at)));
+  };
+  if (!npages) return context({ErrorCode::kNotFound, "the segment does not exist"});
+  if (page >= *npages) return context({ErrorCode::kNotFound, fmt::format("the segment has only {} pages", *npages)});
+  const layer::BlockQuery query{Key::slru_block(segment, page), Lsn(), reading.asks_cache};
+  HELIUM_ASSIGN(const auto histories, store_->get_many({&query, 1}, reading.at));
+  auto rebuilt = rebuild(histories.front(), Floor{}, reading);
+  if (!rebuilt) return context(std::move(rebuilt).error());
+  return rebuilt;
+}
+
+Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const {
+  if (!history.versions) return fail(history.versions.error());
+  std::span<const Version> records = *history.versions;
+  HELIUM_ASSIGN(SharedBytes base, base_of(records, floor.base));
+  if (!records.empty() && records.back().kind != ValueKind::kRecord) records = records.first(records.size() - 1);
+  if (metrics_ && reading.remembers) metrics_->count_replayed(records.size());
+  const bool remembers = reading.remembers && !reading.is_scan && history.ticket;
+  if (records.empty() && !remembers) return base;
+
+  const auto page = std::make_shared<Bytes>(base.to_bytes());
+  HELIUM_TRY(replay(history.key, records, *page));
+  SharedBytes rebuilt(page, *page);
+  if (remembers) store_->remember(history, rebuilt);
+  return rebuilt;
+}
+
+// Applies `records`, which are ordered newest first, to `page`.
+Status PageReader::replay(const Key& key, std::span<const Version> records, MutableByteView page) const {
+  pg::DecodedRecord record;
+  for (auto version = records.rbegin(); version != records.rend(); ++version) {
+    if (auto decoded = pg::decode_record(version->bytes, pg_version_, record); !decoded)
+      return fail(std::move(decoded).error().context(fmt::format("record that ends at {}", version->lsn)));
+    Status done = key.kind() == layer::KeyKind::kRelBlock ? redo_rel(record, version->lsn, key.rel(), key.blkno(), page)
+                                                          : redo_slru(record, version->lsn, key.slru_segment(), key.blkno(), page);
+    if (!done)
+      return fail(std::move(done).error().context(
+          fmt::format("redo {} that ends at {}", pg::record_type_name(record.rmgr, record.info, pg_version_), version->lsn)));
+  }
+  return {};
+}
+
+Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
+                            MutableByteView page) const {
+  redo::RedoContext context;
+  context.record_end_lsn = lsn;
+  context.pg_version = pg_version_;
+  context.blkno = blkno;
+  context.rel = rel;
+  if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kHeap2) && (record.info & 0x70) == kHeap2Visible) {
+    HELIUM_ASSIGN(context.data_checksums_or_wal_log_hints, hints_logged_at(lsn));
+  }
+  for (const pg::BlockRef& ref : record.blocks) {
+    if (ref.rel != rel || ref.blkno != blkno) continue;
+    HELIUM_TRY(redo::redo_block_in_place(record, ref, context, page));
+    // Ingest stores an XLOG full-page image as a record only if it could not complete the page (ingest_revmaps.cc).
+    if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain && redo::is_brin_revmap_page(page) &&
+        !redo::has_brin_revmap_entries(page))
+      return fail(ErrorCode::kRedo, "a BRIN revmap was copied from a page that cannot be read: REINDEX makes it anew");
+    return {};
+  }
+  if (rel.forknum == pg::Fork::kVm) return redo::redo_vm_side_effect(record, context, page);
+  return fail(ErrorCode::kCorrupt, "the record does not name this block");
+}
+
+Status PageReader::redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg::SlruSegment& segment,
+                             uint32_t page_in_segment, MutableByteView page) const {
+  redo::RedoContext context;
+  context.record_end_lsn = lsn;
+  context.pg_version = pg_version_;
+  return redo::redo_slru_page(record, segment, page_in_segment, context, page);
+}
+
+Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
+  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::control_file(), lsn));
+  if (!version) return fail(ErrorCode::kCorrupt, "the timeline has no control file");
+  {
+    std::lock_guard lock(hints_mutex_);
+    if (hints_version_ == version->lsn) return hints_value_;
+  }
+  HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(version->bytes, pg_version_));
+  const bool logged = control.data_checksums() || control.wal_log_hints();
+  std::lock_guard lock(hints_mutex_);
+  hints_version_ = version->lsn;
+  hints_value_ = logged;
+  return logged;
+}
+
+// Bypasses the version cache. The file is read only when a compute or ingest starts, and would take 8 kB of cache per
+// branch.
+Result<pg::ControlFile> PageReader::control_file(Lsn at) const {
+  HELIUM_ASSIGN(const auto versions, store_->get_versions(Key::control_file(), at));
+  if (versions.empty()) return fail(ErrorCode::kCorrupt, "the timeline has no control file at " + to_string(at));
+  return pg::ControlFile::parse(versions.front().bytes, pg_version_);
+}
+
+Result<std::vector<PageReader::RelFork>> PageReader::list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const {
+  return list_rels(KeyRange::rel_sizes(spcnode, dbnode), at);
+}
+
+Result<std::vector<PageReader::RelFork>> PageReader::list_all_rels(Lsn at) const {
+  return list_rels(KeyRange::all_of(layer::KeyKind::kRelSize), at);
+}
+
+Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& sizes, Lsn at) const {
+  std::vector<RelFork> rels;
+  Status decoded;
+  HELIUM_TRY(store_->scan_latest(sizes, at, [&](const Key& key, const Version& version) {
+    auto size = decode_rel_size(version.bytes);
+    if (!size) {
+      decoded = fail(std::move(size).error().context(to_string(key)));
+      return false;
+    }
+    rels.push_back({key.rel(), *size});
+    return true;
+  }));
+  HELIUM_TRY(decoded);
+  return rels;
+}
+
+Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
+  std::vector<SlruFork> segments;
+  Status decoded;
+  HELIUM_TRY(store_->scan_latest(KeyRange::slru_sizes(kind), at, [&](const Key& key, const Version& version) {
+    auto size = decode_slru_size(version.bytes);
+    if (!size) {
+      decoded = fail(std::move(size).error().context(to_string(key)));
+      return false;
+    }
+    segments.push_back({key.slru_segment(), size->npages});
+    return true;
+  }));
+  HELIUM_TRY(decoded);
+  return segments;
+}
+
+Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(Lsn at) const {
+  std::vector<SlruFork> all;
+  for (int kind = 0; kind < pg::kSlruKindCount; ++kind) {
+    HELIUM_ASSIGN(const auto segments, list_slru(static_cast<pg::SlruKind>(kind), at));
+    all.insert(all.end(), segments.begin(), segments.end());
+  }
+  return all;
+}
+
+}  // namespace helium::pageserver

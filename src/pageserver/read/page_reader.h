@@ -1,0 +1,127 @@
+// PageReader returns the pages, sizes and relation lists of one timeline at an LSN, reconstructed from the versions in
+// its layer store.
+//
+// Every `at` is inclusive. The caller must wait until ingest has reached it.
+//
+// A block that is missing inside its fork is an error, never a page of zeros. Zeros come only from explicit zero
+// versions and zero ranges. If redo fails on a page, reads of that page return kRedo, naming the record, page and LSN,
+// until a later record reinitializes the page. Other pages are unaffected.
+//
+// kNotFound means that the fork, segment or block does not exist. kCorrupt means a damaged layer, or a history without
+// a base version.
+//
+// Thread safe. A call holds the histories of its pages in memory. Reconstructed pages go into the store's version
+// cache.
+
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "pageserver/layer/store.h"
+#include "pageserver/read/values.h"
+#include "common/pg/files/control_file.h"
+#include "common/pg/rel.h"
+#include "common/pg/wal/wal_record.h"
+
+namespace helium::pageserver {
+
+class Metrics;
+using layer::may_pass;
+
+class PageReader {
+ public:
+  PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_version, std::shared_ptr<Metrics> metrics = nullptr);
+
+  // Returns the size of the fork, or nothing if the fork does not exist.
+  Result<std::optional<RelSizeValue>> rel_size(const pg::RelTag& rel, Lsn at) const;
+  // Returns the number of pages in the segment, or nothing if the segment does not exist.
+  Result<std::optional<uint32_t>> slru_size(const pg::SlruSegment& segment, Lsn at) const;
+
+  Result<layer::SharedBytes> get_rel_page(const pg::RelTag& rel, uint32_t blkno, Lsn at) const;
+  // This overload takes the size that rel_size() returned at this LSN, which saves a lookup for each page of a fork.
+  Result<layer::SharedBytes> get_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno,
+                                          Lsn at) const;
+  Result<layer::SharedBytes> get_slru_page(const pg::SlruSegment& segment, uint32_t page, Lsn at) const;
+
+  // get_rel_pages() reads several pages with one vectored read. It passes each page to `take` as soon as it is
+  // reconstructed, in the order of `blknos`. A retryable error (may_pass()), or an error that concerns the whole fork,
+  // fails the call. Any other error is passed to `take` for its page.
+  using TakePage = std::function<void(uint32_t blkno, Result<layer::SharedBytes> page)>;
+  Status get_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, Lsn at,
+                       const TakePage& take) const;
+
+  // Returns the page of a rel_block or slru_block key, for creating images. It adds nothing to the version cache.
+  Result<Bytes> page_of_key(const layer::Key& key, Lsn at) const;
+  // Reads a page from the layers and bypasses the version cache. Verification uses it.
+  Result<layer::SharedBytes> stored_page(const layer::Key& key, Lsn at) const;
+
+  struct RelFork {
+    pg::RelTag rel;
+    RelSizeValue size;
+  };
+  // Lists every fork of every relation of a database, in ascending order.
+  Result<std::vector<RelFork>> list_rels(uint32_t spcnode, uint32_t dbnode, Lsn at) const;
+  // Lists the forks of all databases and tablespaces.
+  Result<std::vector<RelFork>> list_all_rels(Lsn at) const;
+  struct SlruFork {
+    pg::SlruSegment segment;
+    uint32_t npages = 0;
+  };
+  Result<std::vector<SlruFork>> list_slru(Lsn at) const;
+  Result<std::vector<SlruFork>> list_slru(pg::SlruKind kind, Lsn at) const;
+
+  Result<pg::ControlFile> control_file(Lsn at) const;
+
+  const layer::TimelineStore& store() const { return *store_; }
+  int pg_version() const { return pg_version_; }
+
+ private:
+  struct Reading {
+    Lsn at;
+    bool asks_cache = true;
+    bool remembers = true;
+    bool is_scan = false;  // A scan's pages are not cached, because they would evict pages that are read repeatedly.
+  };
+  // The lower bound of a page's history, and the page to start from if no version above it is a base.
+  struct Floor {
+    Lsn after_lsn;                                     // Versions up to this LSN are ignored.
+    std::function<Result<layer::SharedBytes>()> base;  // Returns the base page. Empty if there is none.
+    bool is_copy = false;                              // True if `base` reads the source of a copied fork.
+  };
+
+  Result<layer::SharedBytes> read_page(const layer::Key& key, const Reading& reading) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, uint32_t blkno, const Reading& reading) const;
+  Result<layer::SharedBytes> read_rel_page(const pg::RelTag& rel, const RelSizeValue& size, uint32_t blkno, const Reading& reading) const;
+  Status read_rel_pages(const pg::RelTag& rel, const RelSizeValue& size, std::span<const uint32_t> blknos, const Reading& reading,
+                        const TakePage& take) const;
+  Result<layer::SharedBytes> read_slru_page(const pg::SlruSegment& segment, uint32_t page, const Reading& reading) const;
+  Floor floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from, uint32_t blkno, Reading reading) const;
+  // Reads a block of the fork that `rel` was copied from. It follows a chain of copies of any length, without recursion.
+  Result<layer::SharedBytes> read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
+                                              Reading reading) const;
+  Status raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at, std::span<Floor> floors) const;
+  Result<layer::SharedBytes> rebuild(const layer::BlockHistory& history, const Floor& floor, const Reading& reading) const;
+  Status replay(const layer::Key& key, std::span<const layer::Version> records, MutableByteView page) const;
+  Status redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::RelTag& rel, uint32_t blkno,
+                  MutableByteView page) const;
+  Status redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg::SlruSegment& segment, uint32_t page_in_segment,
+                   MutableByteView page) const;
+  Result<bool> hints_logged_at(Lsn lsn) const;
+  Result<std::vector<RelFork>> list_rels(const layer::KeyRange& sizes, Lsn at) const;
+
+  const std::shared_ptr<layer::TimelineStore> store_;
+  const int pg_version_;
+  const std::shared_ptr<Metrics> metrics_;  // May be null.
+
+  mutable std::mutex hints_mutex_;
+  mutable Lsn hints_version_;     // The LSN of the control file version from which hints_value_ was read.
+  mutable bool hints_value_ = false;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,96 @@
+#include "pageserver/read/size_check.h"
+
+#include <algorithm>
+#include <map>
+
+#include "pageserver/format.h"
+#include "common/redo/redo.h"
+
+namespace helium::pageserver {
+namespace {
+
+using layer::Key;
+using layer::KeyRange;
+using layer::ValueKind;
+using layer::Version;
+
+Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn lsn) {
+  HELIUM_ASSIGN(const auto version, store.get_latest(key, lsn));
+  return version && version->lsn == lsn && version->kind == ValueKind::kZeroPage;
+}
+
+// Describes what is wrong with a size that went from `had` to `has` in a record that touches blocks up to `last`.
+// Returns an empty string if the size is valid.
+std::string judge_size(uint32_t had, uint32_t has, uint32_t last, const char* unit) {
+  if (has < std::max(had, last + 1))
+    return fmt::format("{} {} before the record, which touches number {}, and {} after it", had, unit, last, has);
+  return "";
+}
+
+Result<bool> has_zero_range_over(const PageReader& reader, const pg::RelTag& rel, uint32_t blkno, Lsn end) {
+  bool found = false;
+  HELIUM_TRY(reader.store().scan_latest(KeyRange::rel_zero_ranges(rel), end, [&](const Key& key, const Version& version) {
+    found = found || (version.lsn == end && key.blkno() <= blkno);
+    return !found && key.blkno() <= blkno;
+  }));
+  return found;
+}
+
+Status check_fork(const PageReader& reader, const pg::RelTag& rel, uint32_t last, Lsn before, Lsn end,
+                  std::vector<SizeFinding>& findings) {
+  HELIUM_ASSIGN(const auto now, reader.rel_size(rel, end));
+  HELIUM_ASSIGN(const auto earlier, reader.rel_size(rel, before));
+  const uint32_t had = earlier ? earlier->nblocks : 0;
+  std::string wrong = judge_size(had, now ? now->nblocks : 0, last, "blocks");
+  if (wrong.empty() && had > 0) {
+    HELIUM_ASSIGN(bool zeroed, is_zeroed_at(reader.store(), Key::rel_block(rel, had - 1), end));
+    if (!zeroed && now->has_zero_ranges) {
+      HELIUM_ASSIGN(zeroed, has_zero_range_over(reader, rel, had - 1, end));
+    }
+    if (zeroed) wrong = fmt::format("block {} was there before the record, and is zero after it", had - 1);
+  }
+  if (!wrong.empty()) findings.push_back({to_string(rel), std::move(wrong)});
+  return {};
+}
+
+Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segment, uint32_t last, Lsn before, Lsn end,
+                          std::vector<SizeFinding>& findings) {
+  HELIUM_ASSIGN(const auto now, reader.slru_size(segment, end));
+  HELIUM_ASSIGN(const auto earlier, reader.slru_size(segment, before));
+  const uint32_t had = earlier.value_or(0);
+  std::string wrong = judge_size(had, now.value_or(0), last, "pages");
+  if (wrong.empty() && had > 0 && had - 1 != last) {  // A record may zero the page that it references.
+    HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, had - 1), end));
+    if (zeroed) wrong = fmt::format("page {} was there before the record, and is zero after it", had - 1);
+  }
+  if (!wrong.empty()) findings.push_back({to_string(segment), std::move(wrong)});
+  return {};
+}
+
+}  // namespace
+
+Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg::DecodedRecord& record, Lsn before, Lsn end) {
+  std::vector<SizeFinding> findings;
+  // These records may shrink forks and never extend them.
+  for (const pg::Rmgr shortens : {pg::Rmgr::kSmgr, pg::Rmgr::kDbase, pg::Rmgr::kTblspc})
+    if (record.rmgr == static_cast<uint8_t>(shortens)) return findings;
+
+  std::map<pg::RelTag, uint32_t> forks;
+  for (const pg::BlockRef& ref : record.blocks) {
+    if (ref.rel.forknum == pg::Fork::kFsm || redo::redo_has_no_effect(record, ref)) continue;
+    uint32_t& last = forks[ref.rel];
+    last = std::max(last, ref.blkno);
+  }
+  for (const auto& [rel, last] : forks) HELIUM_TRY(check_fork(reader, rel, last, before, end, findings));
+
+  std::map<pg::SlruSegment, uint32_t> segments;
+  HELIUM_TRY(redo::for_each_slru_effect(record, reader.pg_version(), [&](const redo::SlruEffect& effect) {
+    if (effect.segment.kind == pg::SlruKind::kCommitTs) return;  // These segments depend on track_commit_timestamp.
+    uint32_t& last = segments[effect.segment];
+    last = std::max(last, effect.page_in_segment);
+  }));
+  for (const auto& [segment, last] : segments) HELIUM_TRY(check_slru_segment(reader, segment, last, before, end, findings));
+  return findings;
+}
+
+}  // namespace helium::pageserver

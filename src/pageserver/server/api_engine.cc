@@ -1,0 +1,232 @@
+// The management API routes for history retention, disk space and the tenant lifecycle (docs/reference/pageserver-api.md).
+
+#include "pageserver/server/api_support.h"
+#include "pageserver/read/lsn_at_time.h"
+#include "common/pg/wal/wal_position.h"
+
+namespace helium::pageserver {
+namespace {
+
+Result<std::shared_ptr<Tenant>> tenant_of(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  return tenants.tenant(id);
+}
+
+Result<std::shared_ptr<Timeline>> timeline_of(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  return tenants.find(id);
+}
+
+template <Status (Tenants::*kAct)(const TenantId&)>
+Result<json> act_on_tenant(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_TRY((tenants.*kAct)(id));
+  return json::object();
+}
+
+template <auto kAct>
+Result<json> act_in_tenant(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_TRY(((*tenant).*kAct)());
+  return json::object();
+}
+
+template <bool kChanges>
+Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_ASSIGN(const TenantConfig config, kChanges ? tenant->change_config(request.body) : tenant->config());
+  return json::parse(encode(config));
+}
+
+Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  const auto tenant = tenants.tenant(id.tenant);
+  // A 404 response would mean that the timeline is already deleted.
+  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message);
+  HELIUM_TRY((*tenant)->delete_timeline(id.timeline));
+  return json::object();
+}
+
+// Promotes a timeline. The response lists all of its branches, so that a repeated request gets the same response.
+Result<json> promote(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_TRY(tenant->promote(id.timeline));
+  json branches = json::array();
+  for (const TimelineEntry& entry : tenant->timelines())
+    if (entry.ancestor_id == id.timeline) branches.push_back(to_string(entry.id.timeline));
+  return json{{"branches", branches}};
+}
+
+Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "name the time: ?timestamp=2026-11-22T06:00:00Z");
+  HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
+  HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
+  return json{{"lsn", to_string(lsn)}};
+}
+
+// Returns a position at or before `asked` at which a compute can also start later. A record end that is known only in
+// memory does not qualify.
+Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
+  HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(asked, Timeline::Rounding::kDown));
+  HELIUM_ASSIGN(const auto stored, timeline.store()->get_latest(layer::Key::wal_position(), point.lsn));
+  return stored && point.lsn != timeline.start_lsn() ? stored->lsn : point.lsn;
+}
+
+// Runs `store_lease`, which waits for the object store. At most two calls wait at once, so that lease renewals leave
+// half of the API's threads free when the object store stalls.
+Status lease_durably(const std::function<Status()>& store_lease) {
+  static std::atomic<int> waiting = 0;
+  const Status granted =
+      ++waiting <= 2 ? store_lease() : fail(ErrorCode::kUnavailable, "other leases wait for the object store");
+  --waiting;
+  return granted;
+}
+
+Result<json> lease(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const std::string text, text_field(body, "lsn"));
+  HELIUM_ASSIGN(Lsn asked, parse_lsn(text));
+  const bool is_standby = body.contains("standby");
+  // The lease holder must be able to distinguish "not ingested yet" from "no longer retained". After a crash, ingest
+  // can lag behind an LSN that was already leased.
+  if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(asked) > end) {
+    if (!is_standby || !timeline->inherits_all())
+      return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
+    asked = end;
+  }
+  // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
+  const bool is_exact = body.contains("renewal") && !is_standby;
+  HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(asked) : lasting_position(*timeline, asked));
+  // If the branch was created inside a transaction, the preceding position belongs to an ancestor.
+  std::shared_ptr<layer::TimelineStore> holder = timeline->store();
+  while (lsn < holder->start_lsn() && holder->ancestor()) holder = holder->ancestor();
+  const layer::UnixSeconds until = tenants.options().store.clock() + layer::kLeasePeriod;
+  if (is_standby) {
+    HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
+    HELIUM_ASSIGN(const bool needs_upload, timeline->lease_to_standby(name, {lsn, until}));
+    // A standby must also run while the object store is down. If this upload fails, it is retried in the background.
+    if (needs_upload) (void)lease_durably([&] { return timeline->store()->upload(); });
+  } else {
+    HELIUM_TRY(lease_durably([&] { return holder->lease({lsn, until}); }));
+  }
+  json answer{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
+  if (!is_standby) return answer;
+  answer["last_record_lsn"] = to_string(timeline->last_record_lsn());
+  for (const TermSwitch& each : timeline->term_history())  // read after that position, so that it covers it
+    answer["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
+  return answer;
+}
+
+Result<json> timeline_size(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  const Lsn oldest = timeline->oldest_lsn(), end = timeline->readable_lsn();
+  HELIUM_ASSIGN(const auto forks, timeline->reader().list_all_rels(end));
+  uint64_t blocks = 0;
+  for (const PageReader::RelFork& fork : forks) blocks += fork.size.nblocks;
+  const layer::StoreStats stats = timeline->store()->stats();
+  return json{{"logical_bytes", blocks * pg::kBlockSize}, {"physical_bytes", stats.layer_file_bytes},
+              {"history_bytes", stats.history_bytes},     {"resident_bytes", stats.resident_bytes},
+              {"oldest_lsn", to_string(oldest)},          {"window_wal_bytes", end - oldest},
+              {"is_archived", timeline->is_archived()}};
+}
+
+// Reports how much WAL is retained, and why. This is separate from the size route, which must not wait for the object
+// store.
+Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  WalNeed need{timeline->start_lsn(), "no object store"};
+  WalFolder::Content content{.bytes = timeline->last_record_lsn() - timeline->start_lsn()};
+  if (const auto& store = tenants.options().object_store) {
+    HELIUM_ASSIGN(content, WalFolder(*store, timeline->id()).list());
+    HELIUM_ASSIGN(need, oldest_wal_need(*timeline));
+  }
+  return json{{"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.by}};
+}
+
+// Advances the GC cutoff by the system clock instead of HistoryClock. An explicit request confirms that clock.
+Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  HELIUM_TRY(timeline->store()->correct_samples());
+  HELIUM_TRY(tenant->forget_history(tenants.options().store.clock(), timeline->id().timeline));
+  return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
+}
+
+// Runs compaction jobs for about a second, because the request occupies one of the API's few threads. The client
+// repeats the request until it is done, and can show progress in between.
+Result<json> compact(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  layer::JobOrder order;
+  for (const auto& [name, text] : request.query) {
+    if (name != "upto_lsn" && name != "images_upto_lsn")
+      return fail(ErrorCode::kInvalid, "the parameters are upto_lsn and images_upto_lsn");
+    HELIUM_ASSIGN((name == "upto_lsn" ? order.compact_upto_lsn : order.image_upto_lsn), parse_lsn(text));
+  }
+  order.compact_upto_lsn = std::max(order.compact_upto_lsn, order.image_upto_lsn);
+  bool more = true;
+  for (const auto until = Clock::now() + std::chrono::seconds(1); more && Clock::now() < until;) {
+    HELIUM_ASSIGN(more, timeline->store()->run_job(order));
+  }
+  if (!more) HELIUM_TRY(timeline->store()->upload());
+  return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
+}
+
+Status evict(Timeline& timeline) {
+  HELIUM_TRY(timeline.checkpoint());
+  HELIUM_TRY(timeline.store()->upload());
+  timeline.store()->evict();
+  return {};
+}
+
+Status archive(Timeline& timeline) {
+  if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "a compute uses the timeline: stop its endpoint first");
+  HELIUM_TRY(timeline.checkpoint());
+  return timeline.store()->archive();
+}
+
+Status unarchive(Timeline& timeline) { return timeline.store()->unarchive(); }
+
+template <Status (*kMove)(Timeline&)>
+Result<json> move_layers(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
+  if (!tenants.options().object_store)
+    return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy");
+  HELIUM_TRY(kMove(*timeline));
+  return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
+}
+
+}  // namespace
+
+void add_engine_routes(http::Server& server, Tenants& tenants) {
+  const auto route = [&](std::string_view method, const char* path, Result<json> (*handle)(Tenants&, const http::Request&),
+                         auth::Action action = auth::Action::kManage) {
+    server.route(method, std::string("/v1/tenant/:tenant_id") + path,
+                 [&tenants, handle](const http::Request& request) { return answer(handle(tenants, request)); }, action);
+  };
+  route("DELETE", "", act_on_tenant<&Tenants::delete_tenant>);
+  route("POST", "/attach", act_on_tenant<&Tenants::attach_tenant>);
+  route("POST", "/detach", act_on_tenant<&Tenants::detach_tenant>);
+  route("POST", "/forget", act_on_tenant<&Tenants::forget_tenant>);
+  route("PUT", "/upload", act_in_tenant<&Tenant::upload>);
+  route("GET", "/upload", act_in_tenant<&Tenant::check_all_in_store>);
+  route("GET", "/config", tenant_config<false>);
+  route("PUT", "/config", tenant_config<true>);
+  route("DELETE", "/timeline/:timeline_id", delete_timeline);
+  route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
+  route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
+  route("GET", "/timeline/:timeline_id/size", timeline_size);
+  route("GET", "/timeline/:timeline_id/wal", kept_wal);
+  route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
+  route("PUT", "/timeline/:timeline_id/compact", compact);
+  route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);
+  route("PUT", "/timeline/:timeline_id/archive", move_layers<archive>);
+  route("PUT", "/timeline/:timeline_id/unarchive", move_layers<unarchive>);
+  route("PUT", "/timeline/:timeline_id/promote", promote);
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,47 @@
+// Helpers shared by the management API routes: JSON requests and responses, and ids in request paths.
+
+#pragma once
+
+#include <nlohmann/json.hpp>
+
+#include "common/http/server.h"
+#include "pageserver/format.h"
+#include "pageserver/tenant/tenants.h"
+
+namespace helium::pageserver {
+
+using nlohmann::json;
+
+inline http::Response answer(int status, const json& body) {
+  return {status, body.dump(-1, ' ', false, json::error_handler_t::replace), "application/json"};
+}
+
+inline http::Response answer(Result<json> body, int status = 200) {
+  if (body) return answer(status, *body);
+  // The tenant is unavailable on this pageserver until it is attached again.
+  if (body.error().code == ErrorCode::kFenced) body.error().code = ErrorCode::kUnavailable;
+  return http::error_response(body.error());
+}
+
+inline Result<json> parse_body(const http::Request& request) {
+  json body = json::parse(request.body, nullptr, false);
+  if (!body.is_object()) return fail(ErrorCode::kInvalid, "the body must be a JSON object");
+  return body;
+}
+
+inline Result<std::string> text_field(const json& body, const char* name) {
+  if (!body.contains(name) || !body[name].is_string())
+    return fail(ErrorCode::kInvalid, fmt::format("the body needs a text field '{}'", name));
+  return body[name].get<std::string>();
+}
+
+inline Result<TenantTimelineId> ids_of(const http::Request& request) {
+  TenantTimelineId id;
+  HELIUM_ASSIGN(id.tenant, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(id.timeline, parse_timeline_id(request.params.at("timeline_id")));
+  return id;
+}
+
+void add_engine_routes(http::Server& server, Tenants& tenants);  // Defined in api_engine.cc.
+
+}  // namespace helium::pageserver

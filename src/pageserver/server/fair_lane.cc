@@ -1,0 +1,68 @@
+#include "pageserver/server/fair_lane.h"
+
+#include "common/base/threads/thread.h"
+
+namespace helium::pageserver {
+
+FairLane::FairLane(size_t threads, size_t threads_per_tenant) : threads_max_(threads), threads_per_tenant_(threads_per_tenant) {
+  threads_.emplace_back([this] { run(); });
+}
+
+void FairLane::submit(const TenantId& tenant, Work work) {
+  std::unique_lock lock(mutex_);
+  if (stopping_) return;
+  const auto queue = queues_.try_emplace(tenant).first;
+  queue->second.waiting.push_back(std::move(work));
+  line_up_locked(queue);
+  if (line_.empty()) return;
+  lock.unlock();
+  ready_.notify_one();
+}
+
+void FairLane::line_up_locked(Queues::iterator queue) {
+  auto& [waiting, running, is_in_line] = queue->second;
+  if (waiting.empty() && running == 0) queues_.erase(queue);
+  else if (!waiting.empty() && running < threads_per_tenant_ && !std::exchange(is_in_line, true)) line_.push_back(queue);
+}
+
+void FairLane::run() {
+  std::unique_lock lock(mutex_);
+  while (true) {
+    ready_.wait(lock, [this] { return stopping_ || !line_.empty(); });
+    if (stopping_) return;
+    const auto queue = line_.front();
+    line_.pop_front();
+    Work work = std::move(queue->second.waiting.front());
+    queue->second.waiting.pop_front();
+    queue->second.is_in_line = false;
+    ++queue->second.running;
+    line_up_locked(queue);
+    // Start threads here and not in submit(). A thread inherits its creator's priority, and the low-priority ingest
+    // thread submits the requests that waited for WAL.
+    if (++running_ == threads_.size() && threads_.size() < threads_max_) {
+      if (auto thread = start_thread([this] { run(); })) threads_.push_back(std::move(*thread));
+    }
+    if (!line_.empty()) ready_.notify_one();
+    lock.unlock();
+    work();
+    work = nullptr;  // Destroy the captured state without holding the lock.
+    lock.lock();
+    --running_;
+    --queue->second.running;
+    line_up_locked(queue);
+  }
+}
+
+void FairLane::stop() {
+  {
+    const std::lock_guard lock(mutex_);
+    stopping_ = true;
+    ready_.notify_all();
+  }
+  for (std::thread& thread : threads_)
+    if (thread.joinable()) thread.join();
+  line_.clear();
+  queues_.clear();
+}
+
+}  // namespace helium::pageserver

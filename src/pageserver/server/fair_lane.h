@@ -1,0 +1,53 @@
+// FairLane is a thread pool that serves tenants round-robin and limits the number of threads per tenant.
+//
+// A tenant with a long queue therefore delays another tenant by at most one task, and a tenant whose tasks hang leaves
+// threads for the others. A new thread starts when the last idle thread takes a task, and runs until stop(). Callers
+// must bound the queues themselves. stop() drops tasks that have not started. submit() is thread safe and does not wait
+// for any task.
+
+#pragma once
+
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <map>
+#include <mutex>
+#include <thread>
+#include <vector>
+
+#include "common/base/ids.h"
+
+namespace helium::pageserver {
+
+class FairLane {
+ public:
+  using Work = std::function<void()>;
+
+  FairLane(size_t threads, size_t threads_per_tenant);
+  ~FairLane() { stop(); }
+
+  void submit(const TenantId& tenant, Work work);
+  void stop();
+
+ private:
+  struct Queue {
+    std::deque<Work> waiting;
+    size_t running = 0;
+    bool is_in_line = false;
+  };
+  using Queues = std::map<TenantId, Queue>;
+
+  void run();
+  void line_up_locked(Queues::iterator queue);
+
+  const size_t threads_max_, threads_per_tenant_;
+  std::mutex mutex_;
+  std::condition_variable ready_;
+  Queues queues_;                      // One queue for each tenant with waiting or running tasks.
+  std::deque<Queues::iterator> line_;  // The queues that may start a task now, in serving order.
+  size_t running_ = 0;
+  bool stopping_ = false;
+  std::vector<std::thread> threads_;
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,167 @@
+#include "pageserver/server/output_queue.h"
+
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <vector>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "common/io/net.h"
+
+namespace helium::pageserver {
+
+bool OutputQueue::reserve(size_t bytes) {
+  std::unique_lock lock(mutex_);
+  changed_.wait(lock, [&] {
+    return closed_ || finishing_ || queued_ + reserved_ == 0 || queued_ + reserved_ + bytes <= kMaxBytes;
+  });
+  if (closed_ || finishing_) return false;
+  reserved_ += bytes;
+  return true;
+}
+
+void OutputQueue::release(size_t bytes) {
+  const std::lock_guard lock(mutex_);
+  reserved_ -= bytes;
+  changed_.notify_all();
+}
+
+bool OutputQueue::push(Bytes frame) {
+  const std::lock_guard lock(mutex_);
+  return push_locked(std::move(frame));
+}
+
+bool OutputQueue::push_copy(ByteView frames) {
+  const std::lock_guard lock(mutex_);
+  if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_now(socket_, {frames}).value_or(0));
+  return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
+}
+
+bool OutputQueue::push_locked(Bytes frame) {
+  if (closed_ || finishing_) return false;
+  const auto now = Clock::now();
+  if (frames_.empty()) last_taken_ = now;
+  queued_ += frame.size();
+  frames_.push_back(std::move(frame));
+  // If earlier frames are still queued, this one has to wait anyway.
+  if (frames_.size() == 1) send_locked(now);
+  if (frames_.empty() || watched_) return false;
+  return watched_ = true;
+}
+
+bool OutputQueue::send_more(Clock::time_point now) {
+  const std::lock_guard lock(mutex_);
+  send_locked(now);
+  if (!frames_.empty() && now - last_taken_ > patience_) {
+    log::info("page service client cut off: it takes no answers", {{"bytes", queued_}});
+    close_locked();
+  }
+  watched_ = !frames_.empty();
+  return watched_;
+}
+
+void OutputQueue::send_locked(Clock::time_point now) {
+  while (!frames_.empty()) {
+    const ByteView rest = ByteView(frames_.front()).subspan(sent_of_first_);
+    const Result<size_t> sent = send_now(socket_, {rest});
+    if (!sent) return close_locked();
+    if (*sent > 0) last_taken_ = now;
+    queued_ -= *sent;
+    sent_of_first_ += *sent;
+    if (*sent < rest.size()) break;
+    frames_.pop_front();
+    sent_of_first_ = 0;
+  }
+  changed_.notify_all();
+}
+
+void OutputQueue::close_locked() {
+  closed_ = true;
+  frames_.clear();
+  queued_ = 0;
+  shutdown_socket(socket_);
+  changed_.notify_all();
+}
+
+void OutputQueue::finish() {
+  const std::lock_guard lock(mutex_);
+  finishing_ = true;
+  ::shutdown(socket_.get(), SHUT_RD);
+  changed_.notify_all();
+}
+
+void OutputQueue::drain() {
+  std::unique_lock lock(mutex_);
+  changed_.wait_for(lock, 2 * patience_, [this] { return closed_ || frames_.empty(); });
+  close_locked();
+}
+
+void OutputQueue::close() {
+  const std::lock_guard lock(mutex_);
+  close_locked();
+}
+
+bool OutputQueue::closed() const {
+  const std::lock_guard lock(mutex_);
+  return closed_;
+}
+
+// --- OutputSender ---
+
+Status OutputSender::start() {
+  wake_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  if (!wake_) return fail_errno("create an eventfd", errno);
+  HELIUM_ASSIGN(thread_, start_thread([this] { run(); }));
+  return {};
+}
+
+void OutputSender::stop() {
+  {
+    const std::lock_guard lock(mutex_);
+    stopping_ = true;
+  }
+  if (!thread_.joinable()) return;
+  ::eventfd_write(wake_.get(), 1);
+  thread_.join();
+  watched_.clear();
+}
+
+void OutputSender::watch(std::shared_ptr<OutputQueue> queue) {
+  {
+    const std::lock_guard lock(mutex_);
+    if (stopping_) return;
+    watched_.insert(std::move(queue));
+  }
+  ::eventfd_write(wake_.get(), 1);
+}
+
+void OutputSender::run() {
+  std::vector<std::shared_ptr<OutputQueue>> queues;
+  std::vector<pollfd> polled;
+  while (true) {
+    {
+      const std::lock_guard lock(mutex_);
+      if (stopping_) return;
+      queues.assign(watched_.begin(), watched_.end());
+    }
+    polled.assign(1, pollfd{wake_.get(), POLLIN, 0});
+    for (const auto& queue : queues) polled.push_back({queue->socket().get(), POLLOUT, 0});
+    // The timeout is needed to detect peers that have stopped reading.
+    ::poll(polled.data(), polled.size(), queues.empty() ? -1 : 1000);
+    eventfd_t ignored;
+    ::eventfd_read(wake_.get(), &ignored);
+    const auto now = Clock::now();
+    for (const auto& queue : queues) {
+      const std::lock_guard lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.
+      if (!queue->send_more(now)) watched_.erase(queue);
+    }
+    queues.clear();
+  }
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,93 @@
+// OutputQueue buffers the outgoing data of one connection, so that only the OutputSender thread ever waits for sockets.
+//
+// push() sends what the socket accepts immediately and queues the remainder, which the OutputSender sends when the
+// socket becomes writable. A peer that reads nothing for kPatience is disconnected. To bound the queue, the thread that
+// accepts a request first calls reserve(), which blocks until the largest possible response fits. Only reserve() and
+// drain() block. Thread safe.
+
+#pragma once
+
+#include <chrono>
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <thread>
+
+#include "common/base/bytes.h"
+#include "common/io/fd.h"
+#include "pageserver/read/lsn_waiters.h"
+
+namespace helium::pageserver {
+
+class OutputQueue {
+ public:
+  static constexpr size_t kMaxBytes = 16 << 20;
+  static constexpr std::chrono::seconds kPatience{10};
+
+  explicit OutputQueue(Fd socket, Clock::duration patience = kPatience)
+      : socket_(std::move(socket)), patience_(patience) {}
+
+  const Fd& socket() const { return socket_; }
+
+  // Waits until `bytes` fit in addition to the queued and reserved bytes, or until both are zero. Returns false if the
+  // connection has ended.
+  bool reserve(size_t bytes);
+  void release(size_t bytes);
+
+  // Sends or queues a frame. Returns true if data remains queued and the caller must pass this queue to
+  // OutputSender::watch(). The frame is dropped if the connection has ended.
+  bool push(Bytes frame);
+  bool push_copy(ByteView frames);  // Like push(), but copies the bytes that the socket does not accept.
+  // Sends queued data, and returns true if some remains. Closes the connection if the peer has read nothing for too
+  // long.
+  bool send_more(Clock::time_point now);
+
+  // Stops receiving from the socket and stops accepting frames. Queued data is still sent.
+  void finish();
+  // Waits, with a timeout, until the queued data is sent, and then closes the connection.
+  void drain();
+  // Closes the connection immediately.
+  void close();
+  bool closed() const;
+
+ private:
+  bool push_locked(Bytes frame);
+  void send_locked(Clock::time_point now);
+  void close_locked();
+
+  const Fd socket_;
+  const Clock::duration patience_;
+  mutable std::mutex mutex_;
+  std::condition_variable changed_;
+  std::deque<Bytes> frames_;
+  size_t sent_of_first_ = 0;
+  size_t queued_ = 0, reserved_ = 0;
+  Clock::time_point last_taken_{};
+  bool watched_ = false;  // True while the OutputSender is responsible for this queue.
+  bool finishing_ = false;
+  bool closed_ = false;
+};
+
+// A thread that sends the queued data of all connections.
+class OutputSender {
+ public:
+  ~OutputSender() { stop(); }
+  Status start();
+  void stop();
+  // Takes over a queue whose push() returned true.
+  void watch(std::shared_ptr<OutputQueue> queue);
+
+ private:
+  void run();
+
+  Fd wake_;  // An eventfd that wakes the thread.
+  std::mutex mutex_;
+  std::set<std::shared_ptr<OutputQueue>> watched_;
+  bool stopping_ = false;
+  std::thread thread_;
+};
+
+}  // namespace helium::pageserver

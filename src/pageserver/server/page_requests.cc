@@ -1,0 +1,78 @@
+#include "pageserver/server/page_requests.h"
+
+#include "pageserver/read/bootstrap.h"
+#include "pageserver/format.h"
+#include "common/pg/page/page.h"
+
+namespace helium::pageserver {
+
+Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn) {
+  wire::RelInfoReply reply;
+  reply.request_id = request.request_id;
+  for (int fork = 0; fork < pg::kForkCount; ++fork) {
+    const pg::RelTag rel{request.spcnode, request.dbnode, request.relnode, static_cast<pg::Fork>(fork)};
+    HELIUM_ASSIGN(const auto size, timeline.reader().rel_size(rel, lsn));
+    if (size) reply.nblocks[fork] = size->nblocks;
+  }
+  return encode(reply);
+}
+
+Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn) {
+  wire::ListRelsReply reply;
+  reply.request_id = request.request_id;
+  HELIUM_ASSIGN(const auto rels, timeline.reader().list_rels(request.spcnode, request.dbnode, lsn));
+  for (const PageReader::RelFork& fork : rels) reply.rels.push_back({fork.rel, fork.size.nblocks});
+  return encode(reply);
+}
+
+Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn) {
+  const PageReader& reader = timeline.reader();
+  wire::GetPagesReplyWriter reply(request.request_id, request.blknos.size());
+  PagesAnswer answer;
+  bool with_checksums = false;
+  const auto add = [&](uint32_t blkno, Result<layer::SharedBytes> page) {
+    if (!page) {
+      ++(page.error().code == ErrorCode::kRedo ? answer.redo_refused : answer.failed);
+      return reply.add(page.error());
+    }
+    const MutableByteView copy = reply.add(page->view());
+    if (with_checksums) pg::set_page_checksum(copy, blkno);
+  };
+  if (const auto* rel = std::get_if<pg::RelTag>(&request.owner)) {
+    HELIUM_ASSIGN(const auto size, reader.rel_size(*rel, lsn));
+    if (!size) return fail(ErrorCode::kNotFound, fmt::format("relation {} does not exist at {}", *rel, lsn));
+    HELIUM_ASSIGN(with_checksums, timeline.data_checksums());
+    HELIUM_TRY(reader.get_rel_pages(*rel, *size, request.blknos, lsn, add));
+  } else {
+    for (const uint32_t blkno : request.blknos) {
+      Result<layer::SharedBytes> page = reader.get_slru_page(std::get<pg::SlruSegment>(request.owner), blkno, lsn);
+      // The client retries the whole request.
+      if (!page && may_pass(page.error())) return fail(std::move(page).error());
+      add(blkno, std::move(page));
+    }
+  }
+  answer.frame = reply.finish();
+  return answer;
+}
+
+Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn) {
+  wire::ListSlruReply reply;
+  reply.request_id = request.request_id;
+  HELIUM_ASSIGN(const auto segments, timeline.reader().list_slru(lsn));
+  for (const PageReader::SlruFork& fork : segments) reply.segments.push_back({fork.segment, fork.npages});
+  return encode(reply);
+}
+
+Result<Bytes> answer_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request) {
+  HELIUM_ASSIGN(wire::BootstrapFilesReply reply, build_bootstrap_files(timeline, request.lsn, request.cursor));
+  reply.request_id = request.request_id;
+  return encode(reply);
+}
+
+Result<Bytes> answer_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files) {
+  HELIUM_ASSIGN(wire::BootstrapReply reply, build_bootstrap(timeline, request.lsn, all_files));
+  reply.request_id = request.request_id;
+  return encode(reply);
+}
+
+}  // namespace helium::pageserver

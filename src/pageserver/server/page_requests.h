@@ -1,0 +1,26 @@
+// Builds the encoded responses to page service requests. These functions neither use sockets nor wait for WAL.
+//
+// `lsn` is the LSN to read at. The caller has waited for WAL and passes min(read_lsn, readable_lsn). The caller turns a
+// returned error into an ErrorReply. Thread safe.
+
+#pragma once
+
+#include "pageserver/tenant/timeline.h"
+#include "common/wire/page_service.h"
+
+namespace helium::pageserver {
+
+Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn);
+Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn);
+struct PagesAnswer {
+  Bytes frame;
+  uint32_t redo_refused = 0;  // The number of pages on which redo failed.
+  uint32_t failed = 0;        // The number of pages that failed for other reasons.
+};
+Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
+Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
+// Set `all_files` for clients of protocol version 1, which do not request two-phase and auxiliary files separately.
+Result<Bytes> answer_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files);
+Result<Bytes> answer_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request);
+
+}  // namespace helium::pageserver

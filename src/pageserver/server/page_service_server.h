@@ -1,0 +1,98 @@
+// PageServiceServer serves the page service protocol (common/wire/page_service.h) over TCP.
+//
+// Each connection has a thread that reads requests. That thread serves small requests that need only memory, and sends
+// the responses to requests that arrived together with one system call. Other requests go to a thread pool
+// (fair_lane.h). One pool serves pages and sizes, and one serves lists and bootstraps. Each has a second pool for
+// requests that turn out to need the object store. A request that waits for WAL occupies no thread. Responses may
+// therefore be out of order.
+//
+// Workers never wait for a socket. Responses go through the connection's queue (output_queue.h), and a request is
+// accepted only when its largest possible response fits there. The connection's thread also stops reading while
+// kMaxInFlight requests are in progress. These limits and kMaxConnections bound the memory use. A client that reads no
+// responses for 10 s is disconnected.
+//
+// A primary's requests carry its term. When a later term appears for the timeline, in a handshake or in a WAL stream,
+// the server sends the old primary an ErrorReply with code kFenced and closes its connection. When a timeline is closed
+// for a rebuild, its connections get kUnavailable and are closed, and the clients reconnect to the new timeline.
+//
+// Call start() and stop() from one thread.
+
+#pragma once
+
+#include <condition_variable>
+#include <cstdint>
+#include <list>
+#include <memory>
+#include <mutex>
+#include <thread>
+
+#include "common/io/net.h"
+#include "pageserver/layer/reach.h"
+#include "pageserver/server/fair_lane.h"
+#include "pageserver/metrics.h"
+#include "pageserver/server/output_queue.h"
+#include "pageserver/tenant/tenants.h"
+#include "common/wire/page_service.h"
+
+namespace helium::pageserver {
+
+class PageServiceServer {
+ public:
+  static constexpr int kMaxInFlight = 256;
+  static constexpr size_t kMaxConnections = 1000;
+  static constexpr std::chrono::seconds kLongestWait{60};
+
+  // `patience` is the timeout for clients that stop reading responses.
+  PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics,
+                    Clock::duration patience = OutputQueue::kPatience);
+  ~PageServiceServer();  // Calls stop().
+
+  Status start(const HostPort& address);
+  uint16_t port() const;
+  void stop();
+
+ private:
+  struct Connection;
+  struct Request;
+  struct Job;
+
+  void accept_loop();
+  void serve(const std::shared_ptr<Connection>& connection);
+  Status greet(const std::shared_ptr<Connection>& connection);
+  void send(const std::shared_ptr<Connection>& connection, Bytes frame);
+  void on_request(const std::shared_ptr<Connection>& connection, wire::ClientMessage message);
+  void send_gathered(const std::shared_ptr<Connection>& connection);
+  void hand_over(const std::shared_ptr<Connection>& connection, Request request);
+  void submit(FairLane& lane, const std::shared_ptr<Job>& job, layer::Reach reach);
+  // Returns the frames of the response or error. Returns nothing if the request needs a slower storage tier than
+  // `reach`.
+  std::optional<Bytes> answer(const Connection& connection, const Request& request, layer::Reach reach);
+  // Tries to serve a request from memory on the connection's thread. Returns nothing if that is not possible, or if too
+  // many connections of the tenant are already doing so.
+  std::optional<Bytes> answer_at_once(const Connection& connection, const Request& request);
+  Result<Bytes> read(const Connection& connection, const wire::ClientMessage& message, Lsn oldest_lsn, const layer::ReachLimit& limit,
+                     bool& lacks_pages);
+  // Closes the connections of superseded terms and of closed timelines, and joins the threads of finished connections.
+  void sweep_loop();
+  void end_unwanted();
+
+  Tenants& tenants_;
+  const std::shared_ptr<Metrics> metrics_;
+  const Clock::duration patience_;
+  // At least 4, because reads also wait for the disk.
+  const size_t reads_per_tenant_ = std::max(4u, std::thread::hardware_concurrency());
+  FairLane reads_{2 * reads_per_tenant_, reads_per_tenant_}, lists_{4, 2}, fetches_{64, 8}, list_fetches_{8, 2};
+  // The number of connections in answer_at_once(), indexed by one byte of the tenant id.
+  std::array<std::atomic<size_t>, 256> answering_at_once_{};
+  OutputSender sender_;
+  Fd listener_;
+  std::thread acceptor_;
+  std::thread sweeper_;
+
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  bool stopping_ = false;
+  std::list<std::shared_ptr<Connection>> connections_;
+};
+
+}  // namespace helium::pageserver

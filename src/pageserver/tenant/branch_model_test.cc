@@ -1,0 +1,95 @@
+// Goal: after a pageserver crash, each branch has exactly the data that its WAL describes, however far each timeline
+// had progressed.
+// Method: random schedules from branch_model.h. The model must also detect injected bugs, including one from an earlier
+// release.
+// HELIUM_BRANCH_SEED=N runs only the schedule with that seed. HELIUM_BRANCH_COUNT=N sets the number of schedules.
+
+#include "common/base/testing/sanitized.h"
+#include "pageserver/tenant/branch_model.h"
+
+namespace helium::pageserver {
+namespace {
+
+constexpr uint64_t kBranchSchedules = kSanitized ? 10 : 60;
+
+constexpr int kSteps = 400;
+// The first seed at which a branch that ran ahead of its ancestor was permanently damaged.
+constexpr uint64_t kSeedOfAChildAheadOfItsParent = 23;
+
+struct BranchRun {
+  std::string wrong;
+  uint64_t waits = 0;
+};
+
+BranchRun run_branch_schedule(uint64_t seed, BranchModel::Plant plant = BranchModel::Plant::kNone) {
+  BranchModel model(seed, plant);
+  for (int i = 0; i < kSteps; ++i)
+    if (auto wrong = model.step(); !wrong.empty()) return {"step " + std::to_string(i) + ": " + wrong, model.waits()};
+  auto wrong = model.settle();
+  if (wrong.empty()) wrong = model.verify_sizes();
+  return {wrong.empty() ? wrong : "at the end: " + wrong, model.waits()};
+}
+
+uint64_t number_from_environment(const char* name, uint64_t otherwise) {
+  const char* text = getenv(name);
+  return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
+}
+
+TEST(BranchModel, BranchesHaveWhatTheirWalSaysWhateverDies) {
+  const uint64_t first = number_from_environment("HELIUM_BRANCH_SEED", 1);
+  const uint64_t count = number_from_environment("HELIUM_BRANCH_COUNT", first > 1 ? 1 : kBranchSchedules);
+  uint64_t waits = 0;
+  for (uint64_t seed = first; seed < first + count; ++seed) {
+    const BranchRun run = run_branch_schedule(seed);
+    ASSERT_EQ(run.wrong, "") << "HELIUM_BRANCH_SEED=" << seed;
+    waits += run.waits;
+  }
+  EXPECT_TRUE(waits > 0 || count < 10) << "no branch ever had to wait for its ancestor";
+}
+
+TEST(BranchModel, AChildAheadOfItsParentIsFound) {
+  EXPECT_NE(run_branch_schedule(kSeedOfAChildAheadOfItsParent, BranchModel::Plant::kChildBeforeParent).wrong, "");
+  EXPECT_EQ(run_branch_schedule(kSeedOfAChildAheadOfItsParent).wrong, "");
+}
+
+TEST(BranchModel, BugsInTheVersionCacheAreFound) {
+  for (const layer::CacheBug bug : layer::kCacheBugs) {
+    std::string wrong;
+    for (uint64_t seed = 1; seed <= 10 && wrong.empty(); ++seed) {
+      BranchModel model(seed, BranchModel::Plant::kNone, bug);
+      for (int i = 0; i < kSteps && wrong.empty(); ++i) wrong = model.step();
+      if (wrong.empty()) wrong = model.settle();
+    }
+    EXPECT_NE(wrong, "") << static_cast<int>(bug);
+  }
+}
+
+// Prints the seeds that detect the injected bug. Run it manually.
+TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
+  for (uint64_t seed = 1; seed <= number_from_environment("HELIUM_BRANCH_COUNT", 100); ++seed)
+    if (const auto run = run_branch_schedule(seed, BranchModel::Plant::kChildBeforeParent); !run.wrong.empty())
+      std::printf("%llu: %s\n", static_cast<unsigned long long>(seed), run.wrong.c_str());
+}
+
+// The size checks of `helium verify` find the damage that this bug caused, and a rebuild from WAL repairs it.
+TEST(BranchModel, WhatAChildAheadOfItsParentLeftIsFoundByVerifyAndMendedByARebuild) {
+  BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::Plant::kChildBeforeParent);
+  for (int i = 0; i < kSteps; ++i) (void)model.step();
+  ASSERT_NE(model.settle(), "") << "this seed leaves no damage";
+  EXPECT_NE(model.verify_sizes(), "");
+  ASSERT_EQ(model.rebuild(), "");
+  EXPECT_EQ(model.settle(), "");
+  EXPECT_EQ(model.verify_sizes(), "");
+}
+
+TEST(BranchModel, JobsAndCutoffsChangeNothingThatIsRetained) {
+  for (uint64_t seed = 1; seed <= (kSanitized ? 4 : 40); ++seed) {
+    BranchModel model(seed);
+    for (int step = 1; step <= 200; ++step)
+      ASSERT_EQ(step % 10 == 0 ? model.compact() : model.step(), "") << "seed " << seed << ", step " << step;
+    ASSERT_EQ(model.settle(), "") << "seed " << seed;
+  }
+}
+
+}  // namespace
+}  // namespace helium::pageserver

@@ -1,0 +1,30 @@
+#include "pageserver/tenant/history_clock.h"
+
+#include <algorithm>
+#include <charconv>
+
+#include "common/base/log.h"
+
+namespace helium::pageserver {
+
+layer::UnixSeconds HistoryClock::read(layer::UnixSeconds system_time, TimeSource::TimePoint now) {
+  constexpr layer::UnixSeconds kLongestPause = 86'400, kSavedEvery = 3600;
+  if (last_ == 0) {
+    const Bytes text = disk_.read_all(file_).value_or(Bytes());
+    std::from_chars(as_text(text).begin(), as_text(text).end(), saved_);
+    saved_ = std::clamp<layer::UnixSeconds>(saved_, 0, INT64_MAX / 2);
+    last_ = saved_ > 0 ? std::clamp(system_time, saved_, saved_ + kLongestPause) : system_time;
+    last_at_ = now;
+    if (last_ < system_time) {
+      log::info("the clock has jumped since the last run: history is given up slowly", {{"seconds", system_time - last_}});
+      saved_ = last_;  // Do not save the jump immediately, or the jumps of repeated restarts would add up.
+    }
+  }
+  const auto passed = std::chrono::floor<std::chrono::seconds>(now - last_at_);
+  last_at_ += passed;
+  last_ = std::clamp(system_time, last_, last_ + 2 * passed.count());
+  if (last_ - saved_ >= kSavedEvery && disk_.replace_file(file_, as_bytes(std::to_string(last_) + "\n"))) saved_ = last_;
+  return std::min(last_, system_time);
+}
+
+}  // namespace helium::pageserver

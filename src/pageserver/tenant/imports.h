@@ -1,0 +1,52 @@
+// Imports creates root timelines from stock PostgreSQL clusters, each on its own thread, and provides the import API.
+//
+// The source is a cleanly stopped cluster (cluster_image.h) in a fixed directory, which the client fills and removes:
+//
+//   <datadir>/imports/<tenant>-<timeline>/pgdata
+//
+// A request cannot name a path, because an API client must not gain access to every file that the pageserver can read.
+// The timeline exists only once it is complete and uploaded to the object store. The state of an import is lost when
+// the process exits. Thread safe.
+
+#pragma once
+
+#include <map>
+#include <memory>
+#include <mutex>
+
+#include "common/http/server.h"
+#include "pageserver/tenant/tenants.h"
+
+namespace helium::pageserver {
+
+class Imports {
+ public:
+  struct State {
+    uint64_t done_bytes = 0, all_bytes = 0;
+    std::optional<Status> outcome;  // Empty while the import is running.
+  };
+
+  explicit Imports(Tenants& tenants) : tenants_(tenants) {}
+
+  // Starts an import. Returns kNotFound for an unknown tenant, kExists if an import with that id is known, and
+  // kUnavailable if too many imports are running or the pageserver is stopping.
+  Status start(const TenantTimelineId& id);
+  Result<State> state(const TenantTimelineId& id) const;  // Returns kNotFound for an unknown import.
+  // Cancels a running import, which stops soon unless only its upload remains. Removes the state of a finished import.
+  // Returns kNotFound for an unknown import.
+  Status cancel(const TenantTimelineId& id);
+  void stop();  // Cancels all imports and waits for their threads.
+
+ private:
+  struct Import;
+
+  Tenants& tenants_;
+  mutable std::mutex mutex_;
+  std::map<TenantTimelineId, std::shared_ptr<Import>> imports_;
+  bool is_stopped_ = false;
+};
+
+// Registers POST, GET and DELETE …/timeline/:timeline/import. `imports` must outlive the server.
+void add_import_routes(http::Server& server, Imports& imports);
+
+}  // namespace helium::pageserver

@@ -1,0 +1,27 @@
+// Serves a compute's progress request. It reports the timeline's positions for backpressure, and triggers the flushes
+// and ingest that keep the compute from waiting (docs/operations/backpressure.md).
+// It waits for neither the disk nor WAL. Thread safe.
+
+#pragma once
+
+#include "common/auth/identity.h"
+#include "pageserver/tenant/tenants.h"
+#include "common/wire/page_service.h"
+
+namespace helium::pageserver {
+
+inline wire::ProgressReply answer_progress(const Tenants& tenants, Timeline& timeline, const wire::ProgressRequest& request) {
+  wire::ProgressReply reply{.request_id = request.request_id};
+  if (const auto tenant = tenants.tenant(timeline.id().tenant); tenant && (*tenant)->check_active())
+    reply.uploaded_lsn = timeline.store()->uploaded_lsn();
+  reply.flushed_lsn = timeline.disk_consistent_lsn();
+  reply.received_lsn = std::max(timeline.last_record_lsn(), reply.flushed_lsn);
+  if (reply.received_lsn - reply.flushed_lsn > request.max_unflushed_bytes) timeline.give_memory_back();
+  if (const auto source = parse_host_port(request.safekeeper); source && auth::is_safekeeper_address(request.safekeeper))
+    tenants.hint_source(timeline.id(), *source, request.commit_lsn);
+  // The request comes from the compute's cache, whose evictions wait for ingest, and not from its throttle.
+  if (!request.commit_lsn.is_valid()) timeline.hurry();
+  return reply;
+}
+
+}  // namespace helium::pageserver

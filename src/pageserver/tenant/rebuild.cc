@@ -1,0 +1,88 @@
+// Implements Tenant::rebuild(), which recreates a branch's own layers from its WAL.
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "pageserver/format.h"
+#include "pageserver/wal/stored_wal.h"
+#include "pageserver/tenant/tenant.h"
+
+namespace helium::pageserver {
+namespace {
+
+bool has_own_wal(const Timeline& timeline) { return timeline.last_record_lsn() > timeline.start_lsn(); }
+
+// Returns the metadata with which the branch restarts. Without an ingest state, it starts like a branch that was
+// created ahead of its ancestor.
+Bytes metadata_at_start(const Timeline& timeline) {
+  if (timeline.disk_consistent_lsn() == timeline.start_lsn()) return timeline.store()->metadata();
+  return encode(TimelineMetadata{timeline.pg_version(), timeline.system_identifier(), std::nullopt});
+}
+
+// Fails if WAL of these timelines has expired from the object store. A safekeeper may still have such WAL on its disk,
+// but not for long.
+Status check_wal_stays(ObjectStore* store, const std::vector<TimelineEntry>& entries) {
+  for (const TimelineEntry& entry : entries)
+    if (store != nullptr && has_own_wal(*entry.timeline)) HELIUM_TRY(check_nothing_expired(*store, *entry.timeline));
+  return {};
+}
+
+}  // namespace
+
+// Returns the timeline and all its descendants, ancestors first.
+Result<std::vector<TimelineEntry>> Tenant::subtree(const TimelineId& root) const {
+  HELIUM_TRY(check_active());
+  const std::vector<TimelineEntry> all = timelines();
+  std::vector<TimelineEntry> entries(1);
+  HELIUM_ASSIGN(entries[0], find_entry(root));
+  for (size_t i = 0; i < entries.size(); ++i) {
+    if (!entries[i].timeline)
+      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is broken: {}", entries[i].id.timeline, entries[i].broken));
+    for (const TimelineEntry& entry : all)
+      if (entry.ancestor_id == entries[i].id.timeline) entries.push_back(entry);
+  }
+  return entries;
+}
+
+Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std::vector<HostPort>& safekeepers,
+                                                const std::atomic<bool>& canceled) {
+  HELIUM_ASSIGN(const std::vector<TimelineEntry> checked, subtree(id));
+  if (!checked.front().ancestor_id)
+    return fail(ErrorCode::kInvalid, fmt::format("timeline {} is no branch: it has no ancestor to begin from", id));
+  std::vector<std::shared_ptr<void>> kept;
+  for (const TimelineEntry& entry : checked) kept.push_back(entry.timeline->keep_history());
+  HELIUM_TRY(check_wal_stays(options_.object_store.get(), checked));
+  for (const TimelineEntry& entry : checked)
+    if (has_own_wal(*entry.timeline)) HELIUM_TRY(check_stored_wal(entry.wal_sources(safekeepers), *entry.timeline, canceled));
+
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
+  HELIUM_TRY(check_wal_stays(options_.object_store.get(), entries));
+  // WAL that was ingested after the check came from a safekeeper, which still has it.
+  for (const TimelineEntry& entry : entries)
+    if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())
+      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is new, or a compute uses it: nothing was changed; stop its "
+                                                       "endpoints and try again", entry.id.timeline));
+  for (const TimelineEntry& entry : entries) entry.timeline->close();
+  // After a disk error, the remaining timelines are reopened unchanged.
+  Status done;
+  std::vector<TimelineId> ids;
+  for (const TimelineEntry& entry : entries) {
+    Status emptied = stores_.reopen(entry.id.timeline, done ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
+    if (!emptied) done = fail(std::move(emptied).error().context("rebuild timeline " + to_string(entry.id.timeline)));
+    if (done)
+      log::info("timeline begins again from its WAL",
+                {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
+    ids.push_back(entry.id.timeline);
+  }
+  (void)stores_.attach(Take::kIfOurs);  // If this fails, the next catch_up() attaches them.
+  follow_stores();
+  for (const TimelineEntry& entry : entries)  // Fetch the WAL even if the broker sends no updates.
+    if (has_own_wal(*entry.timeline))
+      for (const HostPort& source : entry.wal_sources(safekeepers))
+        hint_source(entry.id.timeline, source, entry.timeline->last_record_lsn());
+  if (!done) return fail(std::move(done).error());
+  return ids;
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,416 @@
+#include "pageserver/tenant/tenant.h"
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "pageserver/layer/unfinished_folder.h"
+#include "pageserver/tenant/attach_stamp.h"
+#include "pageserver/format.h"
+#include "pageserver/wal/offloaded_wal.h"
+
+namespace helium::pageserver {
+namespace {
+
+constexpr std::string_view kTenantMarker = "helium tenant 1\n";
+constexpr std::chrono::seconds kFirstAttachTimeout{10};
+
+layer::StoreOptions store_options_of(const TenantsOptions& options, const TenantId& tenant) {
+  layer::StoreOptions store = options.store;
+  if (options.object_store) store.remote = std::make_shared<layer::RemoteTenant>(options.object_store, tenant);
+  return store;
+}
+
+void close_entry(const TimelineEntry& entry) {
+  if (!entry.timeline) return;
+  entry.timeline->close();
+  entry.receiver->stop();
+}
+
+}  // namespace
+
+std::vector<HostPort> TimelineEntry::wal_sources(const std::vector<HostPort>& named) const {
+  std::vector<HostPort> sources = receiver->known_sources();
+  for (const HostPort& safekeeper : named)
+    if (std::ranges::find(sources, safekeeper) == sources.end()) sources.push_back(safekeeper);
+  return sources;
+}
+
+std::filesystem::path Tenant::folder(const TenantsOptions& options, const TenantId& id) {
+  return options.data_dir / "tenants" / to_string(id);
+}
+
+Status Tenant::make_folder(const TenantsOptions& options, const TenantId& id) {
+  Disk& disk = *options.store.disk;
+  layer::UnfinishedFolder made(disk, folder(options, id));
+  HELIUM_TRY(made.clear());
+  HELIUM_TRY(disk.make_folders(made.path() / "timelines"));
+  HELIUM_TRY(disk.replace_file(made.path() / "tenant", as_bytes(kTenantMarker)));
+  HELIUM_TRY(made.publish());
+  made.keep();
+  return {};
+}
+
+// --- Lifecycle ---
+
+Tenant::Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added)
+    : id_(id),
+      options_(options),
+      on_added_(std::move(on_added)),
+      take_(take),
+      loaded_at_(options.store.clock()),
+      stores_(folder(options, id), store_options_of(options, id), options.owner) {
+  const Status loaded = load();
+  if (loaded) return;
+  broken_ = loaded.error().message;
+  log::error("tenant cannot be loaded", {{"tenant", id}, {"error", broken_}});
+  for (const std::string& name :
+       options.store.disk->list_folders(folder(options, id) / "timelines").value_or(std::vector<std::string>()))
+    if (const auto timeline = parse_timeline_id(name))
+      timelines_[*timeline] = {.id = {id, *timeline}, .broken = "its tenant is broken: " + broken_};
+}
+
+Status Tenant::load() {
+  const std::filesystem::path marker = folder(options_, id_) / "tenant";
+  for (const std::filesystem::path& needed : {marker, folder(options_, id_) / "timelines"})
+    if (!options_.store.disk->exists(needed)) return fail(ErrorCode::kCorrupt, layer::missing_file(needed));
+  HELIUM_ASSIGN(const Bytes content, options_.store.disk->read_all(marker));
+  if (as_text(content) != kTenantMarker)
+    return fail(ErrorCode::kCorrupt, "'" + marker.string() + "' is not what this version writes there");
+  HELIUM_TRY(stores_.load());
+  follow_stores();
+  return {};
+}
+
+TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const {
+  TimelineEntry entry{.id = {id_, member.id}, .ancestor_id = member.ancestor_id, .broken = member.broken};
+  if (!member.store) return entry;
+  if (member.ancestor_id && !ancestor) {
+    entry.broken = "its ancestor " + to_string(*member.ancestor_id) + " is not there";
+  } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options_.timeline)) {
+    entry.timeline = std::move(*timeline);
+    entry.receiver = std::make_shared<WalReceiver>(entry.timeline);
+    if (const auto end = offloaded_wal_ends_.find(member.id); end != offloaded_wal_ends_.end())
+      entry.timeline->note_committed(end->second);
+  } else {
+    entry.broken = timeline.error().message;
+  }
+  return entry;
+}
+
+// All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WAL position at the
+// branch point, and ingest passes that point only once.
+void Tenant::follow_stores() {
+  std::map<TimelineId, TimelineEntry> gone = timelines_, now;
+  std::vector<TimelineEntry> added;
+  for (const layer::TenantStore::Member& member : stores_.members()) {
+    const TimelineEntry& before = gone[member.id];
+    if (before.timeline && before.timeline->store() == member.store) {
+      now.insert(gone.extract(member.id));
+      continue;
+    }
+    const auto ancestor = now.find(member.ancestor_id.value_or(TimelineId()));
+    const TimelineEntry& entry = now[member.id] = open_entry(member, ancestor == now.end() ? nullptr : ancestor->second.timeline);
+    if (entry.timeline) added.push_back(entry);
+    else if (entry.broken != before.broken)
+      log::error("timeline cannot be loaded", {{"timeline", to_string(entry.id)}, {"error", entry.broken}});
+  }
+  if (!added.empty()) loaded_at_ = options_.store.clock();
+  {
+    const std::lock_guard lock(mutex_);
+    timelines_.swap(now);
+  }
+  for (const auto& [id, entry] : gone) close_entry(entry);
+  for (const TimelineEntry& entry : added) on_added_(entry);
+}
+
+Status Tenant::check_active() const {
+  if (!broken_.empty()) return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_));
+  HELIUM_TRY(stores_.check_attached());
+  if (is_closed_) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is leaving this pageserver", id_));
+  return {};
+}
+
+Status Tenant::catch_up() {
+  Status active = check_active();
+  const bool has_nothing_left =
+      config() && !stores_.has_removals() && stores_.check_no_promotion() && is_compared_with_store();
+  if (active ? has_nothing_left : active.error().code != ErrorCode::kUnavailable) return active;
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  if (is_closed_) return check_active();
+  active = stores_.check_attached();
+  if (!active) {
+    active = stores_.attach(take_);
+    loaded_at_ = options_.store.clock();
+    follow_stores();
+    const std::lock_guard lock(mutex_);
+    attach_error_ = active ? "" : active.error().message;
+  }
+  if (active && !is_compared_with_store()) note_offloaded_wal();
+  first_attach_ended_ = true;
+  HELIUM_TRY(active);
+  HELIUM_TRY(finish_deletions());
+  const Status configured = load_config();
+  if (stores_.check_no_promotion()) return configured;
+  const Status promoted = stores_.finish_promotions([this] { follow_stores(); });
+  return configured ? promoted : configured;
+}
+
+Status Tenant::check_primary_may_start() const {
+  const bool has_tried = first_attach_ended_;  // read first, because a successful attach sets it last
+  if (is_compared_with_store()) return {};
+  const bool is_late = Clock::now() - constructed_at_ > kFirstAttachTimeout;
+  const std::filesystem::path directory = folder(options_, id_);
+  if ((has_tried || is_late) && !has_foreign_attach_stamp(directory)) return {};
+  // A pageserver that has lost the tenant to another one lets the primary wait for that one.
+  if (!has_tried || !is_late || stores_.remote()->is_lost())
+    return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
+  return fail(ErrorCode::kExists,
+              fmt::format("the pageserver has not reached the object store since the machine was booted or its "
+                          "directory was copied, so it may have an old state, on which new commits would be lost. "
+                          "Bring the store back ('helium doctor' says what is wrong). If you are sure that no old "
+                          "image or copy was put back, delete '{}' and start again",
+                          attach_stamp_file(directory).string()));
+}
+
+std::string Tenant::attach_error() const {
+  const std::lock_guard lock(mutex_);
+  return attach_error_;
+}
+
+void Tenant::note_offloaded_wal() {
+  Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_);
+  if (!ends) return log::info("cannot list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
+  offloaded_wal_ends_ = std::move(*ends);
+  for (const auto& [id, end_lsn] : offloaded_wal_ends_)
+    if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
+  has_listed_wal_ = true;
+  write_attach_stamp(folder(options_, id_));
+}
+
+Status Tenant::load_config() {
+  const Result<Bytes> stored = stores_.read_config();
+  if (!stored && stored.error().code != ErrorCode::kCorrupt) return fail(stored.error());
+  const std::lock_guard lock(mutex_);
+  config_ = stored ? changed_config({}, as_text(*stored)) : fail(stored.error());
+  if (!config_)
+    config_ = fail(ErrorCode::kCorrupt, "all history stays until the tenant's settings are set anew: " + config_.error().message);
+  return config_ ? Status() : fail(config_.error());
+}
+
+// Checks that the object store has a timeline and its local layers. A timeline from the first release may exist only on
+// this disk. A pageserver uploads what the store lacks when it attaches the tenant.
+Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const {
+  const auto only_here = [&](std::string_view what) {
+    return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk: attach the tenant here and let it upload "
+                                                "(if it is attached, restart the pageserver), or delete the timeline", what, id));
+  };
+  if (there.indexes.empty()) return only_here("timeline");
+  if (there.is_deleted()) return {};
+  const std::filesystem::path layers = folder(options_, id_) / "timelines" / to_string(id) / "layers";
+  const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, there.newest());
+  if (!index) {
+    const ErrorCode code = index.error().code;
+    const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
+    // The next owner will report a broken index.
+    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message);
+  }
+  for (const layer::LayerDesc& desc : index->layout.layers()) {
+    const std::string name = layer_name(desc);
+    const auto object = there.layers.find(name);
+    const bool is_stored = object != there.layers.end() && object->second == desc.file_size;
+    if (!is_stored && options_.store.disk->exists(layers / name)) return only_here("layer " + name + " of timeline");
+  }
+  return {};
+}
+
+Status Tenant::check_all_in_store() const {
+  if (!stores_.remote()) return fail(ErrorCode::kExists, "without an object store the pageserver's disk has the only copy");
+  const std::vector<TimelineEntry> entries = timelines();
+  HELIUM_ASSIGN(auto there, stores_.remote()->list());
+  for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, there[entry.id.timeline]));
+  return {};
+}
+
+Status Tenant::upload() {
+  HELIUM_TRY(check_active());
+  for (const TimelineEntry& entry : timelines()) {
+    if (!entry.timeline) continue;
+    HELIUM_TRY(entry.timeline->checkpoint());
+    if (entry.timeline->store()->uploaded_lsn() != entry.timeline->disk_consistent_lsn())
+      HELIUM_TRY(entry.timeline->store()->upload());
+  }
+  return {};
+}
+
+Status Tenant::give_up(std::string_view successor) {
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  const std::shared_ptr<layer::RemoteTenant>& remote = stores_.remote();
+  const bool goes_on = successor != layer::Claim::kDeleted;
+  if (goes_on && !remote)
+    return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy: it cannot be detached");
+  Status ours = remote ? check_active() : Status();
+  if (ours && remote) ours = remote->confirm();
+  if (!ours && (!goes_on || ours.error().code != ErrorCode::kFenced)) return ours;
+  if (goes_on && ours) {
+    HELIUM_TRY(finish_deletions());
+    HELIUM_TRY(upload());
+  }
+  if (goes_on) HELIUM_TRY(check_all_in_store());
+  close();
+  if (!ours || !remote) return {};
+  return layer::RemoteTenant(remote->store(), id_).claim({remote->generation() + 1, std::string(successor)});
+}
+
+void Tenant::stop() {
+  const auto alone = cancel_imports_and_lock_tree();
+  for (const TimelineEntry& entry : timelines()) {
+    if (!entry.timeline || entry.timeline->is_closed()) continue;
+    entry.timeline->stop_waiting();  // Ingest may be waiting for free space on a full disk.
+    entry.receiver->stop();
+    // Data that is not flushed can be ingested again from the WAL.
+    if (auto done = entry.timeline->checkpoint(); !done)
+      log::info("not flushed at the end", {{"timeline", to_string(entry.id)}, {"error", done.error()}});
+  }
+  close();
+}
+
+void Tenant::stop_if_lost_for(layer::UnixSeconds seconds) {
+  if (lost_at_ == 0) lost_at_ = options_.store.clock();
+  if (!is_closed_ && options_.store.clock() - lost_at_ >= seconds) stop();
+}
+
+void Tenant::stop_if_lost() {
+  const Status ours = stores_.remote() ? stores_.remote()->confirm() : Status();
+  if (!ours && ours.error().code == ErrorCode::kFenced) stop();
+}
+
+void Tenant::close() {
+  is_closed_ = true;
+  for (const TimelineEntry& entry : timelines()) close_entry(entry);
+  stores_.stop();
+}
+
+// --- Lookup ---
+
+Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
+  const std::lock_guard lock(mutex_);
+  if (const auto found = timelines_.find(id); found != timelines_.end()) return found->second;
+  if (!broken_.empty()) HELIUM_TRY(check_active());
+  // The settings are read last, so without them the attach is not finished.
+  if (!config_ && config_.error().code == ErrorCode::kUnavailable)
+    return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id_));
+  return fail(ErrorCode::kNotFound, fmt::format("tenant {} has no timeline {}", id_, id));
+}
+
+Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
+  HELIUM_ASSIGN(const TimelineEntry entry, find_entry(id));
+  if (!entry.timeline) return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken));
+  if (entry.timeline->is_closed())
+    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is closed at this pageserver", id));
+  return entry.timeline;
+}
+
+std::vector<TimelineEntry> Tenant::timelines() const {
+  const std::lock_guard lock(mutex_);
+  std::vector<TimelineEntry> entries;
+  entries.reserve(timelines_.size());
+  for (const auto& [id, entry] : timelines_) entries.push_back(entry);
+  return entries;
+}
+
+// Also passes the hint to lagging ancestors. They must catch up first, the broker may send no updates, and the same
+// safekeeper may have their WAL.
+void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const {
+  for (auto entry = find_entry(id); entry && entry->timeline; entry = find_entry(*entry->ancestor_id)) {
+    entry->receiver->on_hint(safekeeper, upto);
+    if (entry->timeline->inherits_all()) return;
+    upto = entry->timeline->ancestor_lsn();
+  }
+}
+
+// --- Promotion and deletion ---
+
+Status Tenant::promote(const TimelineId& id) {
+  HELIUM_TRY(check_active());
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_TRY(check_active());
+  HELIUM_ASSIGN(const std::shared_ptr<Timeline> timeline, find(id));
+  if (!timeline->inherits_all()) return fail(timeline->waits_for_ancestor());
+  for (Timeline* each = timeline.get(); each != nullptr; each = each->ancestor().get()) HELIUM_TRY(each->checkpoint());
+  is_promoting_ = true;
+  const Status promoted = stores_.promote(id, [this] { follow_stores(); });
+  is_promoting_ = false;
+  return promoted;
+}
+
+Status Tenant::delete_timeline(const TimelineId& id) {
+  HELIUM_TRY(check_active());
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_TRY(check_active());
+  if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
+    return fail(ErrorCode::kExists, fmt::format("a compute uses timeline {}: stop its endpoint first", id));
+  const Status removed = stores_.remove(id);
+  follow_stores();
+  return removed ? finish_deletions() : removed;
+}
+
+Status Tenant::finish_deletions() {
+  return stores_.finish_removals([&](const TimelineId& timeline) {
+    wal_expiry_.forget(timeline);
+    return options_.object_store ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
+                                 : Status();
+  });
+}
+
+// --- History retention ---
+
+Result<TenantConfig> Tenant::config() const {
+  const std::lock_guard lock(mutex_);
+  return config_;
+}
+
+Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
+  HELIUM_TRY(check_active());
+  HELIUM_ASSIGN(const auto alone, lock_tree());
+  HELIUM_TRY(check_active());
+  const Result<TenantConfig> before = config();
+  if (!before && before.error().code != ErrorCode::kCorrupt) return before;
+  HELIUM_ASSIGN(const TenantConfig after, changed_config(before.value_or(TenantConfig()), json_text));
+  HELIUM_TRY(stores_.write_config(as_bytes(encode(after))));
+  const std::lock_guard lock(mutex_);
+  return config_ = after;
+}
+
+Status Tenant::forget_history(layer::UnixSeconds now, std::optional<TimelineId> only) {
+  HELIUM_TRY(check_active());
+  std::vector<TimelineEntry> entries;
+  {
+    const std::shared_lock lock(tree_mutex_);
+    HELIUM_TRY(stores_.check_may_forget());
+    if (!only) entries = timelines();
+    if (only) {
+      HELIUM_ASSIGN(entries.emplace_back(), find_entry(*only));
+    }
+  }
+  // No lease expires shortly after loading, because holders could not renew it while the tenant was unavailable.
+  const layer::UnixSeconds leases_now = options_.store.clock() - loaded_at_ < layer::kLeasePeriod ? 0 : now;
+  Status first;
+  for (const TimelineEntry& entry : entries) {
+    if (!entry.timeline) continue;
+    HELIUM_ASSIGN(const TenantConfig wanted, config());
+    const Lsn cutoff_lsn = window_start(wanted, entry.timeline->store()->index()->samples, now);
+    if (only) wal_expiry_.forget(*only);
+    Status done = entry.timeline->forget_before(cutoff_lsn, leases_now);
+    if (done) done = expire_wal(*entry.timeline);
+    if (first) first = std::move(done);
+  }
+  return first;
+}
+
+Status Tenant::expire_wal(const Timeline& timeline) {
+  // A rebuild either sees the new WAL horizon or has already closed this timeline.
+  const std::shared_lock lock(tree_mutex_);
+  return stores_.remote() ? wal_expiry_.expire(timeline, *stores_.remote()) : Status();
+}
+
+}  // namespace helium::pageserver

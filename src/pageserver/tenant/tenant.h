@@ -1,0 +1,202 @@
+// Tenant runs the timelines of one tenant. It has one Timeline and one WalReceiver for each store in its
+// layer::TenantStore.
+//
+// tenant.cc implements loading, attaching, deletion and history retention. timeline_creation.cc creates roots and
+// branches, and rebuild.cc rebuilds branches.
+//
+// The file <datadir>/tenants/<tenant>/tenant marks that the tenant exists. pageserver/layer/tenant_store.h describes the other
+// files in that directory.
+//
+// When a store is replaced, because the object store had a later index or by a rebuild, its Timeline is replaced too.
+// Connections to the old Timeline are closed, and the clients reconnect. Errors are those of TenantStore. Thread safe.
+
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <set>
+#include <shared_mutex>
+
+#include "pageserver/layer/tenant_store.h"
+#include "pageserver/tenant/tenant_config.h"
+#include "pageserver/tenant/timeline.h"
+#include "pageserver/wal/wal_expiry.h"
+#include "pageserver/wal/wal_receiver.h"
+#include "common/object_store/wal_folder.h"
+
+namespace helium::pageserver {
+
+struct TenantsOptions {
+  std::filesystem::path data_dir;
+  std::filesystem::path pg_distrib_dir;  // If empty, Debian's directories are used.
+  std::optional<HostPort> broker;
+  std::shared_ptr<ObjectStore> object_store;  // If null, the local disk has the only copy.
+  std::string owner = "1";                    // This pageserver's name in tenant claims.
+  uint64_t memory_bytes = 1 << 30;            // The budget for the open and frozen layers of all timelines.
+  std::chrono::seconds gc_period{60};
+  TimelineOptions timeline;
+  layer::StoreOptions store = layer::StoreOptions::defaults();
+};
+
+// A timeline, or the reason why it could not be loaded.
+struct TimelineEntry {
+  TenantTimelineId id;
+  std::shared_ptr<Timeline> timeline;  // Null if the timeline is broken.
+  std::shared_ptr<WalReceiver> receiver;
+  std::optional<TimelineId> ancestor_id;
+  std::string broken;
+
+  // Returns the safekeepers that may have the timeline's WAL: those known from the broker, plus `named`.
+  std::vector<HostPort> wal_sources(const std::vector<HostPort>& named) const;
+};
+
+struct ImageProgress;
+
+struct NewTimeline {
+  TimelineId id;
+  std::optional<int> pg_version;          // For a root, and 15 by default. A branch has its ancestor's version.
+  std::optional<bool> data_checksums;     // For a root. The default is that of the version's initdb.
+  std::optional<TimelineId> ancestor_id;  // If set, the timeline is a branch.
+  std::optional<Lsn> ancestor_start_lsn;  // The default is the end of the ancestor's ingested WAL.
+  // If true, the LSN is not rounded down, and may be a record end that is not ingested yet (record_end.h).
+  bool exact = false;
+  // Safekeepers with the ancestor's WAL, in addition to those known from the broker.
+  std::vector<HostPort> safekeepers;
+  // If set, a root is created from this cleanly stopped cluster instead of by initdb.
+  std::filesystem::path import_from = {};
+  ImageProgress* progress = nullptr;       // Optional. Receives the progress of creating a root.
+};
+
+class Tenant {
+ public:
+  using Take = layer::TenantStore::Take;
+  static std::filesystem::path folder(const TenantsOptions& options, const TenantId& id);
+  static Status make_folder(const TenantsOptions& options, const TenantId& id);
+
+  // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
+  // outlive the tenant.
+  Tenant(const TenantId& id, const TenantsOptions& options, Take take, std::function<void(const TimelineEntry&)> on_added);
+  ~Tenant() { close(); }
+
+  const TenantId& id() const { return id_; }
+  uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
+  bool is_broken() const { return !broken_.empty(); }
+  const std::string& why_broken() const { return broken_; }
+  bool is_closed() const { return is_closed_; }
+  bool was_deleted() const { return stores_.was_deleted(); }
+  // Checks that the tenant is fully operational. Returns kCorrupt if it is broken, kUnavailable if it is not attached
+  // yet, and kFenced if another pageserver owns it.
+  Status check_active() const;
+  // Does any pending work: attaches the tenant, reads its settings, and completes deletions and promotions.
+  Status catch_up();
+  // Checks that a primary may start. Returns kUnavailable while the first attach is running, because the object store
+  // may be newer than the local disk. If the object store fails or hangs, the start is allowed after a few seconds.
+  // However, after a reboot or a copy of the directory (attach_stamp.h), this returns kExists until an attach succeeds.
+  Status check_primary_may_start() const;
+  std::string attach_error() const;  // Returns the error of the last attach, or an empty string if it succeeded.
+  // Uploads all data, closes the tenant, and writes a claim that names `successor` as the owner (layer::Claim). If
+  // another pageserver already owns the tenant, this only runs check_all_in_store() and closes it. If `successor` is
+  // Claim::kDeleted, nothing is uploaded, and a tenant that another pageserver owns causes kFenced.
+  Status give_up(std::string_view successor);
+  // Flushes and uploads all timelines, so that the next owner has little WAL to ingest.
+  Status upload();
+  // Returns kExists if the object store lacks a timeline, or has lost a layer that is on the local disk.
+  Status check_all_in_store() const;
+  void stop();  // Flushes as much as the disk allows, and closes the tenant.
+  // Stops a tenant that another pageserver owns, once `seconds` have passed since the first call. The delay lets its
+  // computes switch over.
+  void stop_if_lost_for(layer::UnixSeconds seconds);
+  // Checks the claim in the object store, and stops at once if another pageserver owns the tenant.
+  void stop_if_lost();
+
+  // Returns kNotFound for an unknown timeline, or kUnavailable if it may still be loaded from the object store.
+  Result<TimelineEntry> find_entry(const TimelineId& id) const;
+  // Like find_entry(), but returns kCorrupt for a broken timeline.
+  Result<std::shared_ptr<Timeline>> find(const TimelineId& id) const;
+  std::vector<TimelineEntry> timelines() const;
+  // Reports that `safekeeper` has the timeline's WAL up to `upto`.
+  void hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const;
+
+  // Creates a root or a branch. Creating a branch takes a few milliseconds regardless of its size.
+  Result<std::shared_ptr<Timeline>> create_timeline(const NewTimeline& request);
+  // Creates a root from `request.import_from` and updates `request.progress`. This may take hours. Meanwhile,
+  // operations that need the exclusive tree lock return kUnavailable. stop() cancels the import.
+  Status import_timeline(const NewTimeline& request);
+  // Deletes a timeline, including its layers and WAL in the object store. The call may be repeated. Returns kExists if
+  // the timeline has branches or a connected primary.
+  Status delete_timeline(const TimelineId& id);
+  // Promotes a branch to a root (see TenantStore::promote()) while its computes keep running. Returns kUnavailable if
+  // an ancestor has not reached the branch point.
+  Status promote(const TimelineId& id);
+  // A promotion blocks all changes to the tenant, and can take long on S3.
+  bool is_promoting() const { return is_promoting_; }
+
+  // Discards the data of a branch and all its descendants, so that each ingests its WAL again from its branch point.
+  // The call first reads all of that WAL to check that it exists, and blocks for that time. Ingest then runs in the
+  // background. Returns the timeline ids, ancestors first.
+  //
+  // Nothing is changed after these errors:
+  // - kNotFound, kCanceled.
+  // - kInvalid: the timeline is a root.
+  // - kUnavailable: a branch was created meanwhile, a compute uses one of the timelines, or no safekeeper responds.
+  // - kLsnTooOld: no safekeeper has all WAL of one of the timelines.
+  //
+  // After a disk error, the timelines that were not reset yet are unchanged, and the call can be repeated.
+  Result<std::vector<TimelineId>> rebuild(const TimelineId& id, const std::vector<HostPort>& safekeepers,
+                                          const std::atomic<bool>& canceled);
+
+  Result<TenantConfig> config() const;
+  Result<TenantConfig> change_config(std::string_view json_text);
+  // Advances the GC cutoffs to the start of the history window at `now`, and expires old WAL. Processes all timelines,
+  // or just `only`. Continues after an error and returns the first one.
+  Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
+
+ private:
+  using TreeLock = std::unique_lock<std::shared_mutex>;
+  // Locks tree_mutex_ exclusively. It never waits for an import, because the caller's thread and locks also serve other
+  // tenants.
+  Result<TreeLock> lock_tree();
+  TreeLock cancel_imports_and_lock_tree();
+  Status load();
+  Status load_config();
+  bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
+  void note_offloaded_wal();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
+  void close();
+  TimelineEntry open_entry(const layer::TenantStore::Member& member, std::shared_ptr<Timeline> ancestor) const;
+  void follow_stores();  // Updates timelines_ to match stores_. Requires an exclusive lock on tree_mutex_.
+  Status finish_deletions();
+  Status expire_wal(const Timeline& timeline);
+  Status check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const;
+  Result<std::shared_ptr<layer::TimelineStore>> create_root(const NewTimeline& request);
+  Result<std::shared_ptr<layer::TimelineStore>> create_branch(const NewTimeline& request, const TimelineEntry& ancestor);
+  Result<std::vector<TimelineEntry>> subtree(const TimelineId& root) const;
+
+  const TenantId id_;
+  const TenantsOptions& options_;
+  const std::function<void(const TimelineEntry&)> on_added_;
+  const Take take_;
+  // When the tenant was last loaded or attached, or its timelines were reopened.
+  std::atomic<layer::UnixSeconds> loaded_at_;
+  std::atomic<layer::UnixSeconds> lost_at_{0};
+  std::string broken_;  // Constant after construction.
+  std::atomic<bool> is_closed_{false}, is_promoting_{false};
+  std::atomic<bool> first_attach_ended_{false}, has_listed_wal_{false};
+  const Clock::time_point constructed_at_ = Clock::now();
+
+  // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
+  std::mutex imports_mutex_;
+  std::set<ImageProgress*> imports_;
+  // Timeline creation takes this lock shared, and all other changes of stores_ take it exclusively. Reads do not take
+  // it.
+  std::shared_mutex tree_mutex_;
+  layer::TenantStore stores_;
+  WalExpiry wal_expiry_;
+  std::map<TimelineId, Lsn> offloaded_wal_ends_;  // Read at attach time. Guarded by tree_mutex_.
+
+  mutable std::mutex mutex_;  // Guards the fields below, and is only held briefly.
+  std::map<TimelineId, TimelineEntry> timelines_;
+  std::string attach_error_;
+  Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,39 @@
+#include "pageserver/tenant/tenant_config.h"
+
+#include <nlohmann/json.hpp>
+
+namespace helium::pageserver {
+
+std::string encode(const TenantConfig& config) {
+  return nlohmann::json{{"pitr_interval_seconds", config.pitr_interval_seconds}, {"pitr_max_bytes", config.pitr_max_bytes}}.dump();
+}
+
+Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text) {
+  if (json_text.empty()) return config;
+  const auto changes = nlohmann::json::parse(std::string(json_text), nullptr, false);
+  if (!changes.is_object()) return fail(ErrorCode::kInvalid, "a tenant's settings are a JSON object");
+  for (const auto& [name, value] : changes.items()) {
+    uint64_t* field = name == "pitr_interval_seconds" ? &config.pitr_interval_seconds
+                      : name == "pitr_max_bytes"      ? &config.pitr_max_bytes
+                                                      : nullptr;
+    if (field == nullptr) return fail(ErrorCode::kInvalid, "'" + name + "' is none of pitr_interval_seconds, pitr_max_bytes");
+    if (!value.is_number_unsigned() || value.get<uint64_t>() >> 62 != 0)
+      return fail(ErrorCode::kInvalid, name + " must be a whole number from 0 to 2^62");
+    *field = value.get<uint64_t>();
+  }
+  return config;
+}
+
+Lsn window_start(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now) {
+  constexpr layer::UnixSeconds kShortestBySize = 3600;
+  Lsn start;
+  for (const layer::LsnAndTime& sample : samples) {
+    const layer::UnixSeconds age = now - sample.time;
+    const bool is_too_far = config.pitr_max_bytes > 0 && samples.back().lsn >= sample.lsn + config.pitr_max_bytes;
+    if (age >= static_cast<layer::UnixSeconds>(config.pitr_interval_seconds) || (is_too_far && age >= kShortestBySize))
+      start = sample.lsn;
+  }
+  return start;
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,246 @@
+#include "pageserver/tenant/tenants.h"
+
+#include "common/base/log.h"
+#include "pageserver/layer/unfinished_folder.h"
+#include "pageserver/tenant/caretaker.h"
+#include "pageserver/format.h"
+
+namespace helium::pageserver {
+namespace {
+constexpr size_t kMaxNewsKept = 100'000;
+}
+
+using layer::Claim;
+
+Tenants::Tenants(TenantsOptions options) : options_(std::move(options)), has_discovered_(!options_.object_store) {}
+
+Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
+  std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
+  HELIUM_TRY(tenants->load());
+  tenants->caretaker_ = std::make_unique<Caretaker>(*tenants);
+  if (tenants->options_.broker) {
+    tenants->broker_ = std::make_unique<broker::BrokerClient>(*tenants->options_.broker);
+    tenants->broker_->subscribe(std::nullopt,
+                                [raw = tenants.get()](const broker::TimelineProgress& progress) { raw->on_progress(progress); });
+  }
+  return tenants;
+}
+
+Tenants::~Tenants() { stop(); }
+
+void Tenants::stop() {
+  broker_.reset();  // No broker updates arrive after this.
+  caretaker_.reset();
+  for (const auto& tenant : tenants()) tenant->stop();
+}
+
+Status Tenants::load() {
+  Disk& disk = *options_.store.disk;
+  const std::filesystem::path root = options_.data_dir / "tenants";
+  HELIUM_TRY(disk.make_folders(root));
+  HELIUM_ASSIGN(const std::vector<std::string> folders, disk.list_folders(root));
+  for (const std::string& name : folders) {
+    const auto id = parse_tenant_id(name.substr(0, name.find('.')));
+    if (!id) continue;
+    if (name == to_string(*id))
+      HELIUM_TRY(add(*id));
+    else if (layer::UnfinishedFolder::name_of(name) == to_string(*id) || name == (to_string(*id) += layer::kDeletedSuffix))
+      layer::UnfinishedFolder::remove(disk, root / name);
+  }
+  return {};
+}
+
+// --- Adding and removing tenants ---
+
+// Loads a new instance of the tenant from its directory, which is created if it is missing.
+Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::Take take) {
+  const auto before = tenant(id);
+  if (before) (*before)->stop();
+  if (!options_.store.disk->exists(Tenant::folder(options_, id))) HELIUM_TRY(Tenant::make_folder(options_, id));
+  auto added = std::make_shared<Tenant>(id, options_, take, [this](const TimelineEntry& entry) { tell_news(entry); });
+  const std::lock_guard lock(mutex_);
+  return tenants_[id] = std::move(added);
+}
+
+Status Tenants::remove(const TenantId& id) {
+  const auto before = tenant(id);
+  if (!before) return {};
+  (*before)->stop();
+  Disk& disk = *options_.store.disk;
+  const std::filesystem::path folder = Tenant::folder(options_, id), gone = folder.string() += layer::kDeletedSuffix;
+  HELIUM_TRY(disk.remove_tree(gone));
+  HELIUM_TRY(disk.rename(folder, gone));
+  {
+    const std::lock_guard lock(mutex_);
+    tenants_.erase(id);
+  }
+  HELIUM_TRY(disk.sync_folder(folder.parent_path()));
+  log::info("tenant has left this pageserver", {{"tenant", id}});
+  return disk.remove_tree(gone);
+}
+
+Result<Claim> Tenants::claim_of(const TenantId& id) const {
+  return options_.object_store ? layer::RemoteTenant(options_.object_store, id).newest_claim() : Claim();
+}
+
+Status Tenants::create_tenant(const TenantId& id) {
+  if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id is zero");
+  const std::lock_guard alone(lifecycle_mutex_);
+  if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} exists already", id));
+  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  if (claim.generation > 0)
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the object store knows a tenant {} (owner: {}): take another id", id, claim.owner));
+  HELIUM_ASSIGN(const auto added, add(id));
+  return added->catch_up();
+}
+
+Status Tenants::attach_tenant(const TenantId& id) {
+  const std::lock_guard alone(lifecycle_mutex_);
+  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  const auto known = tenant(id);
+  if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
+    return fail(ErrorCode::kNotFound, fmt::format("the object store has no tenant {}", id));
+  if (known && (*known)->check_active() && (*known)->generation() == claim.generation) return {};
+  HELIUM_ASSIGN(const auto added, add(id, Tenant::Take::kFromAnybody));
+  return added->catch_up();
+}
+
+// After a failure, the claim may or may not have been written. Loading the tenant again finds out.
+Status Tenants::give_up(Tenant& tenant, std::string_view successor) {
+  Status done = tenant.give_up(successor);
+  if (!done && tenant.is_closed()) (void)add(tenant.id());
+  return done;
+}
+
+Status Tenants::detach_tenant(const TenantId& id) {
+  const std::lock_guard alone(lifecycle_mutex_);
+  HELIUM_ASSIGN(const auto known, tenant(id));
+  HELIUM_TRY(give_up(*known, Claim::kNobody));
+  return remove(id);
+}
+
+Status Tenants::forget_tenant(const TenantId& id) {
+  const std::lock_guard alone(lifecycle_mutex_);
+  const auto known = tenant(id);
+  if (!known) return {};
+  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store does not know tenant {}", id));
+  if (claim.owner == options_.owner)
+    return fail(ErrorCode::kExists, fmt::format("no other pageserver has tenant {}: attach it there first", id));
+  if (claim.owner != Claim::kDeleted) HELIUM_TRY((*known)->check_all_in_store());
+  return remove(id);
+}
+
+Status Tenants::delete_tenant(const TenantId& id) {
+  const std::lock_guard alone(lifecycle_mutex_);
+  HELIUM_ASSIGN(const Claim claim, claim_of(id));
+  if (claim.owner != Claim::kDeleted) {
+    if (claim.generation > 0 && !tenant(id))
+      return fail(ErrorCode::kExists, fmt::format("tenant {} is not attached here: attach it first", id));
+    HELIUM_ASSIGN(const auto known, tenant(id));
+    HELIUM_TRY(give_up(*known, Claim::kDeleted));
+  }
+  if (options_.object_store) {
+    HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
+    HELIUM_TRY(layer::remove_objects(*options_.object_store, wal_prefix(id)));
+  }
+  return remove(id);  // This comes last, because the directory shows the next startup that the deletion is unfinished.
+}
+
+Status Tenants::discover() {
+  if (has_discovered_) return {};
+  HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
+  const auto add_if_ours = [&](const TenantId& id) -> Status {
+    const std::lock_guard alone(lifecycle_mutex_);
+    if (tenant(id)) return {};
+    HELIUM_ASSIGN(const Claim claim, claim_of(id));
+    if (claim.owner == options_.owner) HELIUM_TRY(add(id));
+    return {};
+  };
+  Status first;
+  for (const TenantId& id : ids)
+    if (Status done = add_if_ours(id); first) first = std::move(done);
+  has_discovered_ = first.has_value();
+  return first;
+}
+
+// --- Lookup ---
+
+Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
+  const std::lock_guard lock(mutex_);
+  if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
+  if (has_discovered_)
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no tenant {} here; one that is detached comes by 'helium tenant attach'", id));
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("tenant {} is not on this disk, and {} has not answered yet", id, options_.object_store->describe()));
+}
+
+std::vector<std::shared_ptr<Tenant>> Tenants::tenants() const {
+  const std::lock_guard lock(mutex_);
+  std::vector<std::shared_ptr<Tenant>> all;
+  for (const auto& [id, tenant] : tenants_) all.push_back(tenant);
+  return all;
+}
+
+std::vector<TimelineEntry> Tenants::all_timelines() const {
+  std::vector<TimelineEntry> all;
+  for (const auto& tenant : tenants()) std::ranges::move(tenant->timelines(), std::back_inserter(all));
+  return all;
+}
+
+Result<std::shared_ptr<Timeline>> Tenants::create_timeline(const TenantId& id, const NewTimeline& request) {
+  HELIUM_ASSIGN(const auto found, tenant(id));
+  return found->create_timeline(request);
+}
+
+Result<std::shared_ptr<Timeline>> Tenants::find(const TenantTimelineId& id) const {
+  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
+  return found->find(id.timeline);
+}
+
+Result<TimelineEntry> Tenants::find_entry(const TenantTimelineId& id) const {
+  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
+  return found->find_entry(id.timeline);
+}
+
+Result<std::vector<TimelineEntry>> Tenants::list_timelines(const TenantId& id) const {
+  HELIUM_ASSIGN(const auto found, tenant(id));
+  return found->timelines();
+}
+
+Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers) {
+  const std::unique_lock only_one(rebuild_mutex_, std::try_to_lock);
+  if (!only_one)
+    return fail(ErrorCode::kExists,
+                "another rebuild is at work, also if nobody waits for it any more: try again when it has ended");
+  HELIUM_ASSIGN(const auto found, tenant(id.tenant));
+  return found->rebuild(id.timeline, safekeepers, rebuilds_canceled_);
+}
+
+// --- WAL sources ---
+
+void Tenants::hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const {
+  if (const auto found = tenant(id.tenant)) (*found)->hint_source(id.timeline, safekeeper, upto);
+}
+
+void Tenants::on_progress(const broker::TimelineProgress& progress) {
+  const auto address = parse_host_port(progress.wal_address);
+  if (!address) return;
+  {
+    const std::lock_guard lock(mutex_);
+    const auto key = std::make_pair(progress.id, progress.safekeeper_id);
+    if (news_.size() < kMaxNewsKept || news_.contains(key)) news_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
+  }
+  if (const auto entry = find_entry(progress.id); entry && entry->receiver)
+    entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);
+}
+
+void Tenants::tell_news(const TimelineEntry& entry) const {
+  const std::lock_guard lock(mutex_);
+  for (auto news = news_.lower_bound({entry.id, 0}); news != news_.end() && news->first.first == entry.id; ++news)
+    entry.receiver->on_progress(news->second.safekeeper, news->second.commit_lsn, news->second.remote_consistent_lsn);
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,92 @@
+// Tenants is the set of tenants on a pageserver. It contains those under <datadir>/tenants, and those whose newest
+// claim in the object store names this pageserver. It adds and removes tenants and forwards broker updates to them.
+// caretaker.h does their periodic maintenance.
+//
+// A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
+// an unfinished creation or removal, which have a special name (pageserver/layer/unfinished_folder.h).
+//
+// Errors are kExists, kNotFound, kInvalid and those of Tenant. Thread safe.
+
+#pragma once
+
+#include "common/broker_client/client.h"
+#include "pageserver/tenant/tenant.h"
+
+namespace helium::pageserver {
+
+class Caretaker;
+
+class Tenants {
+ public:
+  // Loads the tenants from the local disk and waits briefly for the object store. Slower work continues in the
+  // background.
+  static Result<std::unique_ptr<Tenants>> open(TenantsOptions options);
+  ~Tenants();  // Calls stop().
+  const TenantsOptions& options() const { return options_; }
+
+  Status create_tenant(const TenantId& id);
+  // Takes over a tenant from the object store. Its previous owner can then no longer publish or delete anything.
+  Status attach_tenant(const TenantId& id);
+  // Removes the tenant from this pageserver's disk. Its data stays in the object store.
+  Status detach_tenant(const TenantId& id);
+  // Removes the local files of a tenant that another pageserver now owns, and only reads the object store. The call may
+  // be repeated. Returns kExists if this pageserver still owns the tenant.
+  Status forget_tenant(const TenantId& id);
+  // Deletes all data of the tenant, including its WAL in the object store. The call may be repeated.
+  Status delete_tenant(const TenantId& id);
+  // Adds the tenants that this pageserver owns according to the object store. Until this has succeeded, looking up an
+  // unknown tenant returns kUnavailable.
+  Status discover();
+
+  Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
+  std::vector<std::shared_ptr<Tenant>> tenants() const;
+  std::vector<TimelineEntry> all_timelines() const;
+
+  // These functions forward to the Tenant.
+  Result<std::shared_ptr<Timeline>> create_timeline(const TenantId& id, const NewTimeline& request);
+  Result<std::shared_ptr<Timeline>> find(const TenantTimelineId& id) const;
+  Result<TimelineEntry> find_entry(const TenantTimelineId& id) const;
+  Result<std::vector<TimelineEntry>> list_timelines(const TenantId& id) const;
+  void hint_source(const TenantTimelineId& id, const HostPort& safekeeper, Lsn upto) const;
+  // Calls Tenant::rebuild(). Returns kExists if another rebuild is running, because a rebuild may take hours and
+  // occupies one of the API's few threads even after its client disconnects.
+  Result<std::vector<TimelineId>> rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers);
+  // Makes rebuilds that are still reading WAL, and all later ones, fail with kCanceled. Call it before the pageserver
+  // stops.
+  void cancel_rebuilds() { rebuilds_canceled_ = true; }
+
+  // Freezes and flushes as much as the disk allows, then stops all threads.
+  void stop();
+
+ private:
+  explicit Tenants(TenantsOptions options);
+  Status load();
+  // These functions require lifecycle_mutex_.
+  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs);
+  Status give_up(Tenant& tenant, std::string_view successor);
+  Status remove(const TenantId& id);
+  Result<layer::Claim> claim_of(const TenantId& id) const;
+
+  void on_progress(const broker::TimelineProgress& progress);
+  void tell_news(const TimelineEntry& entry) const;
+
+  const TenantsOptions options_;
+  std::mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
+  std::atomic<bool> has_discovered_;
+
+  mutable std::mutex mutex_;
+  std::map<TenantId, std::shared_ptr<Tenant>> tenants_;
+  struct News {
+    HostPort safekeeper;
+    Lsn commit_lsn, remote_consistent_lsn;
+  };
+  // The latest broker update by timeline and safekeeper id, saved for timelines that are added later.
+  std::map<std::pair<TenantTimelineId, uint64_t>, News> news_;
+
+  std::unique_ptr<broker::BrokerClient> broker_;
+  std::unique_ptr<Caretaker> caretaker_;
+  std::atomic<bool> rebuilds_canceled_{false};
+  std::mutex rebuild_mutex_;  // Held by the running rebuild.
+};
+
+}  // namespace helium::pageserver

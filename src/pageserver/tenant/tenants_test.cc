@@ -1,0 +1,151 @@
+// Goal: pageserver startup removes only the leftovers of unfinished creations. A missing file is named in the error,
+// and affects only the timeline or tenant that it belongs to.
+// Method: move files away between two runs, and then move them back.
+
+#include <gtest/gtest.h>
+
+#include <fstream>
+
+#include "common/io/durable_file.h"
+#include "pageserver/tenant/tenants.h"
+#include "pageserver/testing/test_timeline.h"
+
+namespace helium::pageserver {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Places the handmade timeline, with one page in a layer file, where Tenants loads it.
+class Loading : public TestTimeline {
+ protected:
+  void SetUp() override {
+    TestTimeline::SetUp();
+    ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
+    ingest(full_page(kRel, 0, 7));
+    at_ = ingest(commit(1001));
+    ASSERT_TRUE(timeline_->checkpoint().has_value());
+    timeline_.reset();
+    fs::create_directories(tenant() / "timelines");
+    std::ofstream(tenant() / "tenant") << "helium tenant 1\n";
+    fs::rename(folder_ / "root", timeline());
+    open();
+    ASSERT_TRUE(tenants_->create_tenant(other_).has_value());
+  }
+  void TearDown() override {
+    tenants_.reset();
+    TestTimeline::TearDown();
+  }
+  void open() {
+    tenants_.reset();
+    TenantsOptions options;
+    options.data_dir = folder_ / "ps";
+    options.timeline = TestTimeline::options();
+    auto tenants = Tenants::open(options);
+    ASSERT_TRUE(tenants.has_value()) << tenants.error().message;
+    tenants_ = std::move(*tenants);
+  }
+  fs::path root() const { return folder_ / "ps" / "tenants"; }
+  fs::path tenant() const { return root() / to_string(root_id_.tenant); }
+  fs::path timeline() const { return tenant() / "timelines" / to_string(root_id_.timeline); }
+  std::set<std::string> all_files() const {
+    std::set<std::string> all;
+    for (const auto& entry : fs::recursive_directory_iterator(tenant())) all.insert(entry.path().string());
+    return all;
+  }
+  std::string tenant_error(const TenantId& id) const {
+    const auto tenant = tenants_->tenant(id);
+    return tenant ? (*tenant)->why_broken() : "not there";
+  }
+  // Moves a file away and restarts. Expects that nothing else is removed, and that the timeline is broken because of
+  // that file.
+  void expect_missing(const fs::path& file) {
+    tenants_.reset();
+    const fs::path away = folder_ / "away";
+    fs::rename(file, away);
+    const std::set<std::string> before = all_files();
+    open();
+    EXPECT_EQ(all_files(), before);
+    const auto found = tenants_->find(root_id_);
+    ASSERT_FALSE(found.has_value());
+    EXPECT_EQ(found.error().code, ErrorCode::kCorrupt);
+    EXPECT_NE(found.error().message.find(file.string()), std::string::npos) << found.error().message;
+    EXPECT_EQ(tenant_error(other_), "") << "others go on";
+    const auto again = tenants_->create_timeline(root_id_.tenant, {.id = root_id_.timeline});
+    EXPECT_FALSE(again.has_value()) << "its place is not taken";
+    EXPECT_FALSE(tenants_->create_tenant(root_id_.tenant).has_value());
+    EXPECT_EQ(all_files(), before);
+    tenants_.reset();
+    fs::rename(away, file);
+    open();
+    const auto back = tenants_->find(root_id_);
+    ASSERT_TRUE(back.has_value()) << back.error().message;
+    const auto page = (*back)->reader().get_rel_page(kRel, 0, at_);
+    ASSERT_TRUE(page.has_value()) << page.error().message;
+    EXPECT_EQ(static_cast<int>(page->view().back()), 7);
+  }
+
+  const TenantId other_ = random_id<TenantId>();
+  Lsn at_;
+  std::unique_ptr<Tenants> tenants_;
+};
+
+TEST_F(Loading, AMissingIndexIsNamedAndTheLayersStay) {
+  expect_missing(timeline() / "index");
+  EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u);
+}
+
+TEST_F(Loading, AMissingTenantFileIsNamedAndAllTimelinesStay) {
+  expect_missing(tenant() / "tenant");
+  EXPECT_EQ(tenant_error(root_id_.tenant), "");
+}
+
+TEST_F(Loading, AMissingFolderOfTimelinesIsNamed) {
+  expect_missing(tenant() / "timelines");
+}
+
+TEST_F(Loading, ATenantOfALaterVersionIsLeftAlone) {
+  tenants_.reset();
+  std::ofstream(tenant() / "tenant") << "helium tenant 2\n";
+  const std::set<std::string> before = all_files();
+  open();
+  EXPECT_NE(tenant_error(root_id_.tenant).find("tenant"), std::string::npos);
+  EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u) << "as broken";
+  EXPECT_EQ(all_files(), before);
+}
+
+TEST_F(Loading, OnlyWhatACreationDidNotFinishIsRemoved) {
+  tenants_.reset();
+  const fs::path half_timeline = tenant() / "timelines" / (to_string(random_id<TimelineId>()) + ".partial");
+  const fs::path half_tenant = root() / (to_string(random_id<TenantId>()) + ".partial");
+  fs::create_directories(half_timeline / "layers");
+  fs::create_directories(half_tenant / "timelines");
+  const fs::path foreign[] = {root() / "notes", root() / "mine.partial", tenant() / "timelines" / "old.partial",
+                              tenant() / "timelines" / "copy-of-index"};
+  for (const fs::path& folder : foreign) {
+    fs::create_directories(folder);
+    std::ofstream(folder / "file") << "x";
+  }
+  open();
+  EXPECT_FALSE(fs::exists(half_timeline));
+  EXPECT_FALSE(fs::exists(half_tenant));
+  for (const fs::path& folder : foreign) EXPECT_TRUE(fs::exists(folder / "file")) << folder;
+  EXPECT_TRUE(tenants_->find(root_id_).has_value());
+}
+
+TEST_F(Loading, ACreationThatFailsLeavesNothingAndTouchesNothing) {
+  const TimelineId branch = random_id<TimelineId>();
+  const fs::path folder = tenant() / "timelines" / to_string(branch);
+  fs::create_directories(folder);  // The directory appears while the pageserver is running.
+  std::ofstream(folder / "file") << "x";
+  EXPECT_FALSE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
+  EXPECT_TRUE(fs::exists(folder / "file"));
+  EXPECT_FALSE(fs::exists(folder.string() + ".partial"));
+  fs::remove_all(folder);
+  ASSERT_TRUE(tenants_->create_timeline(root_id_.tenant, {.id = branch, .ancestor_id = root_id_.timeline}).has_value());
+  EXPECT_FALSE(fs::exists(folder.string() + ".partial"));
+  open();
+  EXPECT_TRUE(tenants_->find({root_id_.tenant, branch}).has_value());
+}
+
+}  // namespace
+}  // namespace helium::pageserver

@@ -1,0 +1,516 @@
+#include "pageserver/tenant/timeline.h"
+
+#include <algorithm>
+#include <thread>
+
+#include "common/base/log.h"
+#include "pageserver/layer/format/timeline_index.h"
+#include "pageserver/format.h"
+#include "pageserver/metrics.h"
+#include "common/pg/wal/wal_position.h"
+#include "common/wire/primary_history.h"
+
+namespace helium::pageserver {
+
+using layer::Key;
+using layer::Version;
+
+namespace {
+constexpr std::chrono::milliseconds kRoomPoll{10};  // The polling interval while the disk is too slow or full.
+constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
+constexpr layer::UnixSeconds kStandbyLeaseSavedEvery = 60;
+}
+
+Result<std::shared_ptr<Timeline>> Timeline::attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
+                                                   std::shared_ptr<Timeline> ancestor, TimelineOptions options) {
+  HELIUM_ASSIGN(TimelineMetadata metadata, decode_timeline_metadata(store->metadata()));
+  std::shared_ptr<Timeline> timeline(
+      new Timeline(id, std::move(store), std::move(ancestor), std::move(metadata), std::move(options)));
+  // close() and the destructor stop the store before the interpreter is destroyed.
+  timeline->store_->set_interpreter(&timeline->interpreter_);
+  // Request the position even if the branch has an ingest state. A rebuild may drop that state, and a lagging ancestor
+  // passes the branch point only once.
+  if (timeline->ancestor_) timeline->ancestor_->want_position(timeline->store_->ancestor_lsn());
+  if (timeline->ancestor_) timeline->ancestor_->note_committed(timeline->store_->ancestor_lsn());
+  return timeline;
+}
+
+Timeline::Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
+                   std::shared_ptr<Timeline> ancestor, TimelineMetadata metadata, TimelineOptions options)
+    : id_(id),
+      metadata_(std::move(metadata)),
+      options_(std::move(options)),
+      store_(std::move(store)),
+      ancestor_(std::move(ancestor)),
+      reader_(store_, metadata_.pg_version, options_.metrics),
+      waiters_(metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()),
+      oracle_(options_.metrics),
+      last_record_lsn_((metadata_.state ? metadata_.state->last_record_lsn : store_->start_lsn()).bytes()) {
+  standby_leases_ = store_->index()->standby_leases;
+  if (!metadata_.state) return;
+  newest_ = StartPoint{metadata_.state->last_record_lsn, metadata_.state->last_record_start, metadata_.state->checkpoint};
+  history_ = metadata_.state->history;
+  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
+}
+
+Timeline::~Timeline() { close(); }
+
+void Timeline::stop_waiting() {
+  closing_ = true;
+  waiters_.close();
+}
+
+void Timeline::close() {
+  stop_waiting();
+  store_->stop();
+}
+
+bool Timeline::is_archived() const { return store_->index()->archived_lsn == last_record_lsn(); }
+
+// --- Reading ---
+
+Result<bool> Timeline::data_checksums() const {
+  int known = data_checksums_.load(std::memory_order_relaxed);
+  if (known < 0) {
+    // Read the root's control file. The setting never changes, and a read on a branch would search the files of all
+    // ancestors.
+    const Timeline* root = this;
+    while (root->ancestor_) root = root->ancestor_.get();
+    HELIUM_ASSIGN(const pg::ControlFile control, root->reader_.control_file(root->start_lsn()));
+    known = control.data_checksums();
+    data_checksums_.store(known, std::memory_order_relaxed);
+  }
+  return known == 1;
+}
+
+// Each level must query its ancestor only once, or a lagging chain would take 2^depth steps.
+Lsn Timeline::readable_lsn() const {
+  if (ancestor_ && !inherits_all_.load(std::memory_order_acquire)) {
+    if (const Lsn had = ancestor_->readable_lsn(); had < ancestor_lsn()) return had;
+    inherits_all_.store(true, std::memory_order_release);
+  }
+  return last_record_lsn();
+}
+
+bool Timeline::inherits_all() const {
+  if (!ancestor_ || inherits_all_.load(std::memory_order_acquire)) return true;
+  if (ancestor_->readable_lsn() < ancestor_lsn()) return false;
+  inherits_all_.store(true, std::memory_order_release);
+  return true;
+}
+
+void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback) {
+  lsn = normalized(lsn);
+  if (inherits_all()) {
+    waiters_.add(lsn, deadline, std::move(callback));
+    return;
+  }
+  ancestor_->when_readable(std::min(lsn, ancestor_lsn()), deadline,
+                           [self = shared_from_this(), lsn, deadline, callback = std::move(callback)](Status status) {
+                             if (!status)
+                               callback(std::move(status));
+                             else
+                               self->waiters_.add(lsn, deadline, callback);
+                           });
+}
+
+Error Timeline::waits_for_ancestor() const {
+  const std::string trouble = ancestor_->ingest_error();
+  return {ErrorCode::kUnavailable,
+          fmt::format("timeline {} waits for its ancestor {}, which must have WAL up to {}, the branch point, and is at {}{}",
+                      id_.timeline, ancestor_->id().timeline, ancestor_lsn(), ancestor_->readable_lsn(),
+                      trouble.empty() ? "" : " (" + trouble + ")")};
+}
+
+// --- WAL positions ---
+
+Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& position) const {
+  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::checkpoint(), lsn));
+  if (!stored) return fail(ErrorCode::kCorrupt, "the timeline has no checkpoint at " + to_string(lsn));
+  HELIUM_ASSIGN(pg::Checkpoint checkpoint, pg::decode_checkpoint(stored->bytes, metadata_.pg_version));
+  checkpoint.next_full_xid = position.next_full_xid;
+  checkpoint.next_multi = position.next_multi;
+  checkpoint.next_multi_offset = position.next_multi_offset;
+  return checkpoint;
+}
+
+// Converts either of PostgreSQL's two LSNs for a position to the end of the record.
+Lsn Timeline::normalized(Lsn lsn) const {
+  const Lsn floor = lsn < start_lsn() ? store_->first_lsn() : start_lsn();
+  return lsn <= floor ? lsn : std::max(pg::as_record_end(lsn), floor);
+}
+
+Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
+  lsn = normalized(lsn);
+  std::optional<WalPosition> position;
+  {
+    std::lock_guard lock(progress_mutex_);
+    if (newest_ && newest_->lsn == lsn) return *newest_;
+    position = recent_.find(lsn);
+  }
+  if (!position) {
+    HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), lsn));
+    if (!stored || stored->lsn != lsn)
+      return fail(ErrorCode::kInvalid, fmt::format("no WAL position is kept at exactly {} of timeline {}: either no "
+                                                   "record ends there, or nobody asked for it in time",
+                                                   lsn, id_.timeline));
+    HELIUM_ASSIGN(position, decode_wal_position(stored->bytes));
+  }
+  HELIUM_ASSIGN(const pg::Checkpoint checkpoint, checkpoint_at(lsn, *position));
+  return StartPoint{lsn, position->record_start, checkpoint};
+}
+
+Result<bool> Timeline::is_last_inherited_commit(Lsn lsn) const {
+  if (!ancestor_ || lsn >= start_lsn()) return false;
+  if (!inherits_all()) return fail(waits_for_ancestor());
+  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
+  HELIUM_ASSIGN(const WalPosition position, stored ? decode_wal_position(stored->bytes) : WalPosition());
+  return lsn.is_valid() && position.commit_lsn == lsn;
+}
+
+Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding) {
+  lsn = normalized(lsn);
+  HELIUM_ASSIGN(const bool is_inherited, is_last_inherited_commit(lsn));
+  if (lsn < store_->first_lsn() && !is_inherited)
+    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before timeline {} began, at {}{}", lsn, id_.timeline,
+                                                   store_->first_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
+  if (!inherits_all()) {
+    {
+      std::lock_guard lock(progress_mutex_);
+      if (rounding == Rounding::kExact && newest_ && newest_->lsn == lsn) return BranchPoint{lsn, newest_};
+    }
+    // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
+    // them again.
+    if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn())) return fail(waits_for_ancestor());
+  }
+  if (lsn > readable_lsn()) {
+    if (rounding == Rounding::kDown)
+      return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead of timeline {}, which ends at {}", lsn,
+                                                       id_.timeline, readable_lsn()));
+    want_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
+    if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
+  }
+  Result<StartPoint> exactly = start_point(lsn);
+  if (exactly) return BranchPoint{lsn, std::move(*exactly)};
+  if (exactly.error().code != ErrorCode::kInvalid) return fail(std::move(exactly).error());
+  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), lsn));
+  if (!stored)
+    return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} keeps no WAL position at or before {}", id_.timeline, lsn));
+  HELIUM_ASSIGN(StartPoint start, start_point(stored->lsn));
+  return BranchPoint{start.lsn, start};
+}
+
+void Timeline::want_position(Lsn lsn) {
+  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->want_position(lsn);
+  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // Wait for the current batch, which has already read wanted_.
+  if (lsn > last_record_lsn()) wanted_.insert(lsn);
+}
+
+void Timeline::forget_position(Lsn lsn) {
+  if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->forget_position(lsn);
+  std::lock_guard lock(progress_mutex_);
+  if (const auto found = wanted_.find(lsn); found != wanted_.end()) wanted_.erase(found);
+}
+
+Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
+  std::lock_guard lock(forgetting_mutex_);
+  if (history_keepers_.use_count() > 1)
+    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
+  if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
+    HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) { index.standby_leases = standby_leases_; }));
+  for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
+  return store_->forget_before(cutoff_lsn, now);
+}
+
+Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
+  // GC holds the lock while it waits for a step of a job. Lease requests that waited as long would occupy all API
+  // threads.
+  std::unique_lock lock(forgetting_mutex_, std::defer_lock);
+  for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
+    if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the window of history is being moved: try again");
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  if (lease.lsn < store_->gc_cutoff_lsn())
+    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the window of history of timeline {}, which begins at {}", lease.lsn,
+                                                   id_.timeline, store_->gc_cutoff_lsn()));
+  constexpr size_t kStandbysMax = 1000, kNameMax = 100;
+  if (name.size() > kNameMax || (standby_leases_.size() >= kStandbysMax && !standby_leases_.contains(name)))
+    return fail(ErrorCode::kInvalid,
+                fmt::format("a timeline has {} standbys at most, with names of {} bytes", kStandbysMax, kNameMax));
+  standby_leases_[name] = lease;
+
+  const auto index = store_->index();
+  const auto saved = index->standby_leases.find(name);
+  const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
+  if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSavedEvery) return false;
+  const Status done = store_->amend([&](layer::TimelineIndex& next) { next.standby_leases = standby_leases_; });
+  // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
+  // client must retry with its successor.
+  if (!done && done.error().code == ErrorCode::kCanceled)
+    return fail(ErrorCode::kUnavailable, "the timeline is being closed: try again");
+  return done && is_unprotected;
+}
+
+std::optional<std::string> Timeline::standby_at_cutoff() const {
+  std::lock_guard lock(forgetting_mutex_);
+  for (const auto& [name, lease] : standby_leases_)
+    if (lease.lsn <= store_->gc_cutoff_lsn()) return name;
+  return std::nullopt;
+}
+
+std::shared_ptr<void> Timeline::keep_history() {
+  std::lock_guard lock(forgetting_mutex_);
+  return history_keepers_;
+}
+
+// --- WAL ingest ---
+
+Result<Lsn> Timeline::start_ingest() {
+  std::lock_guard lock(ingest_mutex_);
+  if (ingest_) return ingest_->state().last_record_lsn;
+  // Wait even if the branch has an ingest state. Ingest reads the ancestor's sizes, and stale sizes would cause
+  // permanent damage (rule 22).
+  if (!inherits_all()) return fail(waits_for_ancestor());
+  IngestState state;
+  if (metadata_.state) {
+    state = *metadata_.state;
+  } else {
+    const auto start = start_point(start_lsn());
+    if (start) {
+      state = IngestState{start->record_start, start->lsn, start->checkpoint, {}};
+      std::lock_guard progress_lock(progress_mutex_);
+      newest_ = *start;
+    } else if (start.error().code == ErrorCode::kInvalid) {
+      // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
+      // provides the full state.
+      HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
+      if (!stored) return fail(Error(start.error()));
+      HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));
+      HELIUM_ASSIGN(const pg::Checkpoint checkpoint, checkpoint_at(start_lsn(), before));
+      state = IngestState{Lsn(), start_lsn(), checkpoint, {}};
+    } else {
+      return fail(Error(start.error()));
+    }
+  }
+  HELIUM_ASSIGN(ingest_, Ingest::start(store_, reader_, std::move(state), options_.clock));
+  return ingest_->state().last_record_lsn;
+}
+
+Status Timeline::ingest(const pg::WalRecordView& record) {
+  std::optional left = record;
+  HELIUM_TRY(ingest_batch([&] { return std::exchange(left, std::nullopt); }));
+  return {};
+}
+
+Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
+  for (bool more = true; more;) {
+    HELIUM_ASSIGN(more, ingest_batch([&] { return decoder.next(); }, decoder.ahead()));
+    HELIUM_TRY(freeze_if_due(Clock::now()));
+  }
+  return {};
+}
+
+Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
+  std::lock_guard lock(ingest_mutex_);
+  if (!ingest_) return fail(ErrorCode::kInternal, "ingest was not started");
+  std::unique_lock progress_lock(progress_mutex_);
+  const Lsn first_wanted_lsn = wanted_.empty() ? Lsn::max() : *wanted_.begin();
+  progress_lock.unlock();
+  std::vector<std::pair<Lsn, WalPosition>> taken;
+  taken.reserve(kBatchRecords);
+  ingest_->expect(ahead, ingest_->state().last_record_lsn, kBatchRecords);
+  std::array<Metrics::RecordType, kBatchRecords> types;
+  uint64_t bytes = 0;
+  const auto take = [&]() -> Result<bool> {
+    while (taken.size() < kBatchRecords && bytes < kBatchBytes) {
+      HELIUM_ASSIGN(const auto record, next());
+      if (!record) return false;
+      HELIUM_TRY(ingest_locked(*record, first_wanted_lsn));
+      // The record was decoded, so these header bytes exist.
+      types[taken.size()] = load<Metrics::RecordType>(&record->bytes[16]);
+      taken.emplace_back(record->end_lsn, ingest_->position());
+      bytes += record->end_lsn - record->start_lsn;
+    }
+    return true;
+  };
+  Result<bool> more = take();
+  if (taken.empty()) return more;
+  if (options_.metrics) options_.metrics->count_records(std::span(types).first(taken.size()), bytes);
+  publish_locked(taken);
+  return more;
+}
+
+void Timeline::publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) {
+  const IngestState& state = ingest_->state();
+  {
+    std::lock_guard progress_lock(progress_mutex_);
+    wanted_.erase(wanted_.begin(), wanted_.upper_bound(state.last_record_lsn));
+    newest_ = StartPoint{state.last_record_lsn, state.last_record_start, state.checkpoint};
+    for (const auto& [end_lsn, position] : records) recent_.add(end_lsn, position);
+    last_record_lsn_.store(state.last_record_lsn.bytes(), std::memory_order_release);
+  }
+  waiters_.advance(state.last_record_lsn);
+}
+
+Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) {
+  bool wanted = false;
+  if (record.end_lsn >= first_wanted_lsn) {
+    std::lock_guard progress_lock(progress_mutex_);
+    wanted = wanted_.contains(record.end_lsn);
+  }
+  HELIUM_TRY(ingest_->ingest(record, wanted));
+  const std::optional<pg::AuxiliaryVerdict> refused = ingest_->take_refused_message();
+  if (refused && options_.metrics) options_.metrics->count_refused_message(pg::to_string(*refused));
+  if (options_.check_redo)
+    if (const auto decoded = pg::decode_record(record.bytes, metadata_.pg_version))
+      oracle_.check(reader_, *decoded, record.end_lsn);
+  return {};
+}
+
+Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_lsn) {
+  std::lock_guard lock(ingest_mutex_);
+  if (!is_valid_history(history)) return fail(ErrorCode::kCorrupt, "malformed term history " + to_string(history));
+  const Lsn have = last_record_lsn();
+  const HistoryFit fit = fit_history(history_, have, history, commit_lsn);
+  if (fit == HistoryFit::kLags) return false;
+  if (fit == HistoryFit::kForgotten)
+    return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history, {}, tells nothing of the terms of ours, {}, whose WAL we "
+                                                 "have up to {}", to_string(history), to_string(history_), have));
+  if (fit == HistoryFit::kDisagrees)
+    return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
+                                                 to_string(history), to_string(history_), have));
+  std::lock_guard progress_lock(progress_mutex_);
+  history_ = history;
+  if (!history_.empty()) fence_.saw_in_history(history_.back().term);
+  return true;
+}
+
+TermHistory Timeline::term_history() const {
+  std::lock_guard lock(progress_mutex_);
+  return history_;
+}
+
+Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
+  std::lock_guard lock(ingest_mutex_);
+  if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};
+  return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
+                                               to_string(history), to_string(history_), upto));
+}
+
+void Timeline::note_committed(Lsn lsn) {
+  std::lock_guard lock(progress_mutex_);
+  noted_commit_lsn_ = std::max(noted_commit_lsn_, lsn);
+}
+
+Lsn Timeline::known_commit_lsn() const {
+  std::lock_guard lock(progress_mutex_);
+  return std::max(noted_commit_lsn_, last_record_lsn());
+}
+
+Error Timeline::history_conflict(const std::string& what) const {
+  return {ErrorCode::kExists,
+          fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}. Put their newest directories "
+                      "back, or stop the branch's endpoints and continue from what the pageserver has with 'helium "
+                      "timeline restore BRANCH --lsn {}'. 'helium doctor' says what that would leave out",
+                      id_.timeline, what, last_record_lsn())};
+}
+
+Status Timeline::check_primary_start(Lsn start_lsn) const {
+  const Lsn committed = known_commit_lsn();
+  if (committed <= start_lsn) return {};
+  return fail(history_conflict(fmt::format("their WAL ends at {}, but WAL up to {} was committed", start_lsn, committed)));
+}
+
+Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
+  std::lock_guard lock(progress_mutex_);
+  const wire::PrimaryFit fit = wire::fit_primary(history_, last_record_lsn(), elected);
+  if (fit != wire::PrimaryFit::kConflicts) return fit == wire::PrimaryFit::kSame;
+  return fail(history_conflict(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
+                                           elected.back().term, elected.back().lsn, last_record_lsn())));
+}
+
+void Timeline::set_ingest_error(std::string why) {
+  std::lock_guard lock(progress_mutex_);
+  ingest_error_ = std::move(why);
+}
+
+std::string Timeline::ingest_error() const {
+  if (!inherits_all()) return waits_for_ancestor().message;
+  std::lock_guard lock(progress_mutex_);
+  return ingest_error_;
+}
+
+// --- Flushing ---
+
+Status Timeline::freeze_locked() {
+  if (!ingest_ || !ingest_->state().last_record_start.is_valid()) return {};  // No record has been ingested yet.
+  HELIUM_TRY(ingest_->store_position());
+  IngestState state = ingest_->state();
+  state.history = history_;
+  TimelineMetadata metadata = metadata_;
+  metadata.state = std::move(state);
+  const Lsn upto = metadata.state->last_record_lsn;
+  last_freeze_ = Clock::now();
+  return store_->freeze(upto, encode(metadata));
+}
+
+bool Timeline::freeze_is_due_locked(Clock::time_point now) {
+  const uint64_t open = store_->open_bytes();
+  const bool owes_memory = still_owes_memory();
+  if (open == 0) last_freeze_ = now;
+  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->should_freeze() || owes_memory ||
+                      now - last_freeze_ >= options_.checkpoint_timeout);
+}
+
+Status Timeline::freeze_if_due(Clock::time_point now) {
+  while (true) {
+    {
+      std::lock_guard lock(ingest_mutex_);
+      const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->freeze_would_wait();
+      if (is_due && !must_wait) HELIUM_TRY(freeze_locked());
+      if (!must_wait && !still_owes_memory()) return {};
+    }
+    if (closing_) return fail(ErrorCode::kCanceled, "the timeline is being closed");
+    std::this_thread::sleep_for(kRoomPoll);
+  }
+}
+
+bool Timeline::still_owes_memory() {
+  if (owes_memory_ && store_->memory_bytes() == 0) owes_memory_ = false;
+  return owes_memory_;
+}
+
+void Timeline::rest() {
+  std::lock_guard lock(ingest_mutex_);
+  if (!ingest_ || store_->freeze_would_wait() || !freeze_locked()) return;
+  metadata_.state = ingest_->state();
+  ingest_.reset();
+  std::lock_guard progress_lock(progress_mutex_);
+  recent_ = {};
+}
+
+Status Timeline::checkpoint() {
+  while (true) {
+    {
+      std::lock_guard lock(ingest_mutex_);
+      if (!store_->freeze_would_wait()) {
+        HELIUM_TRY(freeze_locked());
+        break;
+      }
+    }
+    HELIUM_TRY(store_->flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
+  }
+  return store_->flush_and_wait();
+}
+
+void Timeline::housekeep(Clock::time_point now) {
+  waiters_.expire(now, ingest_error());
+  // Skip this while ingest is running, because ingest freezes the layer itself.
+  std::unique_lock lock(ingest_mutex_, std::try_to_lock);
+  if (lock && freeze_is_due_locked(now) && !store_->freeze_would_wait()) {
+    if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)
+      log::warn("freeze failed", {{"timeline", to_string(id_)}, {"error", frozen.error()}});
+  }
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,257 @@
+// Timeline is one branch on the pageserver. It owns and coordinates the branch's layer store, page reader, ingest and
+// LSN waiters.
+//
+// One thread ingests WAL record by record (wal_receiver.h), and any thread may read. Readers see data up to
+// readable_lsn(). That is last_record_lsn, except on a branch whose ancestor has not reached the branch point, where it
+// is the ancestor's readable LSN (rule 22).
+//
+// An ancestor can lag behind the branch point in two cases. A branch may be created at an LSN that the ancestor has not
+// ingested yet. The ancestor then stores a WAL position at exactly that record end. Also, after a crash the ancestor
+// may restart before the branch point while the branch restarts after it. Until inherits_all() is true, the branch
+// ingests no WAL and serves no reads beyond the ancestor's position. Once true, inherits_all() stays true until the
+// process exits.
+//
+// PostgreSQL has two LSNs for a position at the end of a WAL page, and both are accepted (common/pg/wal/wal_position.h).
+//
+// Data up to disk_consistent_lsn() survives a crash. Later WAL is fetched again from a safekeeper.
+//
+// Timelines are held by shared_ptr, and a branch keeps its ancestor alive. Thread safe except where noted.
+
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <filesystem>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <string>
+
+#include "common/base/ids.h"
+#include "pageserver/layer/store.h"
+#include "pageserver/tenant/fence.h"
+#include "pageserver/ingest/ingest.h"
+#include "pageserver/read/lsn_waiters.h"
+#include "pageserver/testing/oracle.h"
+#include "pageserver/read/page_interpreter.h"
+#include "pageserver/read/page_reader.h"
+#include "pageserver/ingest/recent_records.h"
+#include "common/wire/term_history.h"
+
+namespace helium::pageserver {
+
+class Metrics;
+
+struct TimelineOptions {
+  uint64_t checkpoint_distance_bytes = 64 << 20;               // The open layer is frozen when it reaches this size.
+  std::chrono::milliseconds checkpoint_timeout{10 * 60'000};   // The open layer is also frozen at this age.
+  bool check_redo = false;
+  std::shared_ptr<Metrics> metrics;
+  // The pageserver's clock, against which the times of commits are checked.
+  std::function<Timestamp()> clock = [] {
+    return std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
+  };
+};
+
+class Timeline : public std::enable_shared_from_this<Timeline> {
+ public:
+  // Creates the Timeline for a created or opened store, using the store's metadata. `ancestor` is the Timeline of the
+  // store's ancestor.
+  static Result<std::shared_ptr<Timeline>> attach(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store,
+                                                  std::shared_ptr<Timeline> ancestor, TimelineOptions options);
+  ~Timeline();
+
+  const TenantTimelineId& id() const { return id_; }
+  int pg_version() const { return metadata_.pg_version; }
+  uint64_t system_identifier() const { return metadata_.system_identifier; }
+  const std::shared_ptr<Timeline>& ancestor() const { return ancestor_; }
+  Lsn ancestor_lsn() const { return store_->ancestor_lsn(); }
+  Lsn start_lsn() const { return store_->start_lsn(); }
+  // Returns the LSN at which the timeline was branched, even after a promotion, or 0 if it never was a branch. Slots,
+  // origins and subscriptions from before that LSN belong to another timeline.
+  Lsn birth_lsn() const { return store_->birth_lsn(); }
+  bool is_archived() const;  // True from archiving until the timeline ingests WAL again.
+  const std::shared_ptr<layer::TimelineStore>& store() const { return store_; }
+  const PageReader& reader() const { return reader_; }
+  // Returns whether the cluster uses data checksums, which never changes. If so, pages get a checksum when they are
+  // served.
+  Result<bool> data_checksums() const;
+
+  Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
+  Lsn wanted_lsn() const { return waiters_.wanted(); }  // The highest LSN that a reader waits for.
+  void hurry() { waiters_.hurry(); }
+  bool wait_for_demand(Clock::time_point deadline) { return waiters_.wait_for_demand(deadline); }
+  Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
+  // The start of the history window.
+  Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }
+  // Returns the highest LSN that may be read. It is below last_record_lsn() while an ancestor lags.
+  Lsn readable_lsn() const;
+  Timestamp now() const { return options_.clock(); }
+  // Returns true if all ancestors have ingested the data that this timeline inherits, which always holds for a root.
+  // While it is false, this function and readable_lsn() walk the ancestor chain, so call them without holding contended
+  // locks.
+  bool inherits_all() const;
+  // Returns a kUnavailable error that explains why inherits_all() is false. The timeline must have an ancestor.
+  Error waits_for_ancestor() const;
+
+  // Runs `callback` once readable_lsn() >= lsn. LsnWaiters describes how and on which thread.
+  void when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback);
+
+  // The state that a compute or a branch needs to start at exactly `lsn`.
+  struct StartPoint {
+    Lsn lsn;
+    Lsn record_start;           // The start of the record that ends at `lsn`.
+    pg::Checkpoint checkpoint;  // The counters at `lsn`.
+  };
+  // Returns the StartPoint at `lsn`, which must not exceed readable_lsn(). Returns kInvalid if no known record ends
+  // there.
+  Result<StartPoint> start_point(Lsn lsn) const;
+
+  enum class Rounding { kDown, kExact };
+  // branch_point() determines where a branch requested at `lsn` begins. With kDown, that is the last WAL position at or
+  // before `lsn`. With kExact, it is `lsn` itself, unless `lsn` is already ingested and is not a known record end, in
+  // which case it is rounded down. For an LSN beyond last_record_lsn, `start` stays empty and ingest stores a position
+  // there later.
+  //
+  // The only accepted LSN before a branch's own start is the end of the last commit that the branch inherited. Errors:
+  // - kLsnTooOld: `lsn` precedes the timeline's history window.
+  // - kLsnInFuture: the rounding is kDown and `lsn` is not ingested yet.
+  // - kUnavailable: inherits_all() is still false.
+  struct BranchPoint {
+    Lsn lsn;
+    std::optional<StartPoint> start;
+  };
+  Result<BranchPoint> branch_point(Lsn lsn, Rounding rounding);
+  // Makes ingest store a WAL position at this future record end, so that a branch or compute can start there. Waits for
+  // the batch that is being ingested.
+  void want_position(Lsn lsn);
+  // Cancels one want_position() call.
+  void forget_position(Lsn lsn);
+
+  // --- WAL ingest (one thread at a time) ---
+
+  // Prepares ingest and returns the LSN from which WAL is needed. Returns kUnavailable while inherits_all() is false.
+  Result<Lsn> start_ingest();
+  // Ingests one record and makes it visible to readers. start_ingest() must have succeeded.
+  Status ingest(const pg::WalRecordView& record);
+  // Ingests all records that the decoder has, in batches. Each batch becomes visible to readers at once and is followed
+  // by freeze_if_due(). After an error, the earlier records remain ingested.
+  Status ingest_all(pg::WalStreamDecoder& decoder);
+  // Checks a WAL stream's term history against the ingested WAL, and adopts it if they agree. Returns kCorrupt if they
+  // disagree (rule 6). Returns false if the safekeeper only lags behind the ingested WAL. Its WAL must then not be
+  // ingested until it sends a history that agrees.
+  // `commit_lsn` is the safekeeper's commit LSN. By default, the whole history counts as committed.
+  Result<bool> announce_history(const TermHistory& history, Lsn commit_lsn = Lsn::max());
+  // Checks that stored WAL with this term history matches the ingested WAL before `upto`. Returns kCorrupt if not.
+  // Thread safe.
+  Status check_history(const TermHistory& history, Lsn upto) const;
+  TermHistory term_history() const;  // Returns the most recently announced history. Thread safe.
+
+  // Records that the timeline's WAL was committed up to `lsn`, which the pageserver may not have ingested. Any thread.
+  void note_committed(Lsn lsn);
+  // Returns the highest position that ingest, a branch point or WAL in the object store proves to be committed.
+  Lsn known_commit_lsn() const;
+  // Checks that a primary that was elected at `start_lsn` lacks no committed WAL. Returns kExists with recovery
+  // instructions if it does.
+  Status check_primary_start(Lsn start_lsn) const;
+  // Checks that all ingested WAL is part of the log of a primary with the history `elected` (common/wire/primary_history.h).
+  // Returns true if the result is final, and kExists with recovery instructions on a conflict. It is thread safe and
+  // never waits for ingest.
+  Result<bool> check_primary_history(const TermHistory& elected) const;
+
+  void set_ingest_error(std::string why);  // An empty string clears the error.
+  std::string ingest_error() const;
+
+  // Freezes the open layer if it is large or old enough. It may wait for the disk, which applies backpressure to
+  // ingest. Neither this function nor checkpoint() holds a lock that other threads need while it waits.
+  Status freeze_if_due(Clock::time_point now);
+  // Flushes all data up to last_record_lsn to disk. Returns the error of the first write that fails meanwhile.
+  Status checkpoint();
+
+  // Freezes the open layer and frees the ingest state until the next start_ingest(). Call it when no WAL has arrived
+  // for a while.
+  void rest();
+  // Requests that the open layer be frozen soon, and that ingest wait until all data is on disk. Thread safe.
+  void give_memory_back() { owes_memory_ = true; }
+
+  // Advances the store's GC cutoff, but not past a standby's lease. Returns kUnavailable while a handle from
+  // keep_history() exists.
+  Status forget_before(Lsn cutoff_lsn, layer::UnixSeconds now);
+  // Returns a handle that keeps the GC cutoff from advancing for as long as the handle exists.
+  std::shared_ptr<void> keep_history();
+  // Keeps the cutoff at or before the lease's LSN, replacing that standby's previous lease. The LSN must be the end of
+  // a record. The index gets a copy of the lease about once a minute, which protects the standby under the next owner
+  // of the timeline. Returns true if the index in the object store does not protect it yet, in which case the caller
+  // should upload. The errors are kLsnTooOld and kUnavailable, which is retryable.
+  Result<bool> lease_to_standby(const std::string& name, layer::LsnAndTime lease);
+  // Returns a standby whose lease keeps the cutoff from advancing.
+  std::optional<std::string> standby_at_cutoff() const;
+
+  Fence& fence() const { return fence_; }
+
+  const Oracle* oracle() const { return options_.check_redo ? &oracle_ : nullptr; }
+
+  // Expires LSN waiters and freezes the open layer if that is due. Call it periodically.
+  void housekeep(Clock::time_point now);
+  // Cancels the waiters with kCanceled and stops flushing. Reads keep working until the last reference is dropped.
+  void close();
+  void stop_waiting();  // Cancels the waiters like close(), but checkpoint() still works.
+  bool is_closed() const { return closing_; }
+
+ private:
+  Timeline(TenantTimelineId id, std::shared_ptr<layer::TimelineStore> store, std::shared_ptr<Timeline> ancestor,
+           TimelineMetadata metadata, TimelineOptions options);
+
+  Error history_conflict(const std::string& what) const;
+  Lsn normalized(Lsn lsn) const;
+  Result<bool> is_last_inherited_commit(Lsn lsn) const;
+  Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;
+  using NextRecord = std::function<Result<std::optional<pg::WalRecordView>>()>;
+  // Ingests one batch. Returns false if `next` has no more records. `ahead` is the WAL of those records, if available,
+  // for prefetching.
+  Result<bool> ingest_batch(const NextRecord& next, ByteView ahead = {});
+  Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn);
+  void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records);
+  bool freeze_is_due_locked(Clock::time_point now);
+  // Requires that the store's freeze would not wait. That stays true, because only the holder of ingest_mutex_ freezes.
+  Status freeze_locked();
+  bool still_owes_memory();
+
+  const TenantTimelineId id_;
+  // Constant except for `state`, which ingest_mutex_ guards. While ingest_ exists, it has the current state.
+  TimelineMetadata metadata_;
+  const TimelineOptions options_;
+  const std::shared_ptr<layer::TimelineStore> store_;
+  const std::shared_ptr<Timeline> ancestor_;
+  PageReader reader_;
+  const PageInterpreter interpreter_{reader_, [this] { return inherits_all(); }};
+  LsnWaiters waiters_;
+  Oracle oracle_;
+  std::atomic<uint64_t> last_record_lsn_;
+  mutable Fence fence_;
+  mutable std::mutex forgetting_mutex_;
+  std::map<std::string, layer::LsnAndTime> standby_leases_;  // Guarded by forgetting_mutex_.
+  // Its use count reveals the keep_history() handles.
+  const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();
+  std::atomic<bool> closing_{false}, owes_memory_{false};
+  mutable std::atomic<bool> inherits_all_{false};  // Caches that inherits_all() has become true.
+
+  // Guards the next three fields. It is held while WAL is applied, but never while waiting for the disk.
+  mutable std::mutex ingest_mutex_;
+  std::unique_ptr<Ingest> ingest_;
+  // The announced history, which may extend beyond the ingested WAL. Writers also hold progress_mutex_.
+  TermHistory history_;
+  Clock::time_point last_freeze_ = Clock::now();
+
+  mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
+
+  mutable std::mutex progress_mutex_;  // Guards the fields below, and is only held briefly.
+  std::optional<StartPoint> newest_;   // The start point at last_record_lsn.
+  RecentRecords recent_;
+  std::multiset<Lsn> wanted_;
+  Lsn noted_commit_lsn_;
+  std::string ingest_error_;
+};
+
+}  // namespace helium::pageserver

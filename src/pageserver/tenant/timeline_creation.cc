@@ -1,0 +1,145 @@
+// Implements Tenant::create_timeline(), which creates a root from initdb or an import, or a branch.
+
+#include <thread>
+
+#include "common/base/log.h"
+#include "common/io/pg_distribution.h"
+#include "pageserver/ingest/cluster_image.h"
+#include "pageserver/format.h"
+#include "pageserver/ingest/initdb_run.h"
+#include "pageserver/ingest/record_end.h"
+#include "pageserver/tenant/tenant.h"
+
+namespace helium::pageserver {
+namespace {
+
+constexpr int kDefaultPgVersion = 15;
+constexpr int kImportRetries = 600;  // Retries are one second apart.
+
+Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
+  if (request.pg_version && *request.pg_version != ancestor.pg_version())
+    return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} is of PostgreSQL {} like it, not {}",
+                                                 *request.ancestor_id, ancestor.pg_version(), *request.pg_version));
+  if (!request.data_checksums) return {};
+  HELIUM_ASSIGN(const bool data_checksums, ancestor.data_checksums());
+  if (*request.data_checksums == data_checksums) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} has data checksums {} like it", *request.ancestor_id,
+                                               data_checksums ? "on" : "off"));
+}
+
+Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptions& options) {
+  const int pg_version = request.pg_version.value_or(kDefaultPgVersion);
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir, find_pg_bin_dir(options.pg_distrib_dir, pg_version));
+  const bool data_checksums = request.data_checksums.value_or(has_checksums_by_default(pg_version));
+  HELIUM_ASSIGN(const std::filesystem::path cluster,
+                cached_initdb(options.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
+  HELIUM_ASSIGN(ClusterImage image, ClusterImage::open(cluster));
+  if (image.pg_version() != pg_version)
+    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} is of PostgreSQL {}, not {}", bin_dir.string(),
+                                                 image.pg_version(), pg_version));
+  if (image.data_checksums() != data_checksums)
+    return fail(ErrorCode::kCorrupt, cluster.string() + " is not the cluster that initdb was asked for: remove it");
+  return image;
+}
+
+// Returns the retry policy for uploads. Only imports retry, so that a short outage of the object store does not waste
+// hours of work.
+layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
+  if (request.import_from.empty()) return {};
+  return [&request, retries = 0](const Error& error) mutable {
+    const bool is_final = error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
+    if (is_final || request.progress->canceled || ++retries > kImportRetries) return false;
+    if (retries == 1) log::warn("an import waits for the object store", {{"timeline", request.id}, {"error", error}});
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+    return true;
+  };
+}
+
+}  // namespace
+
+Result<Tenant::TreeLock> Tenant::lock_tree() {
+  const std::lock_guard lock(imports_mutex_);
+  if (imports_.empty()) return TreeLock(tree_mutex_);
+  return fail(ErrorCode::kUnavailable, fmt::format("an import is at work in tenant {}: try again when it has ended", id_));
+}
+
+Tenant::TreeLock Tenant::cancel_imports_and_lock_tree() {
+  const std::lock_guard lock(imports_mutex_);
+  for (ImageProgress* each : imports_) each->canceled = true;
+  return TreeLock(tree_mutex_);
+}
+
+Status Tenant::import_timeline(const NewTimeline& request) {
+  {
+    const std::lock_guard lock(imports_mutex_);
+    imports_.insert(request.progress);
+  }
+  const auto created = create_timeline(request);
+  const std::lock_guard lock(imports_mutex_);
+  imports_.erase(request.progress);
+  return created ? Status() : fail(created.error());
+}
+
+Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
+  if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id is zero");
+  // Check before locking, because an attach may hold the lock while the object store hangs.
+  HELIUM_TRY(check_active());
+  const std::shared_lock beside_others(tree_mutex_);
+  HELIUM_TRY(check_active());
+  if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} exists already", request.id));
+  TimelineEntry ancestor;
+  if (request.ancestor_id) {
+    HELIUM_TRY(find(*request.ancestor_id));
+    ancestor = *find_entry(*request.ancestor_id);
+  }
+  HELIUM_ASSIGN(const auto store, request.ancestor_id ? create_branch(request, ancestor) : create_root(request));
+  const TimelineEntry entry = open_entry({request.id, request.ancestor_id, store}, ancestor.timeline);
+  {
+    const std::lock_guard lock(mutex_);
+    timelines_[request.id] = entry;
+  }
+  if (entry.timeline) on_added_(entry);
+  return find(request.id);
+}
+
+Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
+  HELIUM_ASSIGN(const ClusterImage image,
+                request.import_from.empty() ? initdb_image(request, options_) : ClusterImage::open(request.import_from));
+  ImageProgress unwatched;
+  const auto fill = [&](layer::TimelineStore& store) {
+    return image.import_into(store, request.progress ? *request.progress : unwatched);
+  };
+  HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill, patience_of(request)));
+  log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+                                 {"pg_version", image.pg_version()},
+                                 {"data_checksums", image.data_checksums()},
+                                 {"lsn", store->start_lsn()}});
+  return store;
+}
+
+Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_branch(const NewTimeline& request, const TimelineEntry& entry) {
+  Timeline& ancestor = *entry.timeline;
+  HELIUM_TRY(check_is_like(request, ancestor));
+  if (!request.ancestor_start_lsn && !ancestor.inherits_all()) return fail(ancestor.waits_for_ancestor());
+  const Lsn asked = request.ancestor_start_lsn.value_or(ancestor.readable_lsn());
+  HELIUM_ASSIGN(const Timeline::BranchPoint point,
+                ancestor.branch_point(asked, request.exact ? Timeline::Rounding::kExact : Timeline::Rounding::kDown));
+  // A branch point that the ancestor has not ingested yet must be a record end, or the branch could never start.
+  if (!point.start && point.lsn != ancestor.start_lsn()) {
+    if (auto ends = check_record_end(entry.wal_sources(request.safekeepers), entry.id, ancestor.pg_version(), point.lsn); !ends) {
+      ancestor.forget_position(point.lsn);
+      return fail(std::move(ends).error());
+    }
+  }
+  TimelineMetadata metadata{ancestor.pg_version(), ancestor.system_identifier(), std::nullopt};
+  if (point.start) metadata.state = IngestState{point.start->record_start, point.lsn, point.start->checkpoint, {}};
+  HELIUM_ASSIGN(auto store, stores_.create({request.id, point.lsn, ancestor.store(), point.lsn, encode(metadata)}));
+  log::info("branch created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
+                               {"ancestor", *request.ancestor_id},
+                               {"asked", asked},
+                               {"lsn", point.lsn},
+                               {"ahead", !point.start.has_value()}});
+  return store;
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,38 @@
+#include "pageserver/wal/offloaded_wal.h"
+
+#include <algorithm>
+#include <charconv>
+
+#include "common/pg/constants.h"
+
+namespace helium::pageserver {
+namespace {
+
+// Returns the committed position that the name of a WAL object proves, or 0. A safekeeper offloads a whole segment only
+// when it is committed to its end. A partial one is named SEGMENT_TERM_FLUSH_COMMIT_CRC_skN.partial.
+Lsn commit_lsn_in_name(std::string_view name) {
+  if (const auto segno = parse_segment_name(name)) return pg::wal_segment_start(*segno + 1);
+  if (!name.ends_with(".partial") || std::ranges::count(name, '_') != 5) return Lsn();
+  for (int field = 0; field < 3; ++field) name.remove_prefix(name.find('_') + 1);
+  uint64_t commit = 0;
+  std::from_chars(name.data(), name.data() + name.size(), commit, 16);
+  return Lsn(commit);
+}
+
+}  // namespace
+
+Result<std::map<TimelineId, Lsn>> list_offloaded_wal_ends(ObjectStore& store, const TenantId& tenant) {
+  const std::string prefix = wal_prefix(tenant);
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list(prefix));
+  std::map<TimelineId, Lsn> ends;
+  for (const ObjectInfo& object : objects) {
+    const std::string_view key = std::string_view(object.key).substr(prefix.size());
+    const size_t slash = key.find('/');
+    const Result<TimelineId> timeline = parse_timeline_id(key.substr(0, slash));
+    if (!timeline || slash == key.npos) continue;
+    ends[*timeline] = std::max(ends[*timeline], commit_lsn_in_name(key.substr(slash + 1)));
+  }
+  return ends;
+}
+
+}  // namespace helium::pageserver

@@ -1,0 +1,80 @@
+#include "pageserver/wal/stored_wal.h"
+
+#include <algorithm>
+
+#include "pageserver/format.h"
+#include "common/pg/wal/wal_stream.h"
+#include "common/walclient/wal_feed.h"
+
+namespace helium::pageserver {
+namespace {
+
+using walclient::WalFeed;
+
+constexpr std::chrono::seconds kStoredWalConnect{3};
+constexpr std::chrono::seconds kStoredWalSilence{30};  // The WAL may have to be downloaded from the object store.
+constexpr std::chrono::milliseconds kStoredWalLook{500};
+
+Status read_through(const HostPort& safekeeper, const Timeline& timeline, Lsn end, const std::atomic<bool>& canceled) {
+  HELIUM_ASSIGN(const std::unique_ptr<WalFeed> feed,
+                WalFeed::connect(safekeeper, timeline.id(), timeline.start_lsn(), kStoredWalConnect));
+  pg::WalStreamDecoder decoder(timeline.start_lsn(), timeline.pg_version());
+  TermHistory history;
+  auto last_wal = Clock::now();
+  auto last_feedback = last_wal;
+  while (decoder.record_end_lsn() < end) {
+    if (canceled || timeline.is_closed()) return fail(ErrorCode::kCanceled, "canceled");
+    auto event = feed->next(kStoredWalLook);
+    const auto now = Clock::now();
+    if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
+    if (event) {
+      if (auto* announced = std::get_if<WalFeed::History>(&*event)) {
+        history = std::move(announced->entries);
+      } else if (const auto* idle = std::get_if<WalFeed::Keepalive>(&*event)) {
+        if (idle->commit_lsn < end)
+          return fail(ErrorCode::kLsnTooOld, fmt::format("its committed WAL ends at {}", idle->commit_lsn));
+      } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
+        HELIUM_TRY(timeline.check_history(history, std::min(wal->start + wal->bytes.size(), end)));
+        decoder.feed(wal->bytes);
+        while (decoder.record_end_lsn() < end) {
+          HELIUM_ASSIGN(const auto record, decoder.next());
+          if (!record) break;
+        }
+        last_wal = now;
+      }
+    }
+    if (now - last_wal > kStoredWalSilence)
+      return fail(ErrorCode::kTimeout, fmt::format("no WAL came behind {}", decoder.record_end_lsn()));
+    if (now - last_feedback > kStoredWalLook) {
+      last_feedback = now;
+      const Lsn at = decoder.record_end_lsn();
+      HELIUM_TRY(feed->feedback(at, std::min(at, timeline.store()->remote_consistent_lsn())));
+    }
+  }
+  if (decoder.record_end_lsn() == end) return {};
+  return fail(ErrorCode::kCorrupt, fmt::format("no record of its WAL ends at {}", end));
+}
+
+bool says_nothing(ErrorCode code) {
+  return code == ErrorCode::kUnavailable || code == ErrorCode::kTimeout || code == ErrorCode::kClosed;
+}
+
+}  // namespace
+
+Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline& timeline, const std::atomic<bool>& canceled) {
+  const Lsn end = timeline.last_record_lsn();
+  std::string lacks;
+  bool somebody_spoke = false;
+  for (const HostPort& safekeeper : safekeepers) {
+    const auto read = read_through(safekeeper, timeline, end, canceled);
+    if (read) return {};
+    if (read.error().code == ErrorCode::kCanceled) return fail(Error(read.error()));
+    somebody_spoke |= !says_nothing(read.error().code);
+    lacks += fmt::format("{}{}: {}", lacks.empty() ? "" : "; ", to_string(safekeeper), read.error().message);
+  }
+  return fail(somebody_spoke ? ErrorCode::kLsnTooOld : ErrorCode::kUnavailable,
+              fmt::format("no safekeeper gives all WAL of timeline {} from {} to {}, of which its pages were made ({}): nothing was "
+                          "changed", timeline.id().timeline, timeline.start_lsn(), end, lacks.empty() ? "none is known" : lacks));
+}
+
+}  // namespace helium::pageserver

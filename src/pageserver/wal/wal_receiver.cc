@@ -1,0 +1,248 @@
+#include "pageserver/wal/wal_receiver.h"
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "pageserver/layer/compaction/background.h"
+#include "pageserver/format.h"
+
+namespace helium::pageserver {
+
+using walclient::WalFeed;
+
+namespace {
+std::atomic<int> unattended_receivers{0};
+}
+
+WalReceiver::WalReceiver(std::shared_ptr<Timeline> timeline) : timeline_(std::move(timeline)) {}
+
+WalReceiver::~WalReceiver() { stop(); }
+
+void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn) {
+  std::lock_guard lock(mutex_);
+  sources_.on_progress(safekeeper, commit_lsn, heard_lsn);
+  wake_locked();
+}
+
+void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
+  std::lock_guard lock(mutex_);
+  sources_.on_hint(safekeeper, upto, Clock::now());
+  wake_locked();
+}
+
+void WalReceiver::look() {
+  std::lock_guard lock(mutex_);
+  if (running_) return;
+  if (thread_.joinable()) thread_.join();  // This frees the thread's stack.
+  wake_locked();
+}
+
+void WalReceiver::set_unattended_locked(bool is_unattended) {
+  unattended_receivers += is_unattended - std::exchange(is_unattended_, is_unattended);
+}
+
+bool WalReceiver::fits_locked(int unattended_max) {
+  set_unattended_locked(!timeline_->fence().has_primary() && timeline_->wanted_lsn() <= timeline_->last_record_lsn());
+  return !is_unattended_ || unattended_receivers <= unattended_max;
+}
+
+void WalReceiver::wake_locked() {
+  if (stopping_) return;
+  if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
+                    choose_for_report_locked(timeline_->store()->remote_consistent_lsn()))) {
+    const bool has_turn = fits_locked(kUnattendedMax / 2) || (fits_locked(kUnattendedMax) && timeline_->inherits_all());
+    if (!has_turn) return set_unattended_locked(false);  // The next look() retries.
+    if (thread_.joinable()) thread_.join();
+    auto thread = start_thread([this] { run(); });
+    if (!thread) {
+      set_unattended_locked(false);
+      return timeline_->set_ingest_error(thread.error().message);
+    }
+    thread_ = std::move(*thread);
+    running_ = true;
+  }
+  changed_.notify_all();
+}
+
+void WalReceiver::stop() {
+  std::thread thread;
+  {
+    std::lock_guard lock(mutex_);
+    stopping_ = true;
+    if (feed_) feed_->stop();
+    changed_.notify_all();
+    thread.swap(thread_);
+  }
+  if (thread.joinable()) thread.join();
+  std::lock_guard lock(mutex_);
+  set_unattended_locked(false);
+}
+
+std::vector<HostPort> WalReceiver::known_sources() const {
+  std::lock_guard lock(mutex_);
+  return sources_.known();
+}
+
+std::string WalReceiver::source() const {
+  std::lock_guard lock(mutex_);
+  return current_ ? to_string(*current_) : "";
+}
+
+bool WalReceiver::would_report(Lsn uploaded) const {
+  std::lock_guard lock(mutex_);
+  return choose_for_report_locked(uploaded).has_value();
+}
+
+std::optional<HostPort> WalReceiver::choose_for_report_locked(Lsn uploaded) const {
+  return uploaded > timeline_->start_lsn() ? sources_.choose_for_report(uploaded, Clock::now()) : std::nullopt;
+}
+
+Status WalReceiver::report(const HostPort& safekeeper) {
+  const Lsn have = timeline_->last_record_lsn();
+  HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), have, std::chrono::seconds(1)));
+  HELIUM_TRY(feed->feedback(have, timeline_->store()->remote_consistent_lsn()));
+  // Read the term history and the keepalive, because closing with unread data would reset the connection.
+  for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
+  return {};
+}
+
+std::optional<HostPort> WalReceiver::next_source() {
+  const auto until = Clock::now() + kLinger;
+  while (true) {
+    // This walks the ancestor chain, so call it without the lock that broker updates need.
+    const bool inherits_all = timeline_->inherits_all();
+    std::unique_lock lock(mutex_);
+    if (stopping_) return std::nullopt;
+    const auto now = Clock::now();
+    const auto end = [&] {
+      running_ = false;
+      set_unattended_locked(false);
+      return std::nullopt;
+    };
+    const bool may_wait = fits_locked(kUnattendedMax / 2);
+    if (!inherits_all) {  // Ingest no WAL before the ancestor reaches the branch point (rule 22).
+      if (!may_wait) return end();
+      changed_.wait_for(lock, kLookAtAncestor);
+      continue;
+    }
+    if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) return source;
+    if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote_consistent_lsn())) {
+      sources_.on_report(now);
+      lock.unlock();
+      (void)report(*safekeeper);  // A later broker update shows whether the report arrived.
+      continue;
+    }
+    if (now >= until || !may_wait) return end();
+    // Wait only briefly, because there is no notification when a reader starts to wait.
+    changed_.wait_until(lock, std::min({sources_.next_change(now).value_or(until), now + std::chrono::seconds(1), until}));
+  }
+}
+
+void WalReceiver::run() {
+  layer::work_in_background();
+  std::string last_error;
+  while (auto source = next_source()) {
+    auto done = stream(*source);
+    std::lock_guard lock(mutex_);
+    feed_.reset();
+    current_.reset();
+    if (stopping_) return;
+    if (done) continue;  // The stream was idle, or was left for a better source.
+    sources_.on_failure(*source, Clock::now());
+    const Error error = std::move(done).error();
+    timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.message);
+    if (error.message == last_error) continue;  // This error is already logged.
+    last_error = error.message;
+    const bool is_damage = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kRedo;
+    log::write(is_damage ? log::Level::kError : log::Level::kInfo, "WAL stream ended",
+               {{"timeline", to_string(timeline_->id())},
+                {"safekeeper", to_string(*source)},
+                {"lsn", timeline_->last_record_lsn()},
+                {"error", error}});
+  }
+}
+
+Status WalReceiver::stream(const HostPort& source) {
+  HELIUM_ASSIGN(const Lsn start, timeline_->start_ingest());
+  HELIUM_ASSIGN(std::unique_ptr<WalFeed> connected,
+                WalFeed::connect(source, timeline_->id(), start, std::chrono::seconds(3)));
+  std::shared_ptr<WalFeed> feed(std::move(connected));
+  {
+    std::lock_guard lock(mutex_);
+    if (stopping_) return fail(ErrorCode::kCanceled, "stopping");
+    feed_ = feed;
+    current_ = source;
+  }
+  log::info("WAL stream started",
+            {{"timeline", to_string(timeline_->id())}, {"safekeeper", to_string(source)}, {"lsn", start}});
+
+  pg::WalStreamDecoder decoder(start, timeline_->pg_version());
+  std::optional<TermHistory> announced;  // The term history that this safekeeper announced.
+  bool history_agrees = false;
+  bool healthy = false;
+  auto last_event = Clock::now();
+  auto last_wal = last_event;
+  auto level_at = last_event;  // The last time at which WAL arrived or no other source seemed to have more.
+  Clock::time_point last_feedback;  // Starts in the past, so that even a short stream sends feedback.
+  Clock::time_point gathered_at;    // Until this time, the safekeeper delays further commits to batch them.
+  while (true) {
+    if (Clock::now() < gathered_at && feed->is_quiet() && timeline_->wait_for_demand(std::exchange(gathered_at, {})))
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn(), WalFeed::Hurry::kYes));
+    auto event = feed->next(std::chrono::milliseconds(500));
+    const auto now = Clock::now();
+    if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
+    if (event) {
+      last_event = now;
+      if (const auto* history = std::get_if<WalFeed::History>(&*event)) {
+        // The commit_lsn that belongs to this history comes with the next message.
+        announced = history->entries;
+        HELIUM_ASSIGN(history_agrees, timeline_->announce_history(*announced, Lsn()));
+      } else if (const auto* keepalive = std::get_if<WalFeed::Keepalive>(&*event)) {
+        if (announced && !history_agrees) {
+          HELIUM_ASSIGN(history_agrees, timeline_->announce_history(*announced, keepalive->commit_lsn));
+        }
+      } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
+        if (announced && !history_agrees) HELIUM_TRY(timeline_->announce_history(*announced, wal->commit_lsn));
+        if (!history_agrees) return fail(ErrorCode::kCorrupt, "WAL came before a term history that agrees with ours");
+        HELIUM_TRY(on_wal(decoder, *wal));
+        gathered_at = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kGatherTime : now;
+        level_at = last_wal = Clock::now();
+      }
+      if (!healthy && history_agrees) {
+        healthy = true;
+        timeline_->set_ingest_error("");
+        std::lock_guard lock(mutex_);
+        sources_.on_success(source);
+      }
+    } else if (now - last_event > kSilence) {
+      return fail(ErrorCode::kTimeout, "the safekeeper has been silent for 6 s");
+    }
+    if (now - last_feedback > std::chrono::milliseconds(200)) {
+      last_feedback = now;
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn()));
+    }
+    std::lock_guard lock(mutex_);
+    if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
+      level_at = std::max(level_at, now);
+    } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
+      return {};  // This safekeeper may be partitioned from those that make progress.
+    }
+    const bool may_wait = fits_locked(kUnattendedMax / 2) && now - last_wal <= kIdle;
+    if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
+      log::info("WAL stream ended for now: nothing comes", {{"timeline", to_string(timeline_->id())},
+                                                            {"lsn", timeline_->last_record_lsn()}});
+      timeline_->rest();
+      return {};
+    }
+  }
+}
+
+Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wal) {
+  if (wal.start != decoder.fed_lsn())
+    return fail(ErrorCode::kCorrupt, fmt::format("WAL from {} came, {} is next", wal.start, decoder.fed_lsn()));
+  decoder.feed(wal.bytes);
+  return timeline_->ingest_all(decoder);
+}
+
+}  // namespace helium::pageserver

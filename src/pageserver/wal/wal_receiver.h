@@ -1,0 +1,92 @@
+// WalReceiver streams one timeline's committed WAL from a safekeeper into the timeline, and reconnects as needed.
+//
+// Its thread starts when an update shows that there is WAL to fetch, or when look() finds a reader waiting for WAL. The
+// thread exits after kLinger without anything to fetch. It streams from the end of the last ingested record, checks the
+// stream's term history (rule 6), decodes the records and passes them to the timeline. It reports to the safekeeper how
+// far the timeline is ingested and persisted. While ingest waits for the disk, the receiver stops reading and the
+// safekeeper retains the WAL.
+//
+// If a source fails, stops responding or lags, the receiver switches to another (wal_sources.h). A stream without WAL
+// for a minute ends if no safekeeper has more, so that idle timelines hold no connections. An upload that completes
+// while there is no stream is reported over a short connection, until the broker shows that a safekeeper has received
+// it.
+//
+// Timelines without a compute or a waiting reader are called unattended. They share kUnattendedMax threads and
+// otherwise wait for their turn. Only half of those threads may be idle, waiting for more WAL or for an ancestor.
+//
+// Errors are logged once per failed stream, and shown as the timeline's ingest error until WAL arrives again. All
+// functions are thread safe. Only stop() blocks, to wait for the thread.
+
+#pragma once
+
+#include <condition_variable>
+#include <memory>
+#include <mutex>
+#include <thread>
+
+#include "common/io/net.h"
+#include "pageserver/tenant/timeline.h"
+#include "pageserver/wal/wal_sources.h"
+#include "common/walclient/wal_feed.h"
+
+namespace helium::pageserver {
+
+class WalReceiver {
+ public:
+  // A stream fails after this long without a message. Keepalives arrive every second.
+  static constexpr std::chrono::seconds kSilence{6};
+  // How long a stream may stall while other sources may have more WAL.
+  static constexpr std::chrono::seconds kStandstill{2};
+  static constexpr std::chrono::seconds kIdle{60};
+  static constexpr std::chrono::seconds kLinger{2};
+  // The polling interval while the ancestor has not reached the branch point.
+  static constexpr std::chrono::milliseconds kLookAtAncestor{50};
+  static constexpr int kUnattendedMax = 64;
+
+  explicit WalReceiver(std::shared_ptr<Timeline> timeline);
+  ~WalReceiver();  // Calls stop().
+
+  // These forward broker updates and hints to WalSources, and start the thread if there is WAL to fetch.
+  void on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn = Lsn::max());
+  void on_hint(const HostPort& safekeeper, Lsn upto);
+  // Starts the thread if it is needed. Call it periodically, because there is no notification when a reader starts to
+  // wait or a source's backoff ends.
+  void look();
+  void stop();
+
+  // Returns the known safekeepers of this timeline, the one with the most WAL first.
+  std::vector<HostPort> known_sources() const;
+  // Returns the current source, such as "127.0.0.1:5454", or an empty string if there is no stream.
+  std::string source() const;
+  // Returns true if no safekeeper knows that WAL up to `uploaded` is in uploaded layers, and one could be notified now.
+  bool would_report(Lsn uploaded) const;
+
+ private:
+  std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const;
+  Status report(const HostPort& safekeeper);
+  void wake_locked();
+  // Updates whether this receiver counts as unattended. Returns false if it does and there are more than
+  // `unattended_max` such receivers.
+  bool fits_locked(int unattended_max);
+  void set_unattended_locked(bool is_unattended);
+  void run();
+  // Waits until there is WAL to fetch, and returns its source. Returns nothing when stopping or after a while without
+  // WAL, and the thread must then exit.
+  std::optional<HostPort> next_source();
+  Status stream(const HostPort& source);
+  Status on_wal(pg::WalStreamDecoder& decoder, const walclient::WalFeed::Wal& wal);
+
+  const std::shared_ptr<Timeline> timeline_;
+
+  mutable std::mutex mutex_;
+  std::condition_variable changed_;
+  WalSources sources_;
+  bool stopping_ = false;
+  std::shared_ptr<walclient::WalFeed> feed_;  // Set while streaming, so that stop() can interrupt the stream.
+  std::optional<HostPort> current_;
+  bool is_unattended_ = false;
+  std::thread thread_;
+  bool running_ = false;  // If false, thread_ has exited or will exit without taking the lock again.
+};
+
+}  // namespace helium::pageserver

@@ -1,0 +1,139 @@
+// Goal: a timeline gets all WAL that any safekeeper has, regardless of what a stalled safekeeper reports.
+// Method: two minimal in-process safekeepers, one of which stalls while the other continues.
+
+#include "pageserver/wal/wal_receiver.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+
+#include "pageserver/testing/feeding_safekeeper.h"
+#include "pageserver/testing/test_timeline.h"
+
+namespace helium::pageserver {
+namespace {
+
+class Receiving : public TestTimeline {
+ protected:
+  void SetUp() override {
+    TestTimeline::SetUp();
+    if (first_->address() > second_->address()) std::swap(first_, second_);
+    wal_ = {next_start_, last_start_};
+    receiver_ = std::make_unique<WalReceiver>(timeline_);
+  }
+  void TearDown() override {
+    receiver_.reset();
+    TestTimeline::TearDown();
+  }
+  bool comes_to(Lsn lsn) {
+    return comes_true([&] { return timeline_->last_record_lsn() == lsn; });
+  }
+
+  void begin_with_both() {
+    const Lsn common = wal_.add(commit(1001));
+    for (FeedingSafekeeper* each : {first_.get(), second_.get()}) {
+      each->has(wal_.start, wal_.bytes);
+      receiver_->on_progress(each->address(), common);
+    }
+    ASSERT_TRUE(comes_to(common));
+  }
+
+  std::unique_ptr<FeedingSafekeeper> first_ = std::make_unique<FeedingSafekeeper>();  // This one is chosen in a tie.
+  std::unique_ptr<FeedingSafekeeper> second_ = std::make_unique<FeedingSafekeeper>();
+  HandMadeWal wal_;
+  std::unique_ptr<WalReceiver> receiver_;
+};
+
+TEST_F(Receiving, ASafekeeperThatStandsStillIsLeftForAnyThatHasMore) {
+  begin_with_both();
+  ASSERT_EQ(receiver_->source(), to_string(first_->address()));
+
+  const Lsn more = wal_.add(commit(1002));
+  second_->has(wal_.start, wal_.bytes);
+  receiver_->on_progress(second_->address(), more);
+  EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
+}
+
+TEST_F(Receiving, WhileAReaderWaitsOthersAreTriedWithoutNewsOfThem) {
+  begin_with_both();
+
+  const Lsn more = wal_.add(commit(1002));
+  second_->has(wal_.start, wal_.bytes);  // No broker update announces this WAL.
+  timeline_->when_readable(more, Clock::now() + std::chrono::hours(1), [](Status) {});
+  EXPECT_TRUE(comes_to(more)) << "it stays at " << receiver_->source();
+}
+
+TEST_F(Receiving, ManyBranchesWithoutComputesTakeTurnsAndAReaderDoesNotWaitForThem) {
+  const Lsn end = wal_.add(commit(1001));
+  for (FeedingSafekeeper* each : {first_.get(), second_.get()}) each->has(wal_.start, wal_.bytes);
+  first_->be_silent(true);
+  std::vector<std::shared_ptr<Timeline>> branches;
+  std::list<WalReceiver> receivers;
+  while (branches.size() < WalReceiver::kUnattendedMax + 10) {
+    branches.push_back(
+        branch(timeline_, *timeline_->branch_point(kStart, Timeline::Rounding::kExact), std::to_string(branches.size())));
+    receivers.emplace_back(branches.back());
+  }
+  for (WalReceiver& each : receivers) each.on_progress(first_->address(), end);
+  timeline_->when_readable(end, Clock::now() + std::chrono::hours(1), [](Status) {});
+  receiver_->on_progress(second_->address(), end);
+  EXPECT_TRUE(comes_to(end));
+  const auto streams = [&] { return std::ssize(receivers) - std::ranges::count(receivers, "", &WalReceiver::source); };
+  EXPECT_LE(streams(), WalReceiver::kUnattendedMax);
+
+  first_->be_silent(false);
+  EXPECT_TRUE(comes_true([&] {
+    for (WalReceiver& each : receivers) each.look();
+    return std::ranges::count(branches, end, &Timeline::last_record_lsn) == std::ssize(branches) &&
+           streams() <= WalReceiver::kUnattendedMax / 2;
+  }));
+}
+
+TEST_F(Receiving, AHintThatDoesNotHoldIsForgotten) {
+  wal_.add(commit(1001));
+  first_->has(wal_.start, wal_.bytes);
+  const Lsn all = wal_.add(commit(1002));
+  second_->has(wal_.start, wal_.bytes);
+  receiver_->on_hint(first_->address(), all);
+  receiver_->on_hint(second_->address(), all);
+  EXPECT_TRUE(comes_to(all)) << "it stays at " << receiver_->source();
+}
+
+// The safekeeper announces only term 1, and only once. Its commit_lsn determines whether that contradicts the
+// pageserver's term 3.
+TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork) {
+  const Lsn fork = wal_.add(commit(1001));
+  first_->has(wal_.start, wal_.bytes);
+  ASSERT_TRUE(timeline_->announce_history({{1, wal_.start}, {3, fork}}).has_value());
+  ASSERT_EQ(ingest(commit(1001)), fork);
+  const Lsn have = ingest(commit(1002));
+  receiver_->on_hint(first_->address(), have + 8);
+  ASSERT_TRUE(comes_true([&] { return first_->asked() > 0; }));
+  EXPECT_EQ(timeline_->ingest_error(), "") << "it only lags";
+
+  ASSERT_EQ(wal_.add(commit(1003)), have);  // The safekeeper then has no WAL to send, only keepalives.
+  first_->has(wal_.start, wal_.bytes);
+  EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with ours"); }));
+}
+
+TEST(UploadReports, EachSafekeeperThatHasTheWalIsToldInTurnUntilOneHasHeard) {
+  const HostPort a{"a", 1}, b{"b", 1}, behind{"c", 1};
+  WalSources sources;
+  sources.on_progress(a, Lsn(100), Lsn(10));
+  sources.on_progress(b, Lsn(100), Lsn());
+  sources.on_progress(behind, Lsn(50), Lsn());
+  Clock::time_point now;
+  for (const HostPort& next : {a, b, a}) {
+    EXPECT_EQ(sources.choose_for_report(Lsn(100), now), next);
+    sources.on_report(now);
+    EXPECT_FALSE(sources.choose_for_report(Lsn(100), now));
+    now += std::chrono::hours(1);
+  }
+  sources.on_progress(b, Lsn(100), Lsn(100));
+  EXPECT_FALSE(sources.choose_for_report(Lsn(100), now));
+  sources.on_progress(b, Lsn(100), Lsn(10));
+  EXPECT_TRUE(sources.choose_for_report(Lsn(100), now)) << "it has forgotten it in a crash";
+}
+
+}  // namespace
+}  // namespace helium::pageserver

@@ -1,0 +1,33 @@
+// Directory gives the proxy access to the files in the cluster directory: routes, the sockets of endpoints, and their
+// saved copies of roles.
+//
+// Nothing is cached, so no result is stale. It keeps two directories open and needs no permissions on their parents. A
+// tenant controls the content of an endpoint's directory, so Directory follows no symbolic link there and never blocks
+// on a file. Safe from any thread.
+
+#pragma once
+
+#include <filesystem>
+#include <optional>
+
+#include "common/io/fd.h"
+#include "common/wire/proxy_link.h"
+#include "common/wire/route.h"
+
+namespace helium::proxy {
+
+class Directory {
+ public:
+  static Result<Directory> open(const std::filesystem::path& cluster);
+
+  Result<wire::Route> route(const std::string& id) const;  // fails with kNotFound for an unknown id
+  Result<Fd> socket_folder(const std::string& endpoint_folder) const;
+  // Looks up a role in the copy that the agent saved when it suspended. Returns nullopt without a usable copy.
+  std::optional<wire::LinkRole> kept_role(const wire::Route& route, const std::string& hex_name) const;
+  Result<Fd> connect_to_control() const;
+
+ private:
+  Fd routes_, endpoints_;
+};
+
+}  // namespace helium::proxy

@@ -1,0 +1,106 @@
+#include "proxy/routing/point_in_time.h"
+
+#include <fmt/format.h>
+
+namespace helium::proxy {
+namespace {
+
+constexpr size_t kAccessMessageBytes = 64 << 10;
+
+// What one server reports about the role and the database of a session.
+struct Access {
+  std::string database_oid;
+  bool is_owner = false;
+  bool is_superuser = false;       // also true for a member of a superuser role
+  bool uses_server_files = false;  // a member of a predefined role with access to the server's files or programs
+  bool is_replication = false;
+};
+
+constexpr const char* kReadAccess = R"(
+  SELECT oid, pg_has_role(session_user, datdba, 'USAGE'),
+         EXISTS (SELECT FROM pg_roles r WHERE r.rolsuper AND pg_has_role(session_user, r.oid, 'MEMBER')),
+         pg_has_role(session_user, 'pg_execute_server_program', 'MEMBER')
+           OR pg_has_role(session_user, 'pg_read_server_files', 'MEMBER')
+           OR pg_has_role(session_user, 'pg_write_server_files', 'MEMBER'),
+         EXISTS (SELECT FROM pg_stat_get_wal_senders() WHERE pid = pg_backend_pid())
+  FROM pg_database WHERE datname = current_database())";
+
+// These settings override those of the role and the database, which could otherwise change the result of the query.
+// The client's own settings are left out for the same reason.
+StartupParameters parameters_for_check(const Greeting& greeting) {
+  StartupParameters parameters{{"user", greeting.role},
+                               {"database", greeting.database},
+                               {"application_name", "helium_proxy"},
+                               {"search_path", "pg_catalog"},
+                               {"statement_timeout", "0"},
+                               {"default_transaction_isolation", "read committed"}};
+  for (const auto& parameter : greeting.parameters) {
+    if (parameter.first == "replication") parameters.push_back(parameter);
+  }
+  return parameters;
+}
+
+// Logs in to `target` as the client, runs one query, and waits until that backend has exited. It then no longer counts
+// against a CONNECTION LIMIT.
+Task<Verdict<Access>> read_access(Worker& worker, const Client& original, const Target& target) {
+  Client client = original;
+  client.greeting.target = target;
+  client.greeting.parameters = parameters_for_check(client.greeting);
+  HELIUM_CO_ASSIGN(const Backend backend, co_await log_in(worker, client));
+  const AgentLink::Busy busy(*backend.link);
+  backend.stream->end_at(Clock::now() + worker.shared.patience());
+  const Bytes request = wire::MessageWriter().begin('Q').text(kReadAccess).end().begin('X').end().take();
+  co_await backend.stream->write(as_text(request));
+
+  Verdict<Access> access = refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer");
+  while (true) {
+    const Verdict<Message> message = co_await backend.stream->read_message(kAccessMessageBytes);
+    if (!message) co_return access;
+    if (message->type == 'E') {
+      const auto error = wire::parse_error_response(as_bytes(message->payload)).value_or(wire::ErrorFields());
+      if (!error.sqlstate.empty()) access = refuse(error.sqlstate, "cannot check the privileges: " + error.message);
+    } else if (message->type == 'D') {
+      const auto row = wire::parse_data_row(as_bytes(message->payload));
+      if (row && row->size() == 5)
+        access = Access{(*row)[0], (*row)[1] == "t", (*row)[2] == "t", (*row)[3] == "t", (*row)[4] == "t"};
+    }
+  }
+}
+
+}  // namespace
+
+Task<Verdict<Backend>> log_in_to_past(Worker& worker, const Client& client) {
+  const std::string role = printable(client.greeting.role), database = printable(client.greeting.database);
+  Target primary;
+  primary.id = client.route.roles_from;
+  HELIUM_CO_ASSIGN(const Access now, co_await read_access(worker, client, primary));
+  // A replication connection accepts BASE_BACKUP, which would also expose the past state of other owners' databases.
+  if (now.is_replication) {
+    co_return refuse(kFeatureNotSupported, "a point in time accepts no replication connections",
+                     "Make a branch at that moment, and connect to its endpoint.");
+  }
+  if (!now.is_owner && !client.route.past_for_all_roles) {
+    co_return refuse(kInsufficientPrivilege,
+                     fmt::format("only the owner of database \"{}\" may read it at a point in time", database),
+                     "Log in as the owner, or set the project's point_in_time_access to all_roles.");
+  }
+
+  HELIUM_CO_ASSIGN(const Access then, co_await read_access(worker, client, client.greeting.target));
+  if (then.database_oid != now.database_oid && !then.is_owner) {
+    co_return refuse(
+        kInsufficientPrivilege,
+        fmt::format("\"{}\" was another database at that time, which role \"{}\" did not own", database, role));
+  }
+  if (then.is_superuser && !now.is_superuser) {
+    co_return refuse(kNotAuthorized, fmt::format("role \"{}\" was a superuser at that time, and is none now", role),
+                     "Choose a later time, or another role.");
+  }
+  if (then.uses_server_files && !now.uses_server_files) {
+    co_return refuse(kNotAuthorized,
+                     fmt::format("role \"{}\" could use the server's files or programs then, and cannot now", role),
+                     "Choose a later time, or another role.");
+  }
+  co_return co_await log_in(worker, client);
+}
+
+}  // namespace helium::proxy

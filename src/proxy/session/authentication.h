@@ -1,0 +1,31 @@
+// Handles a connection from its first byte until the client is authenticated: TLS, the startup packet or a cancel
+// request, and SCRAM.
+//
+// An unknown endpoint, an unknown role and a role without a valid SCRAM password all get the same exchange and error as
+// a wrong password. Runs on the worker's thread.
+
+#pragma once
+
+#include "common/auth/scram.h"
+#include "proxy/worker.h"
+
+namespace helium::proxy {
+
+// The subtype codes of PostgreSQL's Authentication message.
+enum AuthenticationCode : uint32_t { kAuthOk = 0, kAuthCleartext = 3, kAuthSasl = 10, kAuthSaslContinue = 11, kAuthSaslFinal = 12 };
+
+struct Client {
+  wire::IpAddress address{};
+  Greeting greeting;
+  wire::Route route;
+  uint32_t role_oid = 0;
+  bool role_is_from_copy = false;
+  auth::ScramVerifier verifier;
+  auth::ScramKey key{};
+};
+
+// Authenticates the connection and fills in `client`, partially if it fails. On success it does not send
+// AuthenticationOk, because PostgreSQL makes the final decision.
+Task<Verdict<void>> authenticate(Worker& worker, Stream& stream, Client& client);
+
+}  // namespace helium::proxy

@@ -1,0 +1,200 @@
+#include "proxy/session/backend.h"
+
+#include <fmt/format.h>
+
+#include <cstring>
+
+#include "common/auth/random.h"
+
+namespace helium::proxy {
+namespace {
+
+constexpr size_t kWelcomeBytes = 64 << 10;
+constexpr std::chrono::milliseconds kFirstLoginPause{5}, kLongestLoginPause{200};
+constexpr std::chrono::seconds kSlowLogin{1};
+
+// Returns true if a refused login should be retried. It is not retried at the connection limit of a role, a database or
+// the walsenders, because the waiting client would delay clients that this limit does not affect.
+bool may_pass(const Refusal& refusal) {
+  constexpr const char* kShuttingDown = "57P01";
+  // The name of the routine identifies these limits regardless of lc_messages.
+  const bool is_own_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
+                            refusal.message.contains("max_wal_senders");
+  return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
+         (refusal.sqlstate == kTooManyConnections && !is_own_limit);
+}
+
+// Returns one field of an ErrorResponse payload, or an empty string if the field is absent.
+std::string error_field(const std::string& payload, char code) {
+  for (size_t at = 0; at < payload.size() && payload[at] != '\0'; at += std::strlen(&payload[at]) + 1) {
+    if (payload[at] == code) return payload.c_str() + at + 1;
+  }
+  return {};
+}
+
+std::unexpected<Refusal> no_answer() { return refuse(kCannotConnectNow, "the endpoint's PostgreSQL does not answer"); }
+std::unexpected<Refusal> impostor() {
+  return refuse(kProtocolViolation, "the endpoint's PostgreSQL does not authenticate as it must");
+}
+
+class Login {
+ public:
+  Login(const Client& client, Backend& backend) : client_(client), backend_(backend), stream_(*backend.stream) {}
+
+  Task<Verdict<void>> run() {
+    const Bytes startup = encode_startup(client_.greeting);
+    co_await stream_.write(as_text(startup));
+    if (!client_.greeting.target.is_in_the_past()) {
+      HELIUM_CO_TRY(co_await prove_key());
+    }
+    HELIUM_CO_TRY(co_await expect(kAuthOk));
+    backend_.welcome.authentication_ok();
+    HELIUM_CO_ASSIGN(const Message key, co_await next());
+    const size_t key_bytes_max = client_.greeting.minor_version >= 2 ? kLongCancelKeyBytes : kCancelKeyBytes;
+    if (key.type != 'K' || key.payload.size() < kCancelKeyBytes || key.payload.size() > key_bytes_max)
+      co_return impostor();
+    backend_.key = key.payload;
+    co_return Verdict<void>();
+  }
+
+ private:
+  Task<Verdict<void>> prove_key() {
+    auth::ScramClient scram(client_.verifier, client_.key, auth::random_password());
+    wire::MessageWriter first, last;
+    HELIUM_CO_TRY(co_await expect(kAuthSasl));
+    first.begin('p').text(auth::kScram).u32(static_cast<uint32_t>(scram.first().size())).raw(as_bytes(scram.first())).end();
+    co_await stream_.write(as_text(first.view()));
+    HELIUM_CO_ASSIGN(const std::string challenge, co_await expect(kAuthSaslContinue));
+    const Result<std::string> proof = scram.last(challenge);
+    if (!proof) co_return impostor();
+    last.begin('p').raw(as_bytes(*proof)).end();
+    co_await stream_.write(as_text(last.view()));
+    HELIUM_CO_ASSIGN(const std::string signature, co_await expect(kAuthSaslFinal));
+    if (!scram.verify(signature)) co_return impostor();
+    co_return Verdict<void>();
+  }
+
+  Task<Verdict<std::string>> expect(AuthenticationCode code) {
+    HELIUM_CO_ASSIGN(const Message message, co_await next());
+    if (message.type != 'R' || number_at(message.payload, 0) != code) co_return impostor();
+    co_return message.payload.substr(4);
+  }
+
+  // Returns PostgreSQL's next message. ParameterStatus and notices are appended to `welcome` instead.
+  Task<Verdict<Message>> next() {
+    while (backend_.welcome.view().size() < kWelcomeBytes) {
+      const Verdict<Message> message = co_await stream_.read_message(kWelcomeBytes);
+      if (!message) co_return no_answer();
+      if (message->type == 'E') {
+        Refusal refusal = refuse(error_field(message->payload, 'C'), error_field(message->payload, 'M')).error();
+        if (refusal.sqlstate.empty()) break;
+        refusal.routine = error_field(message->payload, 'R');
+        refusal.response = as_text(backend_.welcome.begin('E').raw(as_bytes(message->payload)).end().view());
+        co_return std::unexpected(std::move(refusal));
+      }
+      if (message->type != 'S' && message->type != 'N') co_return message;
+      backend_.welcome.begin(message->type).raw(as_bytes(message->payload)).end();
+    }
+    co_return impostor();
+  }
+
+  const Client& client_;
+  Backend& backend_;
+  Stream& stream_;
+};
+
+// Holds a login slot. A slow login releases its slot early and continues, because it is waiting for a lock rather than
+// for CPU time.
+class Turn : public std::enable_shared_from_this<Turn> {
+ public:
+  Turn(asio::io_context& io, Endpoints::Link link) : link_(std::move(link)), slow_(io) {}
+  ~Turn() { end(); }
+
+  void login_begins() {
+    slow_.expires_after(kSlowLogin);
+    slow_.async_wait([weak = weak_from_this()](const boost::system::error_code& canceled) {
+      if (const std::shared_ptr<Turn> turn = weak.lock(); turn && !canceled) turn->end();
+    });
+  }
+
+ private:
+  void end() {
+    if (link_) std::exchange(link_, nullptr)->end_turn();
+  }
+
+  Endpoints::Link link_;
+  asio::steady_timer slow_;
+};
+
+// Retries the login until it succeeds, fails permanently or times out, or the link ends. If the server has no free
+// connections, the timeout restarts whenever another client logs in.
+Task<Verdict<Backend>> try_in_turn(Worker& worker, const Client& client, const Endpoints::Link& link, Clock::time_point came) {
+  co_await link->take_turn();
+  const auto turn = std::make_shared<Turn>(worker.io, link);
+  const Clock::time_point began = Clock::now();
+  Verdict<void> outcome = refuse(kTooManyConnections, "the endpoint has taken no client for a long time");
+  const auto deadline = [&] {
+    return (outcome.error().sqlstate == kTooManyConnections ? std::max(came, link->last_login()) : began) + worker.shared.patience();
+  };
+  for (auto pause = kFirstLoginPause; !link->has_ended() && Clock::now() < deadline();
+       pause = std::min(2 * pause, kLongestLoginPause)) {
+    outcome = no_answer();
+    turn->login_begins();
+    if (Result<Fd> socket = link->connect_to_postgres()) {
+      Backend backend{link, std::make_unique<Stream>(worker.io, std::move(*socket))};
+      backend.stream->end_at(Clock::now() + worker.shared.patience());
+      Login login(client, backend);
+      outcome = co_await login.run();
+      backend.stream->end_at(kNever);
+      if (outcome) link->note_login();
+      if (outcome) co_return std::move(backend);
+      if (!may_pass(outcome.error())) break;
+    }
+    co_await rest_for(pause);
+  }
+  co_return std::unexpected(outcome.error());
+}
+
+Task<Verdict<void>> check_same_role(AgentLink& link, const Client& client, Clock::time_point deadline) {
+  const std::string name = wire::hex_name(client.greeting.role);
+  const std::optional<wire::LinkRole> then = co_await link.role(name, deadline);
+  if (!then) co_return no_answer();
+  if (then->oid == client.role_oid) co_return Verdict<void>();
+  co_return refuse(kNotAuthorized, fmt::format("role \"{}\" could not log in at that time", printable(client.greeting.role)));
+}
+
+// Checks again for a superuser, on the server that the client will use. The first check used the saved copy of the
+// roles, or the roles of another point in time.
+Task<Verdict<void>> check_no_superuser(AgentLink& link, const Client& client, Clock::time_point deadline) {
+  const std::string name = wire::hex_name(client.greeting.role);
+  const std::optional<wire::LinkRole> role = co_await link.role(name, deadline);
+  if (!role) co_return no_answer();
+  if (!role->is_superuser) co_return Verdict<void>();
+  co_return refuse(kNotAuthorized, "a superuser can log in through the proxy only if the operator allows it");
+}
+
+}  // namespace
+
+Task<Verdict<Backend>> log_in(Worker& worker, const Client& client) {
+  const Clock::time_point came = Clock::now(), deadline = came + worker.shared.patience();
+  if (!client.route.pending_databases.empty()) {
+    HELIUM_CO_TRY(co_await worker.endpoints.wait_while_pending(client.greeting.target, &wire::Route::pending_databases,
+                                                               client.greeting.database, deadline));
+  }
+  while (true) {
+    HELIUM_CO_ASSIGN(const Endpoints::Link link, co_await worker.endpoints.reach(client.greeting.target, deadline));
+    const AgentLink::Busy busy(*link);
+    if (client.greeting.target.is_in_the_past()) {
+      HELIUM_CO_TRY(co_await check_same_role(*link, client, deadline));
+    }
+    if (!worker.shared.limits.allows_superusers && (client.role_is_from_copy || client.greeting.target.is_in_the_past())) {
+      const Verdict<void> allowed = co_await check_no_superuser(*link, client, deadline);
+      if (!allowed && link->has_ended()) continue;
+      if (!allowed) co_return std::unexpected(allowed.error());
+    }
+    Verdict<Backend> backend = co_await try_in_turn(worker, client, link, came);
+    if (backend || !link->has_ended() || !may_pass(backend.error())) co_return std::move(backend);
+  }
+}
+
+}  // namespace helium::proxy

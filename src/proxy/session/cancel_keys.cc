@@ -1,0 +1,46 @@
+#include "proxy/session/cancel_keys.h"
+
+#include "common/auth/random.h"
+#include "common/base/sha256.h"
+#include "common/io/net.h"
+#include "common/io/unix_socket.h"
+#include "common/wire/pgwire.h"
+
+namespace helium::proxy {
+
+std::string short_cancel_key(const std::string& key) {
+  if (key.size() <= kCancelKeyBytes) return key;
+  const Sha256::Digest digest = Sha256().add(as_bytes(key)).finish();
+  std::string hashed(reinterpret_cast<const char*>(digest.data()), kCancelKeyBytes);
+  hashed[0] &= 0x7f;  // handover.h reserves 0xff
+  return hashed;
+}
+
+std::string CancelKeys::add(Backend backend) {
+  const std::lock_guard lock(mutex_);
+  while (true) {
+    std::string key = backend.key.substr(0, 4) + std::string(as_text(auth::random_bytes(backend.key.size() - 4)));
+    if (backends_.try_emplace(short_cancel_key(key), backend).second) return key;
+  }
+}
+
+void CancelKeys::remove(const std::string& key) {
+  const std::lock_guard lock(mutex_);
+  backends_.erase(short_cancel_key(key));
+}
+
+Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key) {
+  constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
+  const std::lock_guard lock(mutex_);
+  const auto found = backends_.find(key);
+  if (found == backends_.end()) return fail(ErrorCode::kNotFound, "no such cancel key");
+  const Backend& backend = found->second;
+  HELIUM_ASSIGN(const Fd folder, directory.socket_folder(backend.folder));
+  HELIUM_ASSIGN(Fd socket, connect_in(folder, wire::postgres_socket(backend.port)));
+  wire::MessageWriter head;
+  head.u32(static_cast<uint32_t>(8 + backend.key.size())).u32(kCancelRequest);
+  HELIUM_TRY(send_now(socket, {head.view(), as_bytes(backend.key)}));
+  return socket;
+}
+
+}  // namespace helium::proxy

@@ -1,0 +1,44 @@
+// CancelKeys finds the backend for a cancel request, which does not name an endpoint.
+//
+// The key that a client gets starts with the backend's process id, because clients compare that with pg_backend_pid()
+// and with the sender of a notification. The rest is a random secret of the proxy, of the same length as PostgreSQL's
+// own. Safe from any thread.
+
+#pragma once
+
+#include <map>
+#include <mutex>
+#include <string>
+
+#include "proxy/routing/directory.h"
+
+namespace helium::proxy {
+
+inline constexpr size_t kCancelKeyBytes = 8;             // protocol 3.0: the process id and four bytes
+inline constexpr size_t kLongCancelKeyBytes = 4 + 256;  // the maximum in protocol 3.2
+
+// Returns the form in which a key is looked up and passed to the previous proxy. A key longer than kCancelKeyBytes is
+// hashed.
+std::string short_cancel_key(const std::string& key);
+
+class CancelKeys {
+ public:
+  struct Backend {
+    std::string folder;
+    uint16_t port = 0;
+    std::string key;  // the backend's own cancel key
+  };
+
+  // Registers a backend and returns the key for the client. remove() takes that key, and cancel() takes its short form.
+  std::string add(Backend backend);
+  void remove(const std::string& key);
+  // Sends the cancel request and returns the connection, which PostgreSQL closes when it has handled the request. Fails
+  // with kNotFound if this proxy did not issue the key.
+  Result<Fd> cancel(const Directory& directory, const std::string& key);
+
+ private:
+  std::mutex mutex_;
+  std::map<std::string, Backend> backends_;
+};
+
+}  // namespace helium::proxy

@@ -1,0 +1,334 @@
+#include "safekeeper/consensus/acceptor.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "common/base/testing/planted_bugs.h"
+#include "common/wire/quorum.h"
+#include "common/wire/term_limits.h"
+
+namespace helium::safekeeper {
+namespace {
+
+// Limits how far one message may raise the promised term, because a promise cannot be taken back. A filling member may
+// jump to any term, because no quorum relies on it.
+Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
+  if (term <= state.term || term - state.term <= step || state.filling) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: this safekeeper has promised term {}, and takes {} at a time",
+                                               term, state.term, step));
+}
+
+}  // namespace
+
+Acceptor::Acceptor(uint64_t safekeeper_id, AcceptorState durable, Lsn flush_lsn, uint64_t term_step)
+    : safekeeper_id_(safekeeper_id),
+      state_(std::move(durable)),
+      flush_lsn_(flush_lsn),
+      written_lsn_(flush_lsn),
+      term_step_(term_step) {
+  check_invariants();
+}
+
+wire::AppendReply Acceptor::progress() const {
+  return {.generation = state_.membership.generation,
+          .term = planted(Bug::kVoteBeforeFlush) ? log_term() : state_.term,
+          .log_term = log_term(),
+          .flush_lsn = flush_lsn_,
+          .commit_lsn = state_.commit_lsn,
+          .filling = state_.filling};
+}
+
+// -- membership -----------------------------------------------------------------------------------------------------------
+
+wire::MembershipReply Acceptor::membership_reply(const AcceptorState& state) const {
+  return {.safekeeper_id = safekeeper_id_,
+          .membership = state.membership,
+          .promised_generation = state.promised_generation,
+          .changer = state.changer,
+          .filling = state.filling,
+          .term = state.term,
+          .log_term = log_term_at(state.history, flush_lsn_),
+          .flush_lsn = flush_lsn_,
+          .commit_lsn = state.commit_lsn,
+          .history = cut_history(state.history, flush_lsn_)};
+}
+
+Acceptor::MembershipDecision Acceptor::on_prepare(const wire::PrepareRequest& request) const {
+  if (request.generation <= state_.promised_generation || request.generation <= state_.membership.generation) {
+    return {.persist = std::nullopt, .reply = membership_reply()};
+  }
+  MembershipDecision decision{.persist = state_, .reply = {}};
+  decision.persist->promised_generation = request.generation;
+  decision.persist->changer = request.changer;
+  decision.reply = membership_reply(*decision.persist);
+  return decision;
+}
+
+Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& request) const {
+  const wire::Membership& next = request.membership;
+  const bool is_late = next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
+  // Refuses the request if this generation was promised to another changer. A majority promises a generation to only
+  // one changer, so only that changer can send an accept for it.
+  const bool is_anothers = next.generation == state_.promised_generation && request.changer.is_valid() &&
+                           state_.changer != request.changer;
+  if (is_late || is_anothers || !wire::is_valid_membership(next)) {
+    return {.persist = std::nullopt, .reply = membership_reply()};
+  }
+  MembershipDecision decision{.persist = state_, .reply = {}};
+  AcceptorState& after = *decision.persist;
+  after.membership = next;
+  if (next.generation > after.promised_generation) after.changer = request.changer;
+  after.promised_generation = next.generation;
+  // Votes are counted within one generation and a term has one winner, so the earlier vote for `term` becomes void.
+  after.voted_for = {};
+  // A new member may have missed generations in which WAL was committed without it.
+  if (next.is_joint() && !wire::is_in(next.members, safekeeper_id_)) {
+    after.filling = !planted(Bug::kNewcomerVotesEmpty);
+  }
+  decision.reply = membership_reply(after);
+  return decision;
+}
+
+Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request) const {
+  const bool holds = std::pair(log_term(), flush_lsn_) >= std::pair(request.log_term, request.flush_lsn);
+  const bool is_absurd = request.term > wire::kTermMax || !check_term_step(state_, term_step_, request.term);
+  if (request.generation != state_.membership.generation || !check_member() || !holds || is_absurd ||
+      (!state_.filling && state_.term >= request.term)) {
+    return {.persist = std::nullopt, .reply = membership_reply()};
+  }
+  MembershipDecision decision{.persist = state_, .reply = {}};
+  decision.persist->filling = false;
+  if (request.term > state_.term) {
+    decision.persist->term = request.term;  // Promised to no proposer, which ends all elections up to this term.
+    decision.persist->voted_for = {};
+  }
+  decision.reply = membership_reply(*decision.persist);
+  return decision;
+}
+
+Status Acceptor::check_generation(uint32_t generation) const {
+  if (generation == state_.membership.generation) return {};
+  if (planted(Bug::kOldGenerationAccepted) && generation < state_.membership.generation) return {};
+  return fail(ErrorCode::kUnavailable, fmt::format("membership generation {} is not in force here: this safekeeper has {}",
+                                                   generation, wire::to_string(state_.membership)));
+}
+
+Status Acceptor::check_member() const {
+  if (wire::is_member(state_.membership, safekeeper_id_)) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is not a member any more ({})", safekeeper_id_,
+                                               wire::to_string(state_.membership)));
+}
+
+// -- election -------------------------------------------------------------------------------------------------------------
+
+Result<Acceptor::VoteDecision> Acceptor::on_vote_request(const wire::VoteRequest& request) const {
+  HELIUM_TRY(check_generation(request.generation));
+  HELIUM_TRY(check_member());
+  if (state_.filling) {
+    return fail(ErrorCode::kUnavailable, "this newcomer is being filled: it does not vote yet");
+  }
+  HELIUM_TRY(check_term_step(state_, term_step_, request.term));
+  CHECK(written_lsn_ == flush_lsn_ || planted(Bug::kVoteBeforeFlush));
+
+  VoteDecision decision;
+  if (request.term > state_.term) {
+    decision.persist = state_;  // This is the promise: lower terms are refused from now on.
+    decision.persist->term = request.term;
+    decision.persist->voted_for = request.proposer;
+  }
+  const AcceptorState& after = decision.persist ? *decision.persist : state_;
+  decision.reply = {.generation = state_.membership.generation,
+                    .term = after.term,
+                    // A repeated request of the same proposer is granted again. Other proposers are refused.
+                    .granted = request.term == after.term &&
+                               (request.proposer == after.voted_for || planted(Bug::kTermForTwo)),
+                    .flush_lsn = flush_lsn_,
+                    .commit_lsn = state_.commit_lsn,
+                    .history = cut_history(state_.history, flush_lsn_)};
+  if (planted(Bug::kUncutHistory)) {
+    decision.reply.history = state_.history;
+    for (TermSwitch& entry : decision.reply.history) entry.lsn = std::min(entry.lsn, flush_lsn_);
+  }
+  CHECK(!decision.persist || decision.reply.granted);
+  return decision;
+}
+
+Result<Acceptor::ElectedDecision> Acceptor::on_elected(const wire::Elected& message) const {
+  HELIUM_TRY(check_generation(message.generation));
+  HELIUM_TRY(check_member());
+  if (message.term < state_.term) {
+    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", message.term, state_.term));
+  }
+  return adopt(message);
+}
+
+Result<Acceptor::ElectedDecision> Acceptor::adopt(const wire::Elected& message) const {
+  if (message.history.empty() || message.history.back().term != message.term || !is_valid_history(message.history) ||
+      message.history.front().lsn < state_.start_lsn) {
+    return fail(ErrorCode::kInvalid, fmt::format("term history '{}' is none of term {} on a timeline that starts at {}",
+                                                 to_string(message.history), message.term, to_string(state_.start_lsn)));
+  }
+  HELIUM_TRY(check_term_step(state_, term_step_, message.term));
+  const std::optional<Lsn> fork = fork_point(state_.history, flush_lsn_, message.history);
+  if (!fork && !state_.filling) {
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("term {} has forgotten what came before '{}': nothing proves that our log, '{}' up to {}, is its beginning",
+                            message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
+  }
+  ElectedDecision decision;
+  // No quorum relies on a filling member. Without a fork point, it keeps the committed WAL and fetches the rest again.
+  decision.truncate_to = fork.value_or(state_.commit_lsn);
+  if (decision.truncate_to < state_.commit_lsn) {
+    return fail(ErrorCode::kCorrupt,
+                fmt::format("term {} would cut committed WAL off: commit_lsn {}, its history '{}' leaves ours '{}' at {}",
+                            message.term, to_string(state_.commit_lsn), to_string(message.history),
+                            to_string(state_.history), to_string(decision.truncate_to)));
+  }
+  decision.persist = state_;
+  if (message.term > state_.term) {
+    decision.persist.term = message.term;
+    decision.persist.voted_for = message.proposer;
+  }
+  decision.persist.history = message.history;
+  return decision;
+}
+
+Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uint64_t log_term,
+                                                        const TermHistory& history) const {
+  if (log_term < log_term_at(state_.history, flush_lsn_)) {
+    return fail(ErrorCode::kInvalid, fmt::format("log term {} is behind ours, {}", log_term, this->log_term()));
+  }
+  HELIUM_TRY(check_generation(generation));
+  HELIUM_TRY(check_member());
+  if (log_term < state_.term && !state_.filling) {
+    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", log_term, state_.term));
+  }
+  // Drop the later terms that the peer has adopted but has no WAL of.
+  TermHistory of_log = history;
+  while (!of_log.empty() && of_log.back().term > log_term) of_log.pop_back();
+  auto decision = adopt({.generation = generation, .term = log_term, .proposer = {}, .history = std::move(of_log)});
+  if (decision && planted(Bug::kCatchUpKeepsTail)) decision->truncate_to = flush_lsn_;
+  return decision;
+}
+
+std::optional<MemberProgress> Acceptor::donor(std::span<const MemberProgress> peers) const {
+  if (state_.filling || !check_member()) return std::nullopt;
+  std::optional<MemberProgress> best;
+  auto most = std::pair(log_term(), flush_lsn_);
+  for (const MemberProgress& peer : peers) {
+    if (peer.generation != state_.membership.generation || peer.filling || peer.log_term < state_.term) continue;
+    if (std::pair(peer.log_term, peer.flush_lsn) <= most) continue;
+    most = {peer.log_term, peer.flush_lsn};
+    best = peer;
+  }
+  return best;
+}
+
+std::optional<AcceptorState> Acceptor::forget_history(std::span<const MemberProgress> peers, Lsn remote_consistent_lsn) const {
+  const uint64_t own = log_term();
+  if (state_.history.size() < 2 || state_.filling || state_.term != own) return std::nullopt;
+  for (const wire::Member& member : wire::all_members(state_.membership)) {
+    if (member.id == safekeeper_id_ || planted(Bug::kForgetsAlone)) continue;
+    const auto peer = std::ranges::find(peers, member.id, &MemberProgress::safekeeper_id);
+    if (peer == peers.end() || peer->generation != state_.membership.generation || peer->filling) return std::nullopt;
+    if (peer->log_term != own || peer->term != own) return std::nullopt;
+  }
+  // The pageserver has WAL of the last term that starts before remote_consistent_lsn.
+  auto first = state_.history.begin();
+  while (first + 1 != state_.history.end() && ((first + 1)->lsn < remote_consistent_lsn || planted(Bug::kForgetsAheadOfReaders))) ++first;
+  if (first == state_.history.begin()) return std::nullopt;
+  AcceptorState shorter = state_;
+  shorter.history.assign(first, state_.history.end());
+  return shorter;
+}
+
+void Acceptor::install(AcceptorState persisted, Lsn truncated_to) {
+  CHECK(truncated_to <= flush_lsn_);
+  install(std::move(persisted));
+  flush_lsn_ = truncated_to;
+  written_lsn_ = truncated_to;
+  check_invariants();
+}
+
+void Acceptor::install(AcceptorState persisted) {
+  CHECK(persisted.term >= state_.term);
+  // Keep a commit_lsn that advanced while `persisted` was being written, because readers may have received it.
+  persisted.commit_lsn = std::max(persisted.commit_lsn, state_.commit_lsn);
+  state_ = std::move(persisted);
+  check_invariants();
+}
+
+Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append, Lsn end_of_bytes) const {
+  HELIUM_TRY(check_generation(append.generation));
+  CHECK(end_of_bytes >= written_lsn_);
+  if (append.term < state_.term && !state_.filling) {
+    return fail(ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", append.term, state_.term));
+  }
+  if (append.term > state_.term || state_.history.empty() || state_.history.back().term != append.term) {
+    return fail(ErrorCode::kInvalid, fmt::format("append of term {} before its history", append.term));
+  }
+  if (append.start_lsn > end_of_bytes) {
+    return fail(ErrorCode::kInvalid, fmt::format("append at {} leaves a gap behind {}", to_string(append.start_lsn),
+                                                 to_string(end_of_bytes)));
+  }
+  // A term has only one log, so the bytes already stored are identical.
+  return AppendDecision{.skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
+}
+
+bool Acceptor::may_skip_to(Lsn lsn, uint64_t witness_term) const {
+  const bool takes_appends = !state_.history.empty() && (state_.history.back().term == state_.term || state_.filling);
+  return takes_appends && lsn > written_lsn_ && (passes_through(state_.history, lsn, witness_term) || planted(Bug::kSkipsInAnyTerm));
+}
+
+void Acceptor::on_written(Lsn record_end) {
+  CHECK(record_end >= written_lsn_);
+  written_lsn_ = record_end;
+}
+
+void Acceptor::on_flushed(Lsn record_end) {
+  CHECK(record_end <= written_lsn_);
+  flush_lsn_ = std::max(flush_lsn_, record_end);
+}
+
+bool Acceptor::on_commit(uint64_t term, Lsn commit_lsn) {
+  if (term != log_term()) return false;
+  return raise_commit(std::min(commit_lsn, flush_lsn_));
+}
+
+bool Acceptor::on_peers(std::span<const MemberProgress> peers) {
+  const uint64_t own = log_term();
+  if (own == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
+  std::map<uint64_t, Lsn> reached;
+  const wire::Membership& membership = state_.membership;
+  if (!state_.filling && counts_without_proposer(state_.term, own)) reached.emplace(safekeeper_id_, flush_lsn_);
+  Lsn told;
+  for (const MemberProgress& peer : peers) {
+    if (planted(Bug::kCommitOfAnyTerm)) told = std::max(told, peer.commit_lsn);
+    if ((peer.log_term != own && !planted(Bug::kPeersOfAnyTerm)) || peer.generation != membership.generation) continue;
+    if (!peer.filling && counts_without_proposer(peer.term, peer.log_term)) {
+      reached.emplace(peer.safekeeper_id, peer.flush_lsn);
+    }
+    told = std::max(told, peer.commit_lsn);
+  }
+  const Lsn counted = quorum_lsn(membership, reached);
+  return raise_commit(std::min(std::max(counted, told), flush_lsn_));
+}
+
+bool Acceptor::raise_commit(Lsn lsn) {
+  if (lsn <= state_.commit_lsn) return false;
+  state_.commit_lsn = lsn;
+  check_invariants();
+  return true;
+}
+
+void Acceptor::check_invariants() const {
+  CHECK(state_.start_lsn <= state_.commit_lsn);
+  CHECK(state_.commit_lsn <= flush_lsn_);
+  CHECK(flush_lsn_ <= written_lsn_);
+  CHECK(state_.history.empty() || state_.history.back().term <= state_.term);
+}
+
+}  // namespace helium::safekeeper

@@ -1,0 +1,122 @@
+// Goal: term histories stay short however often computes start, and trimming them does not lock out a member that was
+// offline.
+// Method: three members run on real files with a manually advanced clock. Each compute start consists of an election,
+// one record, an exchange of progress between members, and a report that the pageserver has flushed all WAL.
+
+#include <gtest/gtest.h>
+
+#include <set>
+
+#include "safekeeper/test_support.h"
+#include "safekeeper/timeline/timeline.h"
+
+namespace helium::safekeeper {
+namespace {
+
+using test::kStart;
+
+class Forgetting : public testing::Test {
+ protected:
+  using Ids = std::set<uint64_t>;
+  static constexpr int kStarts = 25;
+
+  void SetUp() override {
+    ControlFile control;
+    control.id = {random_id<TenantId>(), random_id<TimelineId>()};
+    control.pg_version = test::kPgVersion;
+    control.system_id = test::kSystemId;
+    for (const uint64_t id : all_) control.acceptor.membership.members.push_back({id, "127.0.0.1", 1, 2});
+    control.acceptor.start_lsn = control.acceptor.commit_lsn = kStart;
+    control.flushed_lsn = control.verify_lsn = control.local_start_lsn = kStart;
+    for (const uint64_t id : all_) {
+      control.safekeeper_id = id;
+      const Environment environment{.time = &clock_, .store = {}};
+      const auto folder = folder_.path() / std::to_string(id);
+      ASSERT_TRUE(Timeline::create(environment, folder, control));
+      auto opened = Timeline::open(environment, folder, id, metrics_);
+      ASSERT_TRUE(opened.has_value()) << opened.error().message;
+      members_[id] = std::move(*opened);
+    }
+  }
+
+  // Simulates a compute that is elected, writes one record and exits. `here` must be a majority.
+  void start_compute(const Ids& here) {
+    ++term_;
+    const ProposerId proposer = random_id<ProposerId>();
+    std::optional<wire::VoteReply> best;
+    for (const uint64_t id : here) {
+      const auto vote = members_[id]->vote({.generation = 1, .term = term_, .proposer = proposer});
+      ASSERT_TRUE(vote.has_value()) << vote.error().message;
+      if (!best || vote->flush_lsn > best->flush_lsn) best = *vote;
+    }
+    ASSERT_EQ(best->flush_lsn, maker_.end());
+    TermHistory history = best->history;
+    history.push_back({term_, maker_.end()});
+    const Bytes record = maker_.record(100);
+    wal_.insert(wal_.end(), record.begin(), record.end());
+    for (const uint64_t id : here) {
+      const auto adopted = members_[id]->elected({.generation = 1, .term = term_, .proposer = proposer, .history = history});
+      ASSERT_TRUE(adopted.has_value()) << id << ": " << adopted.error().message;
+      ASSERT_TRUE(members_[id]->append({.generation = 1, .term = term_, .wants_reply = true, .start_lsn = adopted->flush_lsn,
+                                        .commit_lsn = maker_.end(), .wal = ByteView(wal_).subspan(adopted->flush_lsn - kStart)}));
+      EXPECT_EQ(members_[id]->flush().commit_lsn, maker_.end());
+    }
+  }
+
+  // Exchanges progress between the members, advances the clock and runs their background maintenance.
+  void rest(const Ids& here) {
+    for (const uint64_t from : here) {
+      const Timeline::View view = members_[from]->view();
+      for (const uint64_t to : here) {
+        members_[to]->on_peer({.safekeeper_id = from, .generation = 1, .filling = false, .term = view.term, .log_term = view.log_term,
+                               .flush_lsn = view.flush_lsn, .commit_lsn = view.commit_lsn});
+      }
+    }
+    clock_.pass(std::chrono::minutes(1));
+    for (const uint64_t id : here) {
+      members_[id]->note_remote_consistent(maker_.end());
+      members_[id]->housekeep();
+    }
+  }
+  size_t longest() const {
+    size_t longest = 0;
+    for (const auto& [id, member] : members_) longest = std::max(longest, member->view().history.size());
+    return longest;
+  }
+
+  const Ids all_{1, 2, 3};
+  std::map<uint64_t, std::shared_ptr<Timeline>> members_;
+
+ private:
+  test::TempFolder folder_;
+  Metrics metrics_;
+  JumpingTime clock_;
+  uint64_t term_ = 0;
+  test::WalMaker maker_{kStart};
+  Bytes wal_;
+};
+
+TEST_F(Forgetting, ManyStartsLeaveAShortHistory) {
+  for (int i = 0; i < kStarts; ++i) {
+    start_compute(all_);
+    rest(all_);
+    ASSERT_EQ(longest(), 1u) << "start " << i;
+  }
+}
+
+TEST_F(Forgetting, WhoeverWasAwayFindsItsPlaceInTheHistory) {
+  start_compute(all_);
+  rest(all_);
+  for (int i = 0; i < kStarts; ++i) {
+    start_compute({1, 2});
+    rest({1, 2});
+  }
+  EXPECT_EQ(longest(), 1u + kStarts) << "member 3 needs all of it";
+  start_compute(all_);
+  EXPECT_EQ(members_[3]->view().history.size(), 2u + kStarts);
+  rest(all_);
+  EXPECT_EQ(longest(), 1u);
+}
+
+}  // namespace
+}  // namespace helium::safekeeper

@@ -1,0 +1,35 @@
+// MembershipInquiry verifies a compute's claim that a newer membership exists. The claim is not trusted. Instead, this
+// member queries other safekeepers and accepts a newer membership that one of them has. It retries every second until
+// it has reached the claimed generation or the object is destroyed.
+//
+// The constructor waits up to a second for the first round of responses. The destructor waits for a request in
+// progress. The timeline must outlive this object.
+
+#pragma once
+
+#include <condition_variable>
+#include <mutex>
+#include <thread>
+
+#include "safekeeper/timeline/timeline.h"
+
+namespace helium::safekeeper {
+
+class MembershipInquiry {
+ public:
+  MembershipInquiry(Timeline& timeline, const wire::Membership& rumour);
+  ~MembershipInquiry();
+
+ private:
+  void run(const std::set<HostPort>& peers, uint32_t generation);
+  Status take_from(const HostPort& peer);
+
+  Timeline& timeline_;
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  bool has_asked_ = false;
+  bool ending_ = false;
+  std::thread thread_;
+};
+
+}  // namespace helium::safekeeper

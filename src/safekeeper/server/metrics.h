@@ -1,0 +1,66 @@
+// Metrics of the WAL service, in one Prometheus registry. The class is thread safe and keeps prometheus-cpp out of this
+// header.
+
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+
+namespace prometheus {
+class Registry;
+}
+
+namespace helium::safekeeper {
+
+class Metrics {
+ public:
+  Metrics();
+  ~Metrics();
+
+  using Duration = std::chrono::steady_clock::duration;
+  void observe_append(Duration took, size_t bytes);  // Time to write one append, excluding the sync.
+  void observe_fsync(Duration took);                 // Time to sync one batch.
+  void observe_commit(Duration took);                // Time from a batch's sync until its end is known to be committed.
+  void count_vote();
+  void count_truncation();
+  void count_refused_append();
+  void add_connection(int delta);
+  void set_timelines(size_t count);
+  void count_catch_up();
+  void count_recovery();                                     // WAL was read to find its end.
+  void count_restore();                                      // An evicted timeline was restored.
+  void count_eviction();                                     // A timeline was evicted from the local disk.
+  void count_trimmed(size_t segments);
+  void observe_offload(Duration took, size_t bytes);         // Time to upload one segment.
+  void count_offload_error();
+  struct Residencies {
+    size_t recovering = 0, open = 0, closed = 0, evicted = 0, broken = 0;
+    uint64_t local_wal_bytes = 0;
+    uint64_t not_offloaded_bytes = 0;
+  };
+  void set_residencies(const Residencies& now);
+
+  // The positions of one timeline, fetched from the source at each scrape. At most kTimelinesShown timelines are
+  // exported, preferring those that advanced most recently. Once set_positions_source() returns, the previous source is
+  // not called again.
+  struct TimelinePositions {
+    TenantTimelineId id;
+    uint64_t term = 0;
+    Lsn flush_lsn, commit_lsn, backup_lsn, local_start_lsn;
+  };
+  static constexpr size_t kTimelinesShown = 100;
+  void set_positions_source(std::function<std::vector<TimelinePositions>()> source);
+
+  std::shared_ptr<prometheus::Registry> registry() const;
+
+ private:
+  struct Impl;
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace helium::safekeeper

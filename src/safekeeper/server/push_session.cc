@@ -1,0 +1,217 @@
+#include <fmt/format.h>
+
+#include <condition_variable>
+#include <mutex>
+#include <thread>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "safekeeper/consensus/membership_inquiry.h"
+#include "safekeeper/server/sessions.h"
+
+namespace helium::safekeeper {
+namespace {
+
+// A batch of at least this size is synced by a second thread while more WAL is received and written. Syncing a smaller
+// batch costs no more than waking that thread.
+constexpr size_t kSyncAsideBytes = 64 * 1024;
+
+// Serves one proposer's connection. Appends are written as they arrive. One sync and one response cover all appends
+// since the previous sync. A sync starts when the socket is drained or kSyncAsideBytes were written, unless one is
+// already running.
+class PushSession {
+ public:
+  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned)
+      : socket_(std::move(socket)), timeline_(timeline), writer_(timeline), owned_(owned) {
+    // Wake the connection's thread, so that even an idle proposer learns of a later term at once.
+    listener_ = timeline_.add_listener([this] {
+      if (fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
+    });
+  }
+  ~PushSession() {
+    timeline_.remove_listener(listener_);
+    {
+      const std::lock_guard lock(mutex_);
+      ending_ = true;
+      wake_.notify_all();
+    }
+    if (answerer_.joinable()) answerer_.join();
+    // The compute's last appends must count too, so sync them and publish the new position.
+    timeline_.flush();
+  }
+
+  Status run() {
+    while (true) {
+      const bool answer_next = may_answer();
+      Result<std::optional<walclient::PgSocket::Message>> message = std::nullopt;
+      if (!answer_next) message = socket_->receive(std::nullopt);
+      else if (!socket_->was_drained()) message = socket_->receive(Timeout(0));
+      if (fenced()) return tell_fenced();
+      if (is_stale()) return tell_stale();
+      if (!message) return fail(message.error());
+      if (!*message) {
+        HELIUM_TRY(answer());
+        continue;
+      }
+      switch ((*message)->type) {
+        case 'd': break;
+        case 'c': return fail(ErrorCode::kClosed, "the proposer is done");
+        case 'X': return fail(ErrorCode::kClosed, "");
+        default: return refuse({ErrorCode::kCorrupt, "only CopyData belongs into a push"});
+      }
+      const auto decoded = wire::decode_proposer_message((*message)->payload);
+      if (!decoded) return refuse(decoded.error());
+      if (const Status is_owned = wire::check_owned(owned_, *decoded); !is_owned) return refuse(is_owned.error());
+      HELIUM_TRY(std::visit([this](const auto& m) { return on(m); }, *decoded));
+    }
+  }
+
+ private:
+  bool fenced() const { return term_ != 0 && timeline_.current_term() > term_; }
+  // Returns true if the timeline's membership generation is newer than the one that this proposer uses.
+  bool is_stale() const { return generation_ != 0 && timeline_.current_generation() > generation_; }
+
+  Status on(const wire::Greeting& greeting) {
+    const auto reply = timeline_.greet(greeting);
+    if (!reply) return refuse(reply.error());
+    greeted_ = true;
+    return send(*reply);
+  }
+  Status on(const wire::TellMembership& told) {
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "a membership before the greeting"});
+    generation_ = 0;  // The generation is about to change, which must not end this session as stale.
+    const bool is_believed = owned_.is_all();  // True if authentication is off.
+    if (!is_believed) inquiry_.emplace(timeline_, told.membership);
+    const auto reply = is_believed ? timeline_.accept({.membership = told.membership, .changer = {}}) : timeline_.membership();
+    if (!reply) return refuse(reply.error());
+    return send(wire::MembershipTold{.term = reply->term, .filling = reply->filling, .membership = reply->membership});
+  }
+  Status on(const wire::VoteRequest& request) {
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "a vote request before the greeting"});
+    generation_ = request.generation;
+    const auto reply = timeline_.vote(request);
+    if (!reply) return refuse(reply.error());
+    if (reply->term == request.term) term_ = request.term;
+    return send(*reply);
+  }
+  Status on(const wire::Elected& message) {
+    if (!greeted_) return refuse({ErrorCode::kInvalid, "an election before the greeting"});
+    generation_ = message.generation;
+    const auto reply = timeline_.elected(message);
+    if (!reply) return refuse(reply.error());
+    term_ = message.term;
+    elected_ = true;
+    log::info("proposer connected", {{"timeline", to_string(timeline_.id())},
+                                     {"term", message.term},
+                                     {"flush_lsn", reply->flush_lsn}});
+    return send(*reply);
+  }
+  Status on(const wire::Append& append) {
+    if (!elected_) return refuse({ErrorCode::kInvalid, "an append before the election"});
+    if (const Status written = timeline_.append(append); !written) return refuse(written.error());
+    const std::lock_guard lock(mutex_);
+    answer_due_ = answer_due_ || append.wants_reply;
+    unanswered_bytes_ += append.wal.size();
+    if (unanswered_bytes_ < kSyncAsideBytes) return {};
+    if (!answerer_.joinable()) {
+      auto thread = start_thread([this] { answer_aside(); });
+      if (!thread) return fail(std::move(thread).error());  // The proposer will reconnect.
+      answerer_ = std::move(*thread);
+    }
+    wake_.notify_all();
+    return {};
+  }
+
+  // Returns true if a response is due and the receiving thread should send it.
+  bool may_answer() {
+    const std::lock_guard lock(mutex_);
+    return answer_due_ && !answering_ && unanswered_bytes_ < kSyncAsideBytes;
+  }
+  // Syncs and responds, unless the other thread is already doing so.
+  Status answer() {
+    std::unique_lock lock(mutex_);
+    if (!answer_due_ || answering_) return {};
+    return answer(lock);
+  }
+  Status answer(std::unique_lock<std::mutex>& lock) {
+    answering_ = true;
+    answer_due_ = false;
+    unanswered_bytes_ = 0;
+    lock.unlock();
+    const Status sent = send(timeline_.flush());
+    lock.lock();
+    answering_ = false;
+    return sent;
+  }
+  // Runs in the sync thread. It also responds to appends that arrived while it was busy.
+  void answer_aside() {
+    std::unique_lock lock(mutex_);
+    bool busy = false;
+    while (true) {
+      wake_.wait(lock, [&] {
+        return ending_ || (!answering_ && (unanswered_bytes_ >= kSyncAsideBytes || (busy && answer_due_)));
+      });
+      if (ending_) return;
+      if (!answer(lock)) {
+        socket_->shutdown();  // Makes the receiving thread notice the failure.
+        return;
+      }
+      busy = answer_due_;
+    }
+  }
+  Status tell_fenced() {
+    const wire::AppendReply now = timeline_.flush();
+    if (Status sent = send(now); !sent) return sent;
+    return refuse({ErrorCode::kFenced, fmt::format("term {} is over: term {} was promised", term_.load(), now.term)});
+  }
+  Status tell_stale() {
+    timeline_.flush();
+    return refuse({ErrorCode::kUnavailable, fmt::format("membership generation {} is over", generation_.load())});
+  }
+  Status refuse(const Error& error) {
+    log::info("push refused", {{"timeline", to_string(timeline_.id())}, {"term", term_.load()}, {"error", error}});
+    const Timeline::View view = timeline_.view();
+    const Status sent = send(wire::Refusal{.generation = view.membership.generation,
+                                           .term = view.term,
+                                           .code = error.code,
+                                           .text = error.message,
+                                           .membership = view.membership});
+    if (sent) socket_->close_gently();
+    return fail(ErrorCode::kClosed, "refused");
+  }
+  Status send(const wire::AcceptorMessage& message) {
+    const std::lock_guard lock(send_mutex_);
+    return socket_->send_copy_data({wire::encode(message)});
+  }
+
+  const std::shared_ptr<walclient::PgSocket> socket_;
+  Timeline& timeline_;
+  const Timeline::Writer writer_;
+  const wire::TermRange owned_;
+  std::optional<MembershipInquiry> inquiry_;
+  uint64_t listener_ = 0;
+  bool greeted_ = false;
+  bool elected_ = false;
+  std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
+  std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
+
+  std::mutex mutex_;  // Guards the fields below.
+  std::condition_variable wake_;
+  bool answer_due_ = false;
+  size_t unanswered_bytes_ = 0;
+  bool answering_ = false;
+  bool ending_ = false;
+  std::thread answerer_;  // The sync thread, started for the first large batch.
+
+  std::mutex send_mutex_;
+};
+
+}  // namespace
+
+Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline, const wire::TermRange& owned) {
+  wire::MessageWriter out;
+  HELIUM_TRY(socket->send(out.copy_both_response().view()));
+  return PushSession(socket, timeline, owned).run();
+}
+
+}  // namespace helium::safekeeper

@@ -1,0 +1,109 @@
+#include "safekeeper/sim/reader.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "safekeeper/sim/world.h"
+
+namespace helium::sim {
+
+Reader::Reader(World& world, Address address)
+    : world_(world), address_(address), decoder_(World::start_of(world)), durable_(World::start_of(world)) {}
+
+void Reader::connect() {
+  node_ = &world_.any_node();
+  const auto timeline = node_->timeline();
+  timeline_ = timeline.get();
+  if (!timeline) return;
+  life_ = node_->life();
+  decoder_.rewind();
+  served_ = Lsn();
+  history_fits_ = false;
+  cursor_ = std::make_unique<safekeeper::FeedCursor>(*timeline, position(), safekeeper::FeedKind::kFeed);
+}
+
+void Reader::poll() {
+  const bool alive = cursor_ && node_->up() && node_->life() == life_ && node_->timeline().get() == timeline_;
+  if (!alive || world_.random.one_in(15)) {
+    disconnect();
+    connect();
+  }
+  if (!cursor_) return;
+  const int node = static_cast<int>(node_->id());
+  if (!world_.network.connected(node, address_) || !world_.network.connected(address_, node)) return;
+  if (!node_->awake_timeline()) return disconnect();
+  const auto item = cursor_->next();
+  if (!item || !take(*item)) disconnect();
+  if (world_.random.one_in(4)) {
+    durable_ = position();
+    durable_history_ = history_;
+  }
+  if (const auto timeline = node_->timeline()) timeline->note_remote_consistent(world_.durable_at_readers());
+}
+
+// Returns false if this safekeeper's stream is rejected.
+bool Reader::take(const safekeeper::FeedCursor::Item& item) {
+  const std::string who = fmt::format("reader {} at node {}", address_, node_->id());
+  if (item.commit_lsn < served_) {
+    world_.truth.violated(fmt::format("{}: commit_lsn fell from {} to {}", who, to_string(served_), to_string(item.commit_lsn)));
+  }
+  served_ = item.commit_lsn;
+  if (item.history) announced_ = *item.history;
+  // Like the pageserver, this checks a history that does not agree yet again with every commit_lsn.
+  if (item.history || !history_fits_) {
+    const HistoryFit fit = fit_history(history_, position(), announced_, item.commit_lsn);
+    if (fit == HistoryFit::kDisagrees || fit == HistoryFit::kForgotten) {
+      world_.truth.violated(fmt::format("{}: the pageserver refuses its history {}, committed up to {}: it has {} up to {}",
+                                        who, to_string(announced_), to_string(item.commit_lsn), to_string(history_),
+                                        to_string(position())));
+      return false;
+    }
+    // The checker's own test, which does not depend on fit_history(): WAL that both sides have committed has the same terms.
+    const Lsn common = std::min(position(), item.commit_lsn);
+    if (fork_point(history_, common, announced_).value_or(common) != common) {
+      world_.truth.violated(fmt::format("{}: its history {} disagrees with {}, before {}", who, to_string(announced_),
+                                        to_string(history_), to_string(common)));
+      return false;
+    }
+    history_fits_ = fit == HistoryFit::kAgrees;
+    if (history_fits_) history_ = announced_;
+    if (!history_fits_ && item.history) ++world_.figures.lagging_histories;
+  }
+  if (!item.wal.empty() && !history_fits_) {
+    world_.truth.violated(fmt::format("{}: WAL behind a history that does not agree with {}", who, to_string(history_)));
+    return false;
+  }
+  if (item.wal.empty()) return true;
+  world_.truth.reads(who, item.start, item.wal);
+  if (item.start != decoder_.fed_lsn()) {
+    world_.truth.violated(fmt::format("{}: it goes on at {} instead of {}", who, to_string(item.start), to_string(decoder_.fed_lsn())));
+    return false;
+  }
+  decoder_.feed(item.wal);
+  while (true) {
+    const auto record = decoder_.next();
+    if (!record) return false;  // The WAL is damaged, so use another safekeeper.
+    if (!*record) break;
+    ++world_.figures.records_read;
+  }
+  if (item.start + item.wal.size() == item.commit_lsn && position() != item.commit_lsn) {
+    world_.truth.violated(fmt::format("{}: commit_lsn {} is no record end", who, to_string(item.commit_lsn)));
+  }
+  return true;
+}
+
+void Reader::take_index_of(const Reader& owner) {
+  durable_ = owner.durable_;
+  durable_history_ = owner.durable_history_;
+  forget();
+}
+
+void Reader::forget() {
+  world_.trace("reader {} falls back to {}", address_, to_string(durable_));
+  disconnect();
+  decoder_ = pg::WalStreamDecoder(durable_);
+  history_ = durable_history_;
+}
+
+}  // namespace helium::sim

@@ -1,0 +1,49 @@
+// Reader simulates a pageserver. It follows one safekeeper at a time, switches between them, and checks histories and
+// records. A crash loses what it has not made durable. Not thread safe.
+
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "common/pg/wal/wal_stream.h"
+#include "safekeeper/wal/feed_cursor.h"
+#include "safekeeper/sim/network.h"
+
+namespace helium::sim {
+
+class Node;
+class World;
+
+class Reader {
+ public:
+  Reader(World& world, Address address);
+
+  void poll();     // Reads available WAL from the current safekeeper or a new one.
+  void forget();   // Simulates a crash.
+  void take_index_of(const Reader& owner);  // Replaces its stale durable state with the owner's.
+  Lsn position() const { return decoder_.record_end_lsn(); }
+  Lsn durable() const { return durable_; }
+  const TermHistory& durable_history() const { return durable_history_; }
+
+ private:
+  void connect();
+  void disconnect() { cursor_.reset(); }
+  bool take(const safekeeper::FeedCursor::Item& item);
+
+  World& world_;
+  const Address address_;
+  pg::WalStreamDecoder decoder_;
+  TermHistory history_;        // The history announced with the WAL that was read.
+  Lsn durable_;
+  TermHistory durable_history_;
+  Node* node_ = nullptr;
+  uint64_t life_ = 0;          // The node's life() when the connection was made.
+  const safekeeper::Timeline* timeline_ = nullptr;  // The timeline of that run.
+  std::unique_ptr<safekeeper::FeedCursor> cursor_;
+  TermHistory announced_;      // The last history announced on this connection.
+  bool history_fits_ = false;  // True if announced_ agrees with our history.
+  Lsn served_;                 // The last commit_lsn received on this connection.
+};
+
+}  // namespace helium::sim

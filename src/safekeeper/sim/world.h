@@ -1,0 +1,181 @@
+// World runs one schedule of the WAL service under faults, and holds the state shared by its participants.
+//
+// The seed decides everything: the number of safekeepers, how their disks tear writes, where the timeline starts (often
+// just before the end of a segment or page), the record lengths, and the order of events. After `steps` events the
+// faults stop, and the system must make progress: a new compute commits, all members and readers catch up, and an
+// unfinished membership change completes.
+// HELIUM_SIM_TRACE=1 prints the events to stderr.
+
+#pragma once
+
+#include <fmt/format.h>
+
+#include <cstdio>
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "common/base/testing/planted_bugs.h"
+#include "safekeeper/sim/changer.h"
+#include "safekeeper/sim/compute.h"
+#include "safekeeper/sim/network.h"
+#include "safekeeper/sim/node.h"
+#include "safekeeper/sim/reader.h"
+#include "safekeeper/sim/truth.h"
+#include "common/object_store/memory_store.h"
+
+namespace helium::sim {
+
+// Event counts, which can be summed over schedules.
+struct Figures {
+  uint64_t schedules = 0, events = 0, elections = 0, records = 0, commits = 0, records_read = 0;
+  uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
+  uint64_t lost_pages = 0, torn_pages = 0, lost_names = 0;
+  uint64_t forgotten = 0;  // Times that the start of a term history was trimmed.
+  uint64_t skips = 0;      // Times that a member skipped expired WAL.
+  uint64_t lagging_histories = 0;  // Histories sent to a reader that differ from its own only after commit_lsn.
+  uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
+  void add(const Figures& other);
+};
+std::string to_string(const Figures& figures);
+
+struct Outcome {
+  std::optional<std::string> violation;
+  bool stood_still = false;  // True if the violation is a lack of progress.
+  Figures figures;
+  uint64_t fingerprint = 0;  // Equal for identical runs.
+};
+
+inline constexpr int kSteps = 2000;
+inline constexpr size_t kComputesAlive = 3;
+
+// The kind of faults that a schedule focuses on. Three in eight seeds are kChanges and one in eight is kDisks. A seed's
+// profile never changes.
+enum class Profile {
+  kGeneral,  // A mix of all faults.
+  kChanges,  // Consecutive and concurrent membership changes, few members, and two-way network partitions.
+  kDisks,  // Partitions that make logs diverge, kills, and power failures in truncations, always near a segment's end.
+};
+Profile profile_of(uint64_t seed);
+// Authentication is on in every other block of a million seeds. There, each compute owns a range of terms, and deposed
+// computes forge messages.
+inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
+
+Outcome run(uint64_t seed, Bug bug = Bug::kNone, int steps = kSteps);
+
+// A granted vote, with the voter's log for the checkers.
+struct Vote {
+  uint64_t log_term = 0;
+  Bytes log;
+};
+
+class World {
+ public:
+  static constexpr const char* kDatadir = "/data";
+  static constexpr int kPgVersion = 15;
+  static constexpr uint64_t kSystemId = 7'000'000'000'000'000'001;
+  static TenantTimelineId timeline_id();
+  static Lsn start_of(const World& world) { return world.start_; }
+
+  explicit World(uint64_t seed);
+  ~World();
+  Outcome run(int steps);
+
+  // -- for the simulated participants ----------------------------------------------------------------------------------
+  Node* node(uint64_t id);        // Null if there is no such node.
+  Node& any_node();
+  Compute* compute(Address address);  // Null if that compute is gone.
+  Changer* changer(Address address);
+  safekeeper::ControlFile initial_control(uint64_t node) const;
+  bool has_tokens() const { return has_tokens_; }
+  wire::TermRange terms_of(Address compute) const;
+  bool was_given_out(uint64_t term) const { return term < terms_of(computes_.back()->address()).end; }
+  bool faulty() const { return !quiet_; }
+  bool is_slow(uint64_t node) const { return !quiet_ && slow_node_ == node; }
+  void aim_at_truncation(SimDisk& disk);
+  void note_vote(uint64_t node, const wire::VoteRequest& request, uint64_t log_term, Bytes log);
+  Lsn durable_at_readers() const;  // The lowest durable position, as if they were one pageserver.
+  const Vote* vote_of(uint64_t node, uint64_t term, const ProposerId& proposer) const;
+
+  template <typename... Args>
+  void trace(fmt::format_string<Args...> format, Args&&... args) {
+    if (tracing_) std::fprintf(stderr, "%6d %s\n", step_, fmt::format(format, std::forward<Args>(args)...).c_str());
+  }
+
+  Random random;
+  JumpingTime time;
+  Network network;
+  const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
+  uint64_t send_size() { return quiet_ ? wire::kMaxAppendBytes : random.between(1, send_bytes_max); }  // Per append.
+  uint64_t record_bytes_max = 0;  // Maximum size of a long record.
+
+ private:
+  Lsn choose_start();
+  const Profile profile_;
+  const bool has_expiry_;
+  const bool has_tokens_;
+
+ public:
+  const Lsn start_;
+  Truth truth;
+  Figures figures;
+  std::shared_ptr<MemoryStore> store;  // If null, WAL never expires.
+
+ private:
+  void create_timeline();
+  void new_compute();
+  Compute& newest_compute() { return *computes_.back(); }
+  Compute& any_live_compute();
+  void work();
+  void deliver_one();
+  void fault();
+  void hurt_a_node();
+  void cut_links();
+  bool can_lose(const Node& victim) const;
+  void add_changer(walclient::MembershipChange::Config config);
+  void start_change();
+  void resume_change();
+  void drop_changer(Changer* changer);
+  Changer* live_changer();  // A random running changer, or null.
+  void fall_apart();
+  // -- plots.cc
+  void hold_apart(Address one, Address other);
+  void begin_plot();
+  void continue_plot();
+  void work_between(Compute& compute, const std::set<uint64_t>& nodes);
+  void expire_wal();
+  void leave_one_behind();
+  void kill_and_cut(Node& node);
+  void stop_faults();
+  Compute& compute_that_tries(int round);
+  void prove_progress();
+  void prove_following();
+  void prove_coming_back();
+  bool everybody_is_there(Lsn target);
+  void collect_disk_figures();
+
+  const bool tracing_;
+  int step_ = 0;
+  bool quiet_ = false;
+  size_t member_count_ = 3;
+  uint64_t cut_one_in_ = 0;
+  bool has_damage_ = false, has_full_disks_ = false, has_changes_ = false, has_kills_ = false;
+  bool is_calm_ = false;  // Few faults apart from the plots.
+  uint64_t send_bytes_max = 0;
+  uint64_t slow_node_ = 0;
+  int plot_stage_ = 0, plot_until_ = 0;  // Stage 0: no plot. 1: during a change. 2: after it.
+  Address plot_compute_ = 0;
+  std::set<uint64_t> plot_side_, plot_rest_;
+  std::map<uint64_t, std::unique_ptr<Node>> nodes_;
+  std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kComputesAlive are running.
+  std::deque<std::unique_ptr<Changer>> changers_;
+  std::vector<Changer*> live_changers_;
+  bool stood_still_ = false;
+  std::deque<std::unique_ptr<Reader>> readers_;
+  std::map<std::tuple<uint64_t, uint64_t, ProposerId>, Vote> votes_;
+};
+
+}  // namespace helium::sim

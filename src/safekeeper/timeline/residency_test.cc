@@ -1,0 +1,571 @@
+// Goal: WAL that is removed from memory and disk is available when needed, and nothing acknowledged is lost, at
+// whichever step a crash or an object store failure occurs.
+// Method: real files in a directory and an in-memory object store. The disk or the store fails at the n-th operation,
+// for every n. The simulation (src/safekeeper/sim) covers the loss of unsynced bytes at these steps.
+
+#include <gtest/gtest-spi.h>
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <limits>
+#include <thread>
+
+#include "common/io/durable_file.h"
+#include "safekeeper/wal/offloader.h"
+#include "safekeeper/test_support.h"
+#include "safekeeper/timeline/timeline_reader.h"
+#include "common/object_store/memory_store.h"
+
+namespace helium::safekeeper {
+namespace {
+
+namespace fs = std::filesystem;
+using test::kStart;
+using test::WalMaker;
+using Residency = Timeline::Residency;
+
+constexpr uint64_t kSegment = pg::kWalSegmentSize;
+constexpr uint64_t kNever = std::numeric_limits<uint64_t>::max();
+
+// Wraps the real disk and simulates a power failure before the n-th change. All later changes fail.
+class CutDisk : public Disk {
+ public:
+  explicit CutDisk(uint64_t changes = kNever) : left_(changes) {}
+  bool is_cut() const { return cut_; }
+
+  Result<std::unique_ptr<WritableFile>> create_file(const fs::path& path) override {
+    HELIUM_TRY(step());
+    return real_->create_file(path);
+  }
+  Status rename(const fs::path& from, const fs::path& to) override {
+    HELIUM_TRY(step());
+    return real_->rename(from, to);
+  }
+  Status remove_file(const fs::path& path) override {
+    HELIUM_TRY(step());
+    return real_->remove_file(path);
+  }
+  Status make_folder(const fs::path& path) override { return real_->make_folder(path); }
+  Status sync_folder(const fs::path& path) override {
+    HELIUM_TRY(step());
+    return real_->sync_folder(path);
+  }
+  Status create_filled(const fs::path& path, std::span<const Piece> pieces, uint64_t size, uint64_t room) override {
+    HELIUM_TRY(step());
+    return real_->create_filled(path, pieces, size, room);
+  }
+  bool exists(const fs::path& path) override { return !cut_ && real_->exists(path); }
+
+ private:
+  Status step() {
+    if (left_ == 0) cut_ = true;
+    if (cut_) return fail(ErrorCode::kIo, "the power is out");
+    --left_;
+    return {};
+  }
+  const std::shared_ptr<Disk> real_ = real_disk();
+  uint64_t left_;
+  bool cut_ = false;
+};
+
+// One timeline at one safekeeper, with a record of the WAL written to it and the terms it promised.
+class Box {
+ public:
+  explicit Box(bool is_newcomer = false, bool has_peer = false) {
+    control_.acceptor.filling = is_newcomer;
+    control_.safekeeper_id = 1;
+    control_.id = {random_id<TenantId>(), random_id<TimelineId>()};
+    control_.pg_version = test::kPgVersion;
+    control_.system_id = test::kSystemId;
+    control_.acceptor.membership.generation = 1;
+    control_.acceptor.membership.members = {{1, "127.0.0.1", 1, 2}};
+    if (has_peer) control_.acceptor.membership.members.push_back({2, "127.0.0.1", 3, 4});
+    control_.acceptor.start_lsn = control_.acceptor.commit_lsn = kStart;
+    control_.flushed_lsn = control_.verify_lsn = control_.local_start_lsn = kStart;
+    EXPECT_TRUE(Timeline::create({}, folder(), control_));
+  }
+
+  fs::path folder() const { return temp_.path() / "tl"; }
+  Status open(std::shared_ptr<Disk> disk = real_disk(), const TimeSource& time = real_time()) {
+    timeline.reset();
+    HELIUM_ASSIGN(timeline, Timeline::open({.disk = std::move(disk), .time = &time, .store = store}, folder(), 1, metrics));
+    return {};
+  }
+  // Reopens the timeline as after a crash, discarding what its destructor writes.
+  Status reopen_after_crash() {
+    const fs::path copy = temp_.path() / "copy";
+    fs::remove_all(copy);
+    fs::copy(folder(), copy, fs::copy_options::recursive);
+    timeline.reset();
+    fs::remove_all(folder());
+    fs::rename(copy, folder());
+    return open();
+  }
+
+  // Starts a new term as a proposer would.
+  Status elect() {
+    const uint64_t term = promised_term + 1;
+    HELIUM_ASSIGN(const wire::VoteReply vote, timeline->vote({.generation = 1, .term = term, .proposer = proposer_}));
+    promised_term = term;
+    EXPECT_EQ(vote.flush_lsn, acknowledged) << "it answers with all that it promised, and nothing else";
+    history = vote.history;
+    history.push_back({term, vote.flush_lsn});
+    HELIUM_ASSIGN(const wire::AppendReply adopted,
+                  timeline->elected({.generation = 1, .term = term, .proposer = proposer_, .history = history}));
+    EXPECT_EQ(adopted.flush_lsn, acknowledged);
+    // The only member is a majority, so the start of the term is committed.
+    HELIUM_TRY(timeline->append({.generation = 1, .term = term, .wants_reply = true, .start_lsn = acknowledged,
+                                 .commit_lsn = acknowledged, .wal = {}}));
+    // Discard the WAL that was not acknowledged.
+    wal.resize(acknowledged - kStart);
+    maker = acknowledged_maker;
+    return {};
+  }
+  // Writes and commits WAL, and advances `acknowledged` to what the timeline reports as durable.
+  Status write(uint64_t bytes) {
+    const Lsn start = maker.end();
+    const Bytes made = maker.records(bytes, 40'000);
+    wal.insert(wal.end(), made.begin(), made.end());
+    for (uint64_t at = 0; at < made.size();) {
+      const ByteView part = ByteView(made).subspan(at, std::min<uint64_t>(wire::kMaxAppendBytes, made.size() - at));
+      HELIUM_TRY(timeline->append({.generation = 1, .term = promised_term, .wants_reply = true, .start_lsn = start + at,
+                                   .commit_lsn = at + part.size() == made.size() ? maker.end() : Lsn(), .wal = part}));
+      at += part.size();
+    }
+    const wire::AppendReply reply = timeline->flush();
+    EXPECT_EQ(reply.flush_lsn, maker.end());
+    EXPECT_EQ(reply.commit_lsn, maker.end());
+    acknowledged = reply.flush_lsn;
+    acknowledged_maker = maker;
+    return {};
+  }
+
+  // Runs the offloader until it has no more work.
+  void rounds(Age idle_after = Age(1'000'000), uint64_t keep_bytes = 0) {
+    Offloader offloader({.safekeeper_id = 1, .keep_bytes = keep_bytes, .idle_after = idle_after}, real_time(), metrics);
+    while (offloader.round(*timeline, {})) {
+    }
+  }
+  size_t segments_on_disk() const {
+    size_t count = 0;
+    for (const auto& file : fs::directory_iterator(folder())) count += parse_segment_name(file.path().filename().string()).has_value();
+    return count;
+  }
+  // Reads all WAL from the first LSN through a TimelineReader.
+  Bytes read_all(uint64_t piece = 300'000) {
+    TimelineReader reader(*timeline);
+    Bytes all(acknowledged - kStart);
+    for (uint64_t at = 0; at < all.size(); at += piece) {
+      const Status got = reader.read(kStart + at, MutableByteView(all).subspan(at, std::min<uint64_t>(piece, all.size() - at)));
+      EXPECT_TRUE(got) << got.error().message;
+      if (!got) break;
+    }
+    return all;
+  }
+  void check_all_is_there() {
+    EXPECT_GE(timeline->view().term, promised_term);
+    EXPECT_EQ(timeline->view().flush_lsn, acknowledged);
+    const Bytes all = read_all();
+    EXPECT_TRUE(as_text(wal).starts_with(as_text(all)));
+  }
+
+  Metrics metrics;
+  std::shared_ptr<MemoryStore> store = std::make_shared<MemoryStore>();
+  std::shared_ptr<Timeline> timeline;
+  uint64_t promised_term = 0;
+  TermHistory history;
+  Lsn acknowledged = kStart;
+  WalMaker maker{kStart}, acknowledged_maker{kStart};
+  Bytes wal;  // Starts at kStart.
+
+ private:
+  test::TempFolder temp_;
+  ControlFile control_;
+  const ProposerId proposer_ = random_id<ProposerId>();
+};
+
+TEST(TimelineResidency, ANewTimelineIsAControlFileUntilSomebodyNeedsItsWal) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+  EXPECT_EQ(box.timeline->view().flush_lsn, kStart);
+  EXPECT_EQ(box.segments_on_disk(), 0u);
+  // A tool that reads from the start of the first segment gets the page headers.
+  TimelineReader reader(*box.timeline);
+  Bytes head(pg::wal_segment_offset(kStart));
+  ASSERT_TRUE(reader.read(Lsn(kStart.bytes() - head.size()), head));
+  EXPECT_NE(head, Bytes(head.size()));
+  EXPECT_EQ(box.segments_on_disk(), 1u);
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(100'000));
+  box.check_all_is_there();
+}
+
+TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromTheStore) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(3 * kSegment));
+  box.rounds();
+  const Timeline::View view = box.timeline->view();
+  EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(box.acknowledged)));
+  EXPECT_EQ(box.store->list("")->size(), pg::wal_segment_number(box.acknowledged) - pg::wal_segment_number(kStart));
+  // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
+  EXPECT_LT(box.segments_on_disk(), 5u);
+  box.check_all_is_there();
+  // Restart cleanly and then after a crash. The updated control file lets trimming continue.
+  ASSERT_TRUE(box.open());
+  EXPECT_TRUE(box.timeline->view().backup_lsn == view.backup_lsn);
+  box.rounds();
+  EXPECT_EQ(box.segments_on_disk(), 1u);
+  EXPECT_EQ(box.timeline->view().local_start_lsn, view.backup_lsn);
+  box.check_all_is_there();
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(1000));
+  ASSERT_TRUE(box.reopen_after_crash());
+  box.check_all_is_there();
+}
+
+// Otherwise every member would upload every segment during a bulk load.
+TEST(TimelineResidency, APeerLagsByWhatItLaggedWhenItWasHeard) {
+  JumpingTime time;
+  Box box(false, true);
+  ASSERT_TRUE(box.open(real_disk(), time) && box.elect() && box.write(1000));
+  const MemberProgress news{.safekeeper_id = 2, .generation = 1, .filling = false, .term = 1, .log_term = 1,
+                            .flush_lsn = box.acknowledged, .commit_lsn = box.acknowledged};
+  box.timeline->on_peer(news);
+  ASSERT_TRUE(box.write(100'000));
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, box.acknowledged);
+  time.pass(kNewsAreFresh + Age(1));
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn) << "it has left the timeline, perhaps";
+  box.timeline->on_peer(news);
+  EXPECT_EQ(box.timeline->retention().peers.at(0).commit_lsn, news.commit_lsn);
+}
+
+TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) {
+  Box box;
+  ASSERT_TRUE(box.open() && box.elect() && box.write(kSegment));
+  Offloader offloader({.safekeeper_id = 1}, real_time(), box.metrics);
+  offloader.round(*box.timeline, {});
+  const Lsn offloaded = box.timeline->view().backup_lsn;
+  ASSERT_EQ(offloaded, pg::wal_segment_start(pg::wal_segment_number(kStart) + 1));
+  ASSERT_TRUE(box.write(kSegment));
+  const auto file = *real_disk()->open_file(segment_path(box.folder(), pg::wal_segment_number(offloaded)), Disk::Access::kReadWrite);
+  std::array<std::byte, pg::kWalLongPageHeader + 1> head;
+  ASSERT_TRUE(file->read_at(0, head));
+  ASSERT_GT(load<uint32_t>(&head[16]), 0u) << "a record continues here";
+  head.back() ^= std::byte{1};
+  ASSERT_TRUE(file->write_at(0, head));
+  offloader.round(*box.timeline, {});
+  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
+  box.rounds();  // A new offloader, which has to read the previous segment.
+  EXPECT_EQ(box.timeline->view().backup_lsn, offloaded);
+}
+
+TEST(TimelineResidency, ANewcomerWhichMayCutCommittedWalOffLendsTheStoreNoFile) {
+  struct LinkCounter : MemoryStore {
+    Status put_or_link(std::string_view key, ByteView content, const std::string& file) override {
+      links += !file.empty();
+      return MemoryStore::put_or_link(key, content, file);
+    }
+    int links = 0;
+  };
+  for (const bool is_newcomer : {false, true}) {
+    Box box(is_newcomer);
+    const auto store = std::make_shared<LinkCounter>();
+    box.store = store;
+    ASSERT_TRUE(box.open());
+    const TermHistory history{{1, kStart}};
+    ASSERT_TRUE(box.timeline->elected({.generation = 1, .term = box.promised_term = 1, .history = history}));
+    ASSERT_TRUE(box.write(kSegment));
+    box.rounds();
+    EXPECT_EQ(store->list("")->size(), 1u);
+    EXPECT_EQ(store->links, is_newcomer ? 0 : 1);
+  }
+}
+
+TEST(TimelineResidency, WhatHasExpiredIsNotOffloadedAgainAndLeavesTheDisk) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(kSegment));
+  const WalFolder folder(*box.store, box.timeline->id());
+  ASSERT_TRUE(folder.put_horizon({box.acknowledged, 1}));
+  box.rounds(Age(0));
+  EXPECT_TRUE(folder.list()->segments.empty());
+  EXPECT_EQ(box.segments_on_disk(), 0u);
+  ASSERT_TRUE(box.elect());
+}
+
+TEST(TimelineResidency, WithoutAStoreNothingEverLeavesTheDisk) {
+  Box box;
+  box.store.reset();
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(2 * kSegment));
+  box.rounds();
+  EXPECT_EQ(box.segments_on_disk(), 3u);
+  box.rounds(Age(0));
+  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed) << "but memory";
+  EXPECT_EQ(box.segments_on_disk(), 3u);
+  box.check_all_is_there();
+  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed) << "reading needs no open files for writing";
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(1000));
+  box.check_all_is_there();
+}
+
+TEST(TimelineResidency, AnIdleTimelineLeavesTheDiskAndComesBackByItself) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  for (int life = 0; life < 3; ++life) {
+    ASSERT_TRUE(box.elect());
+    ASSERT_TRUE(box.write(kSegment + 12345));
+    box.rounds(Age(0));
+    EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+    EXPECT_EQ(box.segments_on_disk(), 0u);
+    EXPECT_EQ(box.timeline->view().flush_lsn, box.acknowledged);
+    if (life == 1) {
+      ASSERT_TRUE(box.open());  // A restart does not restore the timeline.
+      EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+    }
+    if (life == 2) {
+      box.check_all_is_there();  // A reader restores it.
+      EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
+    }
+    size_t partials = 0;
+    const auto objects = *box.store->list("");
+    for (const ObjectInfo& object : objects) partials += object.key.ends_with(".partial");
+    EXPECT_LE(partials, 1u) << "old ones are cleaned up";
+  }
+}
+
+TEST(TimelineResidency, NobodyIsPutToSleepWhileSomebodyWrites) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(1000));
+  {
+    const Timeline::Writer writer(*box.timeline);
+    box.rounds(Age(0));
+    EXPECT_EQ(box.timeline->view().residency, Residency::kOpen);
+  }
+  box.rounds(Age(0));
+  EXPECT_EQ(box.timeline->view().residency, Residency::kEvicted);
+}
+
+TEST(TimelineResidency, WhatWasClosedCleanlyIsNotReadBeforeItsFirstUse) {
+  Box box;
+  box.store.reset();
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(100'000));
+  ASSERT_TRUE(box.open());  // The destructor closed it cleanly.
+  EXPECT_EQ(box.timeline->view().residency, Residency::kClosed);
+  box.check_all_is_there();
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.reopen_after_crash()) << "the first use made it unclean";
+  EXPECT_EQ(box.timeline->view().residency, Residency::kOpen) << "it was read";
+  box.check_all_is_there();
+}
+
+// Goal: an acceptor whose WAL was damaged while it was closed does not vote with it.
+TEST(TimelineResidency, DamageUnderACleanCloseIsFoundAtTheFirstUse) {
+  Box box;
+  box.store.reset();
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(300'000));
+  box.rounds(Age(0));
+  ASSERT_EQ(box.timeline->view().residency, Residency::kClosed);
+  {
+    const auto file = open_file(segment_path(box.folder(), pg::wal_segment_number(kStart)), O_RDWR);
+    ASSERT_TRUE(pwrite_all(*file, as_bytes("damage"), pg::wal_segment_offset(kStart) + 100'000));
+  }
+  const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
+  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kCorrupt);
+  EXPECT_FALSE(box.timeline->recovered()) << "nobody hears of it any more";
+}
+
+// Goal: a member whose files have vanished refuses the timeline instead of starting it from scratch.
+TEST(TimelineResidency, AMissingFirstSegmentIsDamage) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(1000));
+  const fs::path copy = box.folder().string() + ".copy";
+  fs::copy(box.folder(), copy, fs::copy_options::recursive);
+  fs::remove(segment_path(copy, pg::wal_segment_number(kStart)));
+  box.timeline.reset();
+  fs::remove_all(box.folder());
+  fs::rename(copy, box.folder());
+  EXPECT_EQ(box.open().error().code, ErrorCode::kCorrupt);
+}
+
+TEST(TimelineResidency, WhatIsSaidToBeInTheStoreIsLookedForBeforeItLeaves) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(3 * kSegment));
+  box.timeline->note_backup(Lsn(kNever));
+  EXPECT_LE(box.timeline->view().backup_lsn, box.acknowledged) << "never above what is committed";
+  box.rounds();
+  box.rounds(Age(0));
+  ASSERT_TRUE(box.open());
+  box.rounds(Age(0));
+  EXPECT_EQ(box.segments_on_disk(), 4u);
+  box.check_all_is_there();
+}
+
+TEST(TimelineResidency, OtherBytesInTheStoreAreNeitherOverwrittenNorTrusted) {
+  Box box;
+  const Bytes others(kSegment, std::byte{'x'});
+  ASSERT_TRUE(box.open());
+  const std::string key = fmt::format("wal/{}/{}/{}", to_string(box.timeline->id().tenant),
+                                      to_string(box.timeline->id().timeline),
+                                      pg::wal_segment_name(1, pg::wal_segment_number(kStart)));
+  ASSERT_TRUE(box.store->put(key, others, PutMode::kReplace));
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(2 * kSegment));
+  box.rounds();
+  EXPECT_FALSE(box.timeline->view().backup_lsn.is_valid());
+  EXPECT_EQ(box.segments_on_disk(), 3u);
+  EXPECT_EQ(*box.store->get(key), others);
+}
+
+TEST(TimelineResidency, AnAcceptorWhosePartIsDamagedInTheStoreDoesNotAnswer) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(100'000));
+  box.rounds(Age(0));
+  const auto objects = box.store->list("");
+  ASSERT_EQ(objects->size(), 1u);
+  const Bytes good = *box.store->get(objects->front().key);
+  Bytes damaged = good;
+  damaged[good.size() - 100] ^= std::byte{1};
+  const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
+
+  ASSERT_TRUE(box.store->put(objects->front().key, damaged, PutMode::kReplace));
+  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kCorrupt);
+  ASSERT_TRUE(box.store->remove(objects->front().key));
+  EXPECT_EQ(box.timeline->vote(request).error().code, ErrorCode::kUnavailable);
+  EXPECT_EQ(box.timeline->view().term, box.promised_term) << "nothing was promised";
+  ASSERT_TRUE(box.store->put(objects->front().key, good, PutMode::kReplace));
+  ASSERT_TRUE(box.elect());
+  box.check_all_is_there();
+}
+
+// Goal: a reader gets every byte while segments are removed concurrently.
+TEST(TimelineResidency, AReaderGoesOnWhileWalIsTrimmedUnderIt) {
+  Box box;
+  ASSERT_TRUE(box.open());
+  ASSERT_TRUE(box.elect());
+  ASSERT_TRUE(box.write(4 * kSegment));
+  ASSERT_TRUE(box.open());
+  std::atomic<bool> stop = false;
+  std::thread reader([&] {
+    while (!stop) {
+      const Bytes all = box.read_all(100'000);
+      EXPECT_TRUE(as_text(box.wal).starts_with(as_text(all)));
+    }
+  });
+  for (int i = 0; i < 4; ++i) {
+    box.rounds(Age(0));
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  }
+  stop = true;
+  reader.join();
+  box.rounds(Age(0));
+  EXPECT_EQ(box.segments_on_disk(), 0u);
+  box.check_all_is_there();
+}
+
+// Takes a timeline through all residency transitions. Returns at the first error.
+void live(Box& box, const std::shared_ptr<Disk>& disk) {
+  if (!box.open(disk)) return;
+  if (!box.elect()) return;
+  if (!box.write(kSegment + 500'000)) return;
+  box.rounds();           // offload
+  box.rounds(Age(0));     // trim, evict
+  box.check_all_is_there();  // wake
+  if (!box.elect()) return;
+  if (!box.write(100'000)) return;
+  box.rounds(Age(0));
+}
+
+TEST(TimelineResidency, ACrashAtAnyStepLosesNothingAndForgetsNoPromise) {
+  uint64_t steps = 0;
+  for (bool finished = false; !finished; ++steps) {
+    SCOPED_TRACE(testing::Message() << "power cut before disk change " << steps);
+    Box box;
+    const auto disk = std::make_shared<CutDisk>(steps);
+    {
+      // Ignore failed expectations in this run, since they do not hold after the power failure.
+      testing::TestPartResultArray ignored;
+      const testing::ScopedFakeTestPartResultReporter reporter(
+          testing::ScopedFakeTestPartResultReporter::INTERCEPT_ONLY_CURRENT_THREAD, &ignored);
+      live(box, disk);
+    }
+    finished = !disk->is_cut();
+    const Status opened = box.open();
+    ASSERT_TRUE(opened) << opened.error().message;
+    EXPECT_GE(box.timeline->view().flush_lsn, box.acknowledged);
+    box.acknowledged = box.timeline->view().flush_lsn;
+    box.acknowledged_maker = box.maker;
+    box.check_all_is_there();
+    // The timeline still works afterwards.
+    box.promised_term = box.timeline->view().term;
+    box.wal.resize(box.acknowledged - kStart);
+    ASSERT_TRUE(box.elect());
+    box.rounds(Age(0));
+    ASSERT_TRUE(box.open());
+    box.rounds(Age(0));
+    EXPECT_EQ(box.segments_on_disk(), 0u);
+    box.check_all_is_there();
+  }
+  EXPECT_GT(steps, 20u);
+}
+
+TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
+  uint64_t steps = 0;
+  for (bool finished = false; !finished; ++steps) {
+    SCOPED_TRACE(testing::Message() << "the store fails from operation " << steps << " on");
+    Box box;
+    uint64_t left = steps;
+    bool failed = false;
+    box.store->before = [&](MemoryStore::Operation, std::string_view) -> Status {
+      if (left == 0) {
+        failed = true;
+        return fail(ErrorCode::kUnavailable, "the store is away");
+      }
+      --left;
+      return {};
+    };
+    // Every third response is lost, although the object was stored.
+    box.store->after_put = [&](std::string_view) -> Status {
+      if (left % 3 == 1) return fail(ErrorCode::kTimeout, "the answer was lost");
+      return {};
+    };
+    {
+      testing::TestPartResultArray ignored;
+      const testing::ScopedFakeTestPartResultReporter reporter(
+          testing::ScopedFakeTestPartResultReporter::INTERCEPT_ONLY_CURRENT_THREAD, &ignored);
+      live(box, real_disk());
+    }
+    finished = !failed;
+    box.store->before = nullptr;
+    box.store->after_put = nullptr;
+    ASSERT_TRUE(box.open());
+    box.check_all_is_there();
+    box.rounds(Age(0));
+    ASSERT_TRUE(box.open());
+    box.rounds(Age(0));
+    EXPECT_EQ(box.segments_on_disk(), 0u);
+    box.check_all_is_there();
+  }
+  EXPECT_GT(steps, 8u);
+}
+
+}  // namespace
+}  // namespace helium::safekeeper

@@ -1,0 +1,41 @@
+// TimelineReader reads a timeline's WAL from the local disk or the object store. It restores an evicted timeline first
+// if necessary.
+//
+// If a segment is removed from the disk during a read, the reader continues in the store. The caller decides which WAL
+// may be read (committed WAL, or that of a given term).
+// Calls return kLsnTooOld if the WAL is in neither place, or a disk or store error. The class is not thread safe, so
+// each reader needs its own instance.
+
+#pragma once
+
+#include "common/base/bytes.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "safekeeper/timeline/timeline.h"
+#include "safekeeper/wal/wal_storage.h"
+
+namespace helium::safekeeper {
+
+class TimelineReader {
+ public:
+  explicit TimelineReader(Timeline& timeline);
+  // Fills `bytes` with WAL from `start`. The caller must have learned before the call, for example from view(), that
+  // this range is written.
+  Status read(Lsn start, MutableByteView bytes);
+  // Releases buffers and open files. The next read reopens them.
+  void rest();
+
+ private:
+  Status read_in_segment(Lsn start, MutableByteView bytes);
+  Status read_local(Lsn start, MutableByteView bytes);
+  Status read_from_store(Lsn start, MutableByteView bytes);
+
+  Timeline& timeline_;
+  WalReader local_;
+  uint64_t epoch_;  // The timeline's files_epoch() that local_ belongs to.
+  // Read-ahead buffer for a segment in the store.
+  Lsn window_start_;
+  Bytes window_;
+};
+
+}  // namespace helium::safekeeper

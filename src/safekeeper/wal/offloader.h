@@ -1,0 +1,64 @@
+// Offloader uploads finished WAL to the object store, removes local WAL that is already there, and unloads or evicts
+// idle timelines. retention.h makes the decisions, and Timeline carries out the crash-safe steps.
+//
+// After an object store error it retries with a backoff of up to a minute, and trims nothing meanwhile. A content error
+// (other bytes under a segment's name, or damage in the local segment) is logged as an error and retried every minute.
+// Only one thread, owned by Safekeeper, calls round().
+
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <span>
+
+#include "common/base/ids.h"
+#include "safekeeper/server/metrics.h"
+#include "safekeeper/wal/retention.h"
+#include "safekeeper/timeline/timeline.h"
+
+namespace helium::safekeeper {
+
+class Offloader {
+ public:
+  struct Options {
+    uint64_t safekeeper_id = 0;
+    uint64_t keep_bytes = 1024ull * 1024 * 1024;  // Maximum local WAL kept for readers that may need it soon.
+    Age idle_after{15 * 60 * 1000};
+  };
+  Offloader(Options options, const TimeSource& time, Metrics& metrics)
+      : options_(options), time_(time), metrics_(metrics) {}
+
+  // Time since the last message from each other safekeeper. A safekeeper that never sent one has no entry.
+  using Silence = std::map<uint64_t, Age>;
+  // Runs one round for one timeline. Returns true if more work is ready.
+  bool round(Timeline& timeline, const Silence& silence);
+  // Drops the state of a deleted timeline.
+  void forget(const TenantTimelineId& id) { states_.erase(id); }
+
+ private:
+  using TimePoint = TimeSource::TimePoint;
+  struct State {
+    TimePoint waiting_since{};  // Since when an upload has been due without backup_lsn advancing. Zero if none is due.
+    Lsn backup_lsn;             // The value at waiting_since.
+    TimePoint retry_at{};
+    Age pause{0};
+    std::string last_error;     // The error that was last logged.
+    std::optional<SegmentCheck> check;  // Carried over between rounds.
+    TimePoint checked_at{};
+  };
+  bool offload(Timeline& timeline, const Timeline::Retention& known, const Silence& silence, State& state);
+  Status offload_segments(Timeline& timeline, const Timeline::Retention& known, SegmentCheck& check, bool& more);
+  void trim(Timeline& timeline, const Timeline::Retention& known, State& state);
+  void sleep_if_idle(Timeline& timeline, const Timeline::Retention& known, State& state);
+  void failed(const Timeline& timeline, const char* what, const Error& error, State& state);
+  void succeeded(State& state);
+
+  const Options options_;
+  const TimeSource& time_;
+  Metrics& metrics_;
+  std::map<TenantTimelineId, State> states_;
+  Bytes segment_;  // Segment buffer, allocated at the first upload.
+};
+
+}  // namespace helium::safekeeper

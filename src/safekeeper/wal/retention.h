@@ -1,0 +1,100 @@
+// Decides which WAL is uploaded to the object store, by which member, and which WAL is removed from the local disk. The
+// functions do no I/O.
+//
+// Three rules prevent data loss:
+//   1. Only finished, fully committed segments are offloaded, because no term will ever rewrite them.
+//   2. Only WAL that is in the store is removed locally. WAL that this member needs to restart by itself always stays:
+//      the segment in which recovery begins, and everything after commit_lsn.
+//   3. Without a store, nothing is removed.
+//
+// Everything else here is an optimization: a bounded amount of WAL that is likely to be read soon stays on disk.
+// Positions are LSNs of one timeline at one member. Times are passed as ages, so no clock is needed. docs/internals/offload.md
+// explains why this is safe.
+
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+
+namespace helium::safekeeper {
+
+using Age = std::chrono::milliseconds;
+
+// -- offload ----------------------------------------------------------------------------------------------------------
+
+// Returns the next segment to upload, which is the first one after backup_lsn, if it is fully committed. backup_lsn is
+// a segment start, or zero if nothing was uploaded yet. start_lsn is the timeline's first LSN.
+std::optional<uint64_t> segment_to_offload(Lsn start_lsn, Lsn backup_lsn, Lsn commit_lsn);
+
+// Returns the position where uploads begin, which is the start of the segment that contains start_lsn.
+Lsn backup_start(Lsn start_lsn);
+
+// presumed_commit_lsn() estimates a peer's current commit_lsn. The peer reported `told` `news_age` ago, when ours was
+// `own_then`, and is assumed to have advanced as much as we did. Reports come only once per second, so without this
+// every member would consider the others lagging during a bulk load. A report older than kNewsAreFresh is not
+// extrapolated, because that peer has left the timeline or cannot open it.
+inline constexpr Age kNewsAreFresh{3000};
+Lsn presumed_commit_lsn(Lsn told, Age news_age, Lsn own_then, Lsn own_now);
+
+// What this member knows about one member, which may be itself.
+struct UploaderCandidate {
+  uint64_t safekeeper_id = 0;
+  Lsn commit_lsn;
+  Age silent_for{0};  // Time since its last message.
+};
+
+inline constexpr Age kPeerIsGone{10'000};        // Members that are silent for longer do not offload.
+inline constexpr Age kUploaderIsStuck{20'000};   // After this long without progress, the next member also uploads.
+inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;  // Members that lag by more bytes do not offload.
+
+// Returns true if `self` should offload now. Members with the same information choose the same uploader, and the choice
+// varies by timeline. If the uploader is silent, lags the others, or makes no progress, the next member in the ranking
+// also uploads. Duplicate uploads are harmless. `stuck_for` is the time since backup_lsn last advanced or there was
+// last nothing to upload.
+bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline, Age stuck_for);
+
+// -- local disk -------------------------------------------------------------------------------------------------------
+
+struct LocalWal {
+  Lsn local_start_lsn;  // Start of the first segment on disk.
+  Lsn backup_lsn;
+  Lsn commit_lsn;
+  Lsn verify_lsn;       // Where recovery begins, according to the control file on disk.
+  // Positions that may be read soon: those of connected feeds and replicas, of lagging members, and of the pageserver's
+  // durable state.
+  std::vector<Lsn> wanted_from;
+  uint64_t keep_bytes = 0;  // At most this much WAL is kept for wanted_from.
+};
+
+// Returns the LSN before which local WAL may be removed. It is a segment start, but never below local_start_lsn.
+Lsn trim_to(const LocalWal& wal);
+
+// -- idle timelines ---------------------------------------------------------------------------------------------------
+
+enum class IdleAction {
+  kNone,
+  kUnload,  // Free the memory, but keep the WAL on disk.
+  kEvict,   // Free the memory and remove the local WAL.
+};
+
+struct Idleness {
+  bool has_store = false;
+  bool is_open = false;      // WAL files are open for writing.
+  bool is_evicted = false;
+  bool has_writers = false;  // A proposer is connected, or a catch-up is running.
+  bool has_readers = false;  // A feed has WAL to send.
+  Age idle_for{0};           // Time since the last write, vote or read of WAL.
+  Age idle_after{0};
+  Lsn start_lsn;             // The timeline's first LSN.
+  Lsn backup_lsn;
+  Lsn flush_lsn;
+};
+IdleAction idle_action(const Idleness& idleness);
+
+}  // namespace helium::safekeeper

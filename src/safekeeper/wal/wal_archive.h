@@ -1,0 +1,90 @@
+// WalArchive accesses one timeline's WAL in the object store. That consists of finished segments, and of the partial
+// last segments of members that evicted the timeline.
+//
+// docs/formats/object_store.md defines the names and contents, and retention.h decides what is uploaded.
+// Besides store errors, calls return kCorrupt if an object does not match its name or a finished segment already exists
+// with other bytes. read() returns kLsnTooOld if the WAL is not in the store. All calls block and are thread safe.
+
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "common/base/bytes.h"
+#include "common/base/ids.h"
+#include "common/base/lsn.h"
+#include "common/base/result.h"
+#include "common/object_store/wal_folder.h"
+
+namespace helium::safekeeper {
+
+// Identifies a partial segment, which holds a safekeeper's last segment up to flush_lsn at the time of eviction.
+struct PartialName {
+  uint64_t segno = 0;
+  uint64_t log_term = 0;
+  Lsn flush_lsn;
+  Lsn commit_lsn;
+  uint32_t crc = 0;  // CRC-32C of the content.
+  uint64_t safekeeper_id = 0;
+  friend bool operator==(const PartialName&, const PartialName&) = default;
+};
+// Returns the object's name without the key prefix.
+std::string to_string(const PartialName& name);
+Result<PartialName> parse_partial_name(std::string_view text);
+// Returns true if the size and checksum of `content` match the name.
+bool fits(const PartialName& name, ByteView content);
+
+class WalArchive {
+ public:
+  WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline);
+
+  // Uploads a segment. Succeeds if the object already exists with the same bytes. If it has other bytes, returns
+  // kCorrupt and leaves it unchanged. `file` optionally names a local file with the same bytes, which the store may
+  // hard-link.
+  Status put_segment(uint64_t segno, ByteView segment, const std::string& file = "");
+  // Returns true if the segment exists with its full size.
+  Result<bool> has_segment(uint64_t segno) const;
+  // Fills `bytes` with WAL from `start`, reading finished segments only.
+  Status read(Lsn start, MutableByteView bytes) const;
+  // Returns the end of the contiguous run of stored segments that begins at the segment start `from`.
+  Result<Lsn> end_of_segments(Lsn from) const;
+  // Returns the expiry horizon. Segments before it have expired.
+  Result<WalHorizon> horizon() const { return folder_.horizon(); }
+
+  // Uploads a partial segment, verifies it by reading it back, and returns its name. `content` is the segment up to
+  // name.flush_lsn. This function sets name.crc.
+  Result<std::string> put_partial(PartialName name, ByteView content);
+  // Downloads a partial segment and verifies it against its name.
+  Result<Bytes> get_partial(std::string_view name) const;
+  // Removes this safekeeper's partial segments except the one named `keep`, which may be empty.
+  Status remove_partials(uint64_t safekeeper_id, std::string_view keep);
+
+  std::string describe() const;
+
+ private:
+  Error explain_missing(Lsn at, Error error) const;
+
+  const std::shared_ptr<ObjectStore> store_;
+  const WalFolder folder_;
+};
+
+// Validates the pages and records of segments before they are uploaded. Pass the segments in order. To check a record
+// that crosses into the first segment, pass the preceding segment to check() first. A new instance knows no earlier
+// segments.
+class SegmentCheck {
+ public:
+  explicit SegmentCheck(Lsn timeline_start);
+  ~SegmentCheck();
+  // Returns kCorrupt, with the position, if the segment is damaged.
+  Status check(uint64_t segno, ByteView segment);
+  // Returns true if the last segment that passed check() is the one before `segno`.
+  bool stands_before(uint64_t segno) const;
+
+ private:
+  const Lsn timeline_start_;
+  struct State;
+  std::unique_ptr<State> state_;
+};
+
+}  // namespace helium::safekeeper

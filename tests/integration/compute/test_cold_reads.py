@@ -1,0 +1,81 @@
+"""Blocks that the compute lacks are read ahead, and `endpoint status` reports statistics on these reads."""
+
+import concurrent.futures
+import time
+
+import psycopg
+import pytest
+
+from harness.cluster import wait_until
+from test_cache import small, wide_table  # noqa: F401
+
+PAGES = 600
+SUM = sum(range(10 * PAGES + 1))
+WAYS = {
+    "sequential": "SELECT sum(i) FROM sequential",
+    "parallel": "SET parallel_setup_cost = 0; SET min_parallel_table_scan_size = 0; SELECT sum(i) FROM parallel",
+    "bitmap": "SET enable_seqscan = off; SET enable_indexscan = off; SELECT sum(i) FROM bitmap WHERE (i - 1) / 10 % 3 = 0",
+    "vacuumed": "VACUUM vacuumed",
+    "indexed": "CREATE INDEX ON indexed (i)",
+}
+
+
+@pytest.mark.parametrize("version", [15, pytest.param(17, marks=pytest.mark.long), pytest.param(18, marks=pytest.mark.long)])
+def test_scans_do_not_ask_block_by_block(small, version):
+    endpoint = small(version, cache="64MB", shared_buffers="32MB", max_connections=10, jit="off")
+    with endpoint.connect() as session:
+        for table in WAYS:
+            wide_table(session, table, PAGES)
+        session.execute("CREATE INDEX ON bitmap (((i - 1) / 10 % 3))")
+    endpoint.restart("immediate")
+    for table, query in WAYS.items():
+        before = endpoint.metric("cache_blocks_readahead_total")
+        endpoint.sql(query)
+        ahead = endpoint.metric("cache_blocks_readahead_total") - before
+        print(table, ahead)
+        if (table, version) != ("bitmap", 18):  # its I/O workers read concurrently and give no prefetch advice
+            assert ahead > (PAGES / 6 if table == "bitmap" else PAGES / 3), table
+        assert endpoint.value(f"SELECT sum(i) FROM {table}") == SUM
+
+
+def test_status_says_who_waits_while_the_pageserver_is_away(small, size):
+    endpoint = small()
+    cluster = endpoint.cluster
+    with endpoint.connect() as session:
+        for table in ("t", "u"):
+            wide_table(session, table, PAGES)
+    path = endpoint.value("SELECT pg_relation_filepath('t')")
+    endpoint.restart("immediate")
+
+    def waiting(table):
+        """Starts a scan and returns when it is blocked."""
+        query = f"SELECT sum(i) FROM (SELECT i FROM {table} LIMIT %s) s"
+        session.execute(query, [1])
+        cluster.kill("pageserver")
+        scan = pool.submit(session.execute, query, [10 * PAGES])
+        wait_until(lambda: any(wait["pid"] == pid and wait["seconds"] > 0.5 for wait in endpoint.status()["waits"]))
+        return scan
+
+    session, pool = endpoint.connect(), concurrent.futures.ThreadPoolExecutor()
+    pid = session.info.backend_pid
+    scan = waiting("t")
+    wait_until(lambda: f"process {pid} needs block" in (endpoint.folder / "compute.log").read_text())
+    assert endpoint.metric("page_waiters") >= 1 and endpoint.metric("page_longest_wait_seconds") > 0
+    status = cluster.helium("endpoint", "status", "main")
+    print(status)
+    for words in (f"{pid} has waited", f"of {path}", "no connection", "within its budget of 4", "hit ratio", "half within"):
+        assert words in status
+    time.sleep(size(0, 60))
+    cluster.start_daemon("pageserver")
+    assert scan.result(60).fetchone() == (SUM,)
+    assert endpoint.metric("cache_fetch_seconds_sum") > 0.5 and endpoint.metric("cache_misses_total") >= PAGES / 2
+
+    scan = waiting("u")
+    session.cancel()
+    assert isinstance(scan.exception(60), psycopg.errors.QueryCanceled)
+    assert pid not in [wait["pid"] for wait in endpoint.status()["waits"]]
+    scan = pool.submit(session.execute, "SELECT sum(i) FROM u")
+    wait_until(lambda: endpoint.status()["waits"])
+    endpoint.stop()
+    assert isinstance(scan.exception(60), psycopg.Error)
+    cluster.start_daemon("pageserver")

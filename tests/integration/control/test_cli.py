@@ -1,0 +1,434 @@
+"""Tests the command line: JSON lists, help for every command, and one-line errors that say what to do."""
+
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import struct
+import subprocess
+
+import pytest
+
+from harness.cluster import pid_alive, wait_until
+
+COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list", "tenant set-default", "timeline",
+            "timeline create", "timeline branch", "timeline list", "endpoint", "endpoint create", "endpoint start",
+            "endpoint stop", "endpoint set", "endpoint restart", "endpoint list", "pageserver", "pageserver start", "pageserver stop", "pageserver status",
+            "safekeeper", "safekeeper start", "safekeeper stop", "safekeeper status", "safekeeper list", "safekeeper dump",
+            "safekeeper verify", "storage_broker", "verify",
+            "storage_broker start", "storage_broker stop", "storage_broker status",
+            "auth", "auth token", "psql", "connection-string", "logs", "doctor", "completion", "service install", "status", "branch", "api-key create", "control start"]
+
+
+@pytest.mark.quick
+def test_every_command_has_help(make_cluster):
+    cluster = make_cluster(start=False)
+    for command in COMMANDS:
+        output = cluster.helium(*command.split(), "--help")
+        assert "Usage: helium" in output and "--help" in output, command
+    assert not cluster.repo.exists()
+
+
+@pytest.mark.quick
+def test_wrong_usage_ends_with_status_2(make_cluster):
+    cluster = make_cluster(start=False)
+    for arguments in (["frobnicate"], [], ["endpoint", "start"], ["stop", "-m", "slow"], ["init", "--bogus"],
+                      ["timeline", "branch"], ["init", "--pageserver-port", "70000"], ["safekeeper", "start", "one"]):
+        error = cluster.refused(*arguments, status=2)
+        assert "--help" in error, error
+
+
+@pytest.mark.quick
+def test_without_a_cluster_every_command_says_how_to_get_one(make_cluster):
+    cluster = make_cluster(start=False)
+    for command in ("start", "stop", "tenant list", "tenant create", "timeline list", "endpoint list", "endpoint start x",
+                    "pageserver status", "safekeeper stop 1", "storage_broker start"):
+        assert "helium init" in cluster.refused(*command.split()), command
+
+
+@pytest.mark.quick
+def test_init_touches_nothing_where_a_cluster_exists(make_cluster):
+    cluster = make_cluster(start=False)
+    cluster.init()
+    before = {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
+    assert "exists already" in cluster.refused("init", "--num-safekeepers", "5")
+    assert before == {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
+
+
+@pytest.mark.quick
+def test_init_leaves_foreign_folders_alone(make_cluster):
+    cluster = make_cluster(start=False)
+    cluster.repo.mkdir()
+    (cluster.repo / "diary.txt").write_text("dear diary")
+    assert "diary.txt" in cluster.refused("init")
+    assert sorted(path.name for path in cluster.repo.iterdir()) == ["diary.txt"]
+
+
+@pytest.mark.quick
+def test_init_refuses_ports_that_collide_and_a_distribution_without_postgres(make_cluster, folder):
+    cluster = make_cluster(start=False)
+    assert "port 7000" in cluster.refused("init", "--pageserver-port", "7000", "--storage-broker-port", "7000")
+    assert "v15/bin" in cluster.refused("init", "--pg-distrib-dir", str(folder))
+    assert "--num-safekeepers" in cluster.refused("init", "--num-safekeepers", "0")
+    assert not cluster.repo.exists()
+
+
+def test_a_distribution_directory_is_used(make_cluster, folder):
+    distribution = folder / "dist"
+    (distribution / "v15").mkdir(parents=True)
+    (distribution / "v15" / "bin").symlink_to("/usr/lib/postgresql/15/bin")
+    cluster = make_cluster(init_options=["--pg-distrib-dir", str(distribution)])
+    endpoint = cluster.endpoint()
+    registration = json.loads((endpoint.folder / "endpoint.json").read_text())
+    assert registration["pg_bin_dir"] == str(distribution / "v15" / "bin")
+    assert endpoint.value("SELECT 1") == 1
+
+
+@pytest.mark.quick
+def test_lists_as_json(cluster):
+    endpoint = cluster.endpoint()
+    branch_id, lsn = cluster.branch("dev")
+    tenants = json.loads(cluster.helium("tenant", "list", "--json"))
+    assert tenants == [{"tenant_id": cluster.tenant_id, "timelines": 2, "pg_versions": [15], "pageserver": 1, "is_default": True}]
+    timelines = json.loads(cluster.helium("timeline", "list", "--json"))
+    assert [timeline["branch_name"] for timeline in timelines] == ["main", "dev"]
+    assert timelines[1]["ancestor_timeline_id"] == cluster.main_id
+    assert timelines[1]["timeline_id"] == branch_id and timelines[1]["start_lsn"] == lsn
+    (listed,) = json.loads(cluster.helium("endpoint", "list", "--json"))
+    assert listed["name"] == "main" and listed["status"] == "running"
+    assert listed["address"] == f"127.0.0.1:{endpoint.pg_port}"
+    endpoint.stop()
+    assert json.loads(cluster.helium("endpoint", "list", "--json"))[0]["status"] == "stopped"
+
+
+def test_names_that_do_not_exist_or_exist_already(cluster):
+    endpoint = cluster.endpoint()
+    refused = cluster.refused
+    assert "endpoints: main" in refused("endpoint", "start", "nope")
+    assert "did you mean 'main'?" in refused("endpoint", "start", "mian")
+    assert "did you mean 'main'?" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "mian")
+    assert "exists already" in refused("endpoint", "create", "main")
+    assert "branches: main" in refused("endpoint", "create", "other", "--branch-name", "nope")
+    assert "'/'" in refused("endpoint", "create", "../evil")
+    assert "has a branch 'main' already" in refused("timeline", "branch", "--branch-name", "main")
+    assert "no branch 'nope'" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "nope")
+    assert "LSN" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "zero")
+    assert "ahead" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "FF/0")
+    refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "0/28")
+    assert "tenant id" in refused("timeline", "list", "--tenant-id", "abc")
+    assert "there is no tenant" in refused("timeline", "list", "--tenant-id", "0" * 31 + "1")
+    assert "exists already" in refused("tenant", "create", "--tenant-id", cluster.tenant_id)
+    assert "not supported" in refused("tenant", "create", "--pg-version", "9")
+    assert "this cluster has 1, 2 and 3" in refused("safekeeper", "start", "4")
+    assert "not a setting" in refused("endpoint", "create", "x", "-c", "work_mem")
+    assert "already running" in cluster.helium("endpoint", "start", "main")
+    assert "--unset" in refused("endpoint", "set", "main")
+    assert "its settings: none" in refused("endpoint", "set", "main", "--unset", "work_mem")
+    assert json.loads(cluster.helium("timeline", "list", "--json"))[-1]["branch_name"] == "main"
+    endpoint.stop()
+    assert "is not running" in cluster.helium("endpoint", "stop", "main")
+
+
+def test_tenants_are_apart_and_the_default_one_can_change(cluster):
+    first = cluster.endpoint()
+    first.sql("CREATE TABLE only_here ()")
+    output = cluster.helium("tenant", "create")
+    other = re.search(r"tenant ([0-9a-f]{32}) success", output).group(1)
+    assert "Setting tenant" not in output
+    cluster.helium("endpoint", "create", "other", "--tenant-id", other)
+    cluster.helium("tenant", "set-default", other)
+    assert json.loads(cluster.helium("timeline", "list", "--json"))[0]["tenant_id"] == other
+    cluster.helium("endpoint", "start", "other")
+    listed = {each["name"]: each for each in json.loads(cluster.helium("endpoint", "list", "--json"))}
+    assert listed["other"]["tenant_id"] == other and listed["main"]["tenant_id"] == cluster.tenant_id
+
+
+def test_settings_stay_with_the_endpoint(cluster):
+    endpoint = cluster.endpoint(settings={"work_mem": "7MB", "application_name": "it's \\ here"})
+    for _ in range(2):
+        assert endpoint.value("SHOW work_mem") == "7MB"
+        endpoint.restart()
+    # Settings that PostgreSQL would reject at startup are rejected before anything is stored.
+    refused = {"shared_buffers=lots": "shared_buffers", "no_such_setting=1": "no_such_setting",
+               "shared_preload_libraries=nosuch": '"nosuch"', "ssl=on": "certificate", "shared_buffers=900GB": "shared memory"}
+    for setting, said in refused.items():
+        for command in (["create", "second"], ["set", "main"]):
+            message = cluster.refused("endpoint", *command, "-c", setting)
+            assert said in message and message.count("\n") <= 1, message
+    assert not (cluster.repo / "endpoints" / "second").exists()
+    # An error that only shows at startup is detected before the take-over. The first endpoint keeps running and remains
+    # the one that 'helium start' starts.
+    postgres = endpoint.status()["postgres_pid"]
+    gone = cluster.endpoint("gone", branch="main", settings={"work_mem": "5MB"}, start=False)
+    registration = gone.folder / "endpoint.json"
+    registration.write_text(registration.read_text().replace('"work_mem": "5MB"', '"shared_preload_libraries": "nosuch"'))
+    assert '"nosuch"' in cluster.refused("endpoint", "start", "gone", "--take-over")
+    endpoint.sql("CREATE TABLE goes_on AS SELECT 1 AS x")
+    assert endpoint.status()["postgres_pid"] == postgres
+    assert [json.loads((each.folder / "endpoint.json").read_text())["wanted"] for each in (endpoint, gone)] == ["running", "stopped"]
+    gone.stop(destroy=True)
+    # Settings and ports can be changed, and take effect at a restart.
+    output = cluster.helium("endpoint", "set", "main", "-c", "work_mem=9MB", "--unset", "application_name",
+                            "--port", str(endpoint.pg_port + 6))
+    assert "endpoint restart main" in output
+    assert endpoint.value("SHOW work_mem") == "7MB"
+    assert f":{endpoint.pg_port + 6}/" in cluster.helium("endpoint", "restart", "main")
+    endpoint.read_registration()
+    assert endpoint.value("SHOW work_mem") == "9MB" and endpoint.value("SHOW application_name") == ""
+    assert "safekeeper 1" in cluster.refused("endpoint", "create", "x", "--pg-port", str(cluster.safekeeper_port))
+    assert "endpoint 'main'" in cluster.refused("endpoint", "create", "x", "--pg-port", str(endpoint.pg_port))
+
+
+def test_destroy_removes_the_registration_and_keeps_the_branch(cluster):
+    endpoint = cluster.endpoint()
+    endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
+    endpoint.stop(destroy=True)
+    assert not endpoint.folder.exists()
+    again = cluster.endpoint("again", branch="main")
+    assert again.value("SELECT x FROM t") == 42
+
+
+def test_daemon_commands(make_cluster):
+    cluster = make_cluster(tenant=False)
+    assert f"pid: {cluster.pid('pageserver')}" in cluster.helium("pageserver", "status")
+    assert "running" in cluster.helium("safekeeper", "status", "2")
+    for group, which in (("pageserver", []), ("safekeeper", ["2"]), ("storage_broker", [])):
+        for mode in ("fast", "immediate"):
+            assert "stopped" in cluster.helium(group, "stop", *which, "-m", mode)
+            assert "not running" in cluster.helium(group, "stop", *which)
+            assert "not running" in cluster.refused(group, "status", *which)
+            assert "started, pid:" in cluster.helium(group, "start", *which)
+            assert "already running" in cluster.helium(group, "start", *which)
+
+
+@pytest.mark.quick
+def test_unknown_words_get_a_suggestion(make_cluster):
+    cluster = make_cluster(start=False)
+    for arguments, words in (
+            (["strat"], ["unknown command 'strat'", "did you mean 'helium start'?"]),
+            (["promote"], ["'helium timeline promote'"]),
+            (["endpoint", "strat", "main"], ["unknown command 'endpoint strat'", "'helium endpoint start'"]),
+            (["endpoint", "branch"], ["'helium timeline branch'"]),
+            (["endpiont", "list"], ["'helium endpoint'"]),
+            (["init", "--safekeper-port", "1"], ["did you mean '--safekeeper-port'"])):
+        error = cluster.refused(*arguments, status=2)
+        assert all(word in error for word in words), error
+
+
+def startup_answer(port, parameters):
+    """Sends a startup packet with these parameters. Returns the response up to the first error or ReadyForQuery."""
+    body = b"".join(key.encode() + b"\0" + value.encode() + b"\0" for key, value in parameters.items()) + b"\0"
+    with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+        connection.sendall(struct.pack("!ii", len(body) + 8, 196608) + body)
+        connection.settimeout(30)
+        return connection.recv(4096)
+
+
+def test_two_clusters_on_one_set_of_ports(make_cluster):
+    """Commands for the second cluster do not touch the first cluster's storage, and the errors name both clusters."""
+    first = make_cluster()
+    second = make_cluster("second", start=False)
+    for port in ("pageserver_port", "pageserver_http", "broker_port", "broker_http", "safekeeper_port", "safekeeper_http",
+                 "endpoint_port"):
+        setattr(second, port, getattr(first, port))
+    second.init()
+    ids = [json.loads((cluster.repo / "config.json").read_text())["cluster_id"] for cluster in (first, second)]
+    assert all(re.fullmatch("[0-9a-f]{32}", each) for each in ids) and ids[0] != ids[1]
+    tenants = first.pageserver("GET", "/v1/tenant")
+    message = second.refused("tenant", "create", "--set-default")
+    for word in (*ids, str(first.repo), str(second.repo), "pageserver"):
+        assert word in message, message
+    assert first.pageserver("GET", "/v1/tenant") == tenants
+    assert json.loads(second.helium("tenant", "list", "--json")) == []
+    assert str(first.repo) in second.refused("start")
+    assert str(first.repo) in second.refused("safekeeper", "start", "1")
+    assert "not running" in second.helium("stop")
+    # The first cluster's WAL service rejects the second cluster's computes. It accepts clients that name no cluster,
+    # such as stock tools.
+    options = f"-c tenant_id={first.tenant_id} -c timeline_id={first.main_id}"
+    greeting = {"user": "cloud_admin", "replication": "true", "options": options}
+    foreign = {"helium-cluster": ids[1], "helium-cluster-folder": str(second.repo)}
+    refusal = startup_answer(first.safekeeper_port, greeting | foreign)
+    assert refusal[:1] == b"E" and ids[0].encode() in refusal and ids[1].encode() in refusal, refusal
+    assert startup_answer(first.safekeeper_port, greeting)[:1] == b"R"
+    # A cluster of an earlier release has no id. It gets one at its next start, and processes without an id keep
+    # working.
+    first.stop()
+    config = json.loads((first.repo / "config.json").read_text())
+    del config["cluster_id"]
+    (first.repo / "config.json").write_text(json.dumps(config))
+    first.helium("pageserver", "start")
+    first.start()
+    assert "cluster_id" in json.loads((first.repo / "config.json").read_text())
+    endpoint = first.endpoint()
+    assert endpoint.value("SELECT 1") == 1
+
+
+def cluster_processes(cluster):
+    """Returns the pids of the daemons, agents and PostgreSQL servers that run in the cluster's directory."""
+    pids = set()
+    for name in os.listdir("/proc"):
+        if name.isdigit():
+            try:
+                where = os.readlink(f"/proc/{name}/cwd")
+            except OSError:
+                continue
+            if where.startswith(str(cluster.repo)) and pid_alive(int(name)):
+                pids.add(int(name))
+    return pids
+
+
+def test_processes_end_when_their_folder_is_deleted(cluster):
+    endpoint = cluster.endpoint()
+    logs = {path.name: path.open() for path in cluster.log_files() if path.name != "postgres.log"}
+    assert len(cluster_processes(cluster)) > 6
+    while cluster.repo.exists():  # PostgreSQL may create a file in the meantime
+        shutil.rmtree(cluster.repo, ignore_errors=True)
+    wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
+    with pytest.raises(OSError):
+        socket.create_connection(("127.0.0.1", endpoint.pg_port), timeout=5)
+    for name, log in logs.items():
+        with log:
+            assert "folder was deleted" in log.read(), name
+    # The directory and the ports can be reused.
+    cluster.init()
+    cluster.start()
+    cluster.create_tenant()
+
+
+def dies_at(cluster, step, *arguments):
+    """Runs a command that kills itself with SIGKILL at this step. Returns False if it finished before that step."""
+    result = cluster.run(*arguments, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+    assert result.returncode in (0, -signal.SIGKILL), result
+    return result.returncode != 0
+
+
+def test_commands_that_are_killed_can_be_repeated(make_cluster):
+    cluster = make_cluster(start=False)
+    cluster.init()
+    # start: every running daemon is found again, at whichever step the command died.
+    for step in (2, 4, 10):
+        assert dies_at(cluster, step, "start")
+        assert len(re.findall("already running", cluster.start())) == step // 2
+        assert len(cluster_processes(cluster)) == 5
+        cluster.stop()
+        assert not cluster_processes(cluster)
+    # A daemon without its pid file is found by its port.
+    cluster.start()
+    cluster.pid_file("sk2").unlink()
+    cluster.pid_file("pageserver").unlink()
+    assert "is running" in cluster.helium("pageserver", "status")
+    assert cluster.start().count("already running") == 5
+    cluster.pid_file("sk2").unlink()
+    cluster.stop()
+    assert not cluster_processes(cluster)
+    cluster.start()
+
+    # tenant create: an unfinished creation is listed, and repeating the command resumes it.
+    def known(json_list):
+        return sorted(tenant.get("tenant_id") or tenant["id"] for tenant in json_list)
+    step, created = 1, set()
+    while dies_at(cluster, step, "tenant", "create", "--set-default"):
+        listed = json.loads(cluster.helium("tenant", "list", "--json"))
+        assert set(known(cluster.pageserver("GET", "/v1/tenant"))) <= set(known(listed)), step
+        cluster.create_tenant()
+        created.add(cluster.tenant_id)
+        assert known(cluster.pageserver("GET", "/v1/tenant")) == known(json.loads(cluster.helium("tenant", "list", "--json")))
+        (main,) = json.loads(cluster.helium("timeline", "list", "--json"))
+        assert main["state"] == "active"
+        step += 3
+    assert step > 10
+    # Make one tenant the default and interrupt a branch creation at each step. If the command is not repeated, 'start'
+    # finishes the creation.
+    cluster.helium("tenant", "set-default", sorted(created)[0])
+    step = 1
+    while dies_at(cluster, step, "timeline", "branch", "--branch-name", f"b{step}"):
+        if step % 2:
+            output = cluster.start()
+            assert "Finishing" in output or f": b{step} " not in cluster.helium("timeline", "list")
+        else:
+            again = cluster.run("timeline", "branch", "--branch-name", f"b{step}", check=False)
+            assert again.returncode == 0 or "already" in again.stderr, again  # it died after its last step
+            assert cluster.helium("timeline", "list").count(f": b{step} ") == 1
+        assert "unfinished" not in cluster.helium("timeline", "list")
+        step += 1
+    assert step > 5
+    tenant = sorted(created)[0]
+    at_pageserver = {each["timeline_id"] for each in cluster.pageserver("GET", f"/v1/tenant/{tenant}/timeline")}
+    assert at_pageserver == {each["timeline_id"] for each in json.loads(cluster.helium("timeline", "list", "--json"))}
+
+
+def test_start_brings_endpoints_back_though_something_else_is_wrong(cluster):
+    endpoint = cluster.endpoint()
+    endpoint.sql("CREATE TABLE t AS SELECT 42 AS x")
+    # If a restart fails because storage is down, the next 'start' starts the endpoint.
+    for number in ("1", "2"):
+        cluster.helium("safekeeper", "stop", number, "-m", "immediate")
+    assert "helium start" in cluster.refused("endpoint", "restart", "main", "-m", "immediate")
+    assert f":{endpoint.pg_port}/" in cluster.helium("start")
+    # 'start' reports an interrupted creation that can never be finished, and still starts the endpoint.
+    cluster.stop()
+    with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as state, state:
+        state.execute("INSERT INTO timelines (number, revision, tenant, id, branch_name, start_lsn, pg_version, creation) "
+                      "VALUES (0, 1, ?, ?, 'lost', '0/0', 13, '0/0 0')", (cluster.tenant_id, "ab" * 16))
+    result = cluster.run("start", check=False)
+    assert result.returncode == 1 and "PostgreSQL 13" in result.stderr, result
+    assert endpoint.value("SELECT x FROM t") == 42
+
+
+def test_start_brings_back_the_endpoints_that_ran(cluster):
+    one = cluster.endpoint()
+    two = cluster.endpoint("two", branch="main", start=False)
+    cluster.branch("dev")
+    dev = cluster.endpoint("dev")
+    cluster.branch("idle")
+    cluster.endpoint("idle").stop()
+    one.sql("CREATE TABLE t AS SELECT 42 AS x")
+    for pid in cluster_processes(cluster):  # simulates a power failure
+        try:
+            os.kill(pid, signal.SIGKILL)
+        except ProcessLookupError:
+            pass
+    wait_until(lambda: not cluster_processes(cluster), 60, "the end of all processes")
+    cluster.helium("start", "--no-endpoints")
+    statuses = lambda: {each["name"]: each["status"] for each in json.loads(cluster.helium("endpoint", "list", "--json"))}
+    assert set(statuses().values()) == {"stopped"}
+    output = cluster.helium("start")
+    assert f":{one.pg_port}/" in output and f":{dev.pg_port}/" in output
+    assert statuses() == {"main": "running", "two": "stopped", "dev": "running", "idle": "stopped"}
+    assert one.value("SELECT x FROM t") == 42
+    # 'stop' ends all processes, and 'start' restores the previous state. --all starts one endpoint per branch.
+    cluster.stop()
+    cluster.helium("start", "--no-endpoints")
+    output = cluster.helium("endpoint", "start", "--all")
+    assert "two is left alone" in output
+    assert statuses() == {"main": "running", "two": "stopped", "dev": "running", "idle": "running"}
+    assert cluster.helium("endpoint", "start", "--all").count("already running") == 3
+    # Neither these commands nor a restart end a running primary.
+    postgres = one.status()["postgres_pid"]
+    for endpoint, wanted in ((one, "stopped"), (two, "running")):
+        registration = endpoint.folder / "endpoint.json"
+        registration.write_text(re.sub('"wanted": "[a-z]*"', f'"wanted": "{wanted}"', registration.read_text()))
+    for command in (["endpoint", "start", "--all"], ["start"]):
+        assert "endpoint two is left alone: main serves branch 'main'" in cluster.helium(*command)
+    assert "endpoint 'main' serves branch 'main'" in cluster.refused("endpoint", "restart", "two")
+    assert one.status()["postgres_pid"] == postgres
+    assert two.branch == "main"
+
+
+@pytest.mark.quick
+def test_held_packages_are_not_taken_for_missing(folder):
+    """dpkg reports an installed package that is on hold as "hi". It must not be passed to apt-get."""
+    (folder / "dpkg-query").write_text('#!/bin/sh\nshift 3\nfor name; do echo "hi  $name"; done\n')
+    (folder / "apt-get").write_text("#!/bin/sh\necho apt-get was called >&2\nexit 1\n")
+    for name in ("dpkg-query", "apt-get"):
+        (folder / name).chmod(0o755)
+    deps = pathlib.Path(__file__).resolve().parents[3] / "scripts" / "deps"
+    result = subprocess.run([deps, "build"], env=os.environ | {"PATH": f"{folder}:{os.environ['PATH']}"},
+                            capture_output=True, text=True)
+    assert result.returncode == 0 and not result.stderr and not result.stdout, result

@@ -1,0 +1,1 @@
+"""Support code of the integration tests: clusters, stock servers, and clients of the API."""

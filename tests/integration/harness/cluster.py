@@ -1,0 +1,560 @@
+"""Starts, kills, inspects and cleans up a Helium cluster under test.
+
+The harness uses the same interfaces as users do. It ends processes by the pids in their pid files. Each cluster gets a
+block of ports from a range below the kernel's ephemeral ports.
+"""
+
+import contextlib
+import itertools
+import json
+import os
+import pathlib
+import re
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import time
+import urllib.error
+import urllib.request
+
+import psycopg
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+# Tests restart an endpoint to make it read from storage, so all starts are cold. Tests of warm starts use the fixture
+# `warm`.
+os.environ.setdefault("HELIUM_COLD", "1")
+BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
+PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
+USER = "cloud_admin"
+# All clusters and clients of this process use this password. The user's password file is never touched.
+PASSWORD = secrets.token_hex(12)
+os.environ |= {"HELIUM_ADMIN_PASSWORD": PASSWORD, "PGPASSWORD": PASSWORD, "PGPASSFILE": "/dev/null/pgpass"}
+
+# The directory with stock servers of other versions, as vNN/bin/postgres.
+PG_DISTRIB_DIR = pathlib.Path(subprocess.run([ROOT / "scripts" / "pg_versions", "--dir"], capture_output=True, text=True,
+                                             check=True).stdout.strip())
+
+# A cache of the images that pageservers made with initdb. Reusing one saves a cluster a second of CPU time.
+INITDB_IMAGES = BIN.parent / "initdb_images"
+
+PORTS_PER_CLUSTER = 44
+_port_blocks = itertools.count()
+
+
+def _is_free(port):
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+            return True
+        except OSError:
+            return False
+
+
+_reserved = {}  # first port of a block -> the UDP socket that reserves the block
+
+
+def _reserve(first):
+    """Reserves a block of ports until this process exits, so that concurrent test runs skip it."""
+    if first in _reserved:
+        return True
+    mark = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        mark.bind(("127.0.0.1", first))
+    except OSError:
+        mark.close()
+        return False
+    _reserved[first] = mark
+    return True
+
+
+def free_port_block():
+    """Returns the first of PORTS_PER_CLUSTER consecutive free ports. Each worker tries its own range first."""
+    worker = int(re.sub(r"\D", "", os.environ.get("PYTEST_XDIST_WORKER", "gw0")) or 0)
+    # Two test runs on one machine rarely start in the same block.
+    shift = os.getppid() % 20
+    for attempt in range(8 * 59):
+        first = 10000 + (worker + attempt // 59) % 8 * 2600 + (next(_port_blocks) + shift) % 59 * PORTS_PER_CLUSTER
+        if _reserve(first) and all(_is_free(port) for port in range(first, first + PORTS_PER_CLUSTER)):
+            return first
+    raise RuntimeError("no free ports for a cluster")
+
+
+def wait_until(condition, timeout=30, what="the condition", interval=0.05):
+    """Polls until condition() is true and returns its value. Fails after `timeout` seconds."""
+    deadline = time.monotonic() + timeout
+    while True:
+        value = condition()
+        if value:
+            return value
+        if time.monotonic() > deadline:
+            raise AssertionError(f"{what} did not come true within {timeout} s")
+        time.sleep(interval)
+
+
+_cluster_at = {}  # port -> the cluster that used it last
+
+
+def http(method, port, path, body=None, timeout=60):
+    """Sends a request with the control plane's token. Returns the JSON of a 2xx response, or raises HTTPError."""
+    data = json.dumps(body).encode() if body is not None else None
+    request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", data=data, method=method,
+                                     headers={"Content-Type": "application/json"})
+    if port in _cluster_at and (token := _cluster_at[port].token()):
+        request.add_header("Authorization", f"Bearer {token}")
+    with urllib.request.urlopen(request, timeout=timeout) as answer:
+        text = answer.read().decode()
+    try:
+        return json.loads(text) if text else None
+    except json.JSONDecodeError:
+        return text
+
+
+def parse_lsn(text):
+    high, low = text.split("/")
+    return int(high, 16) << 32 | int(low, 16)
+
+
+def format_lsn(lsn):
+    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+
+
+def pid_alive(pid):
+    try:
+        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    except OSError:
+        return False
+    state, threads = fields[0], int(fields[17])
+    return state not in "ZX" or threads > 1  # the first thread can be a zombie before the last one has exited
+
+
+def _lend_images(cache):
+    """Puts the cached initdb images into a pageserver's cache directory. The pageserver only reads them."""
+    cache.mkdir(mode=0o700, exist_ok=True)
+    for image in INITDB_IMAGES.glob("initdb_*"):
+        with contextlib.suppress(FileExistsError):
+            (cache / image.name).symlink_to(image)
+
+
+def _keep_images(cache):
+    for image in cache.glob("initdb_*"):
+        if image.is_symlink() or image.suffix == ".partial" or (INITDB_IMAGES / image.name).exists():
+            continue
+        with contextlib.suppress(OSError):  # another test was faster, or another user owns the build directory
+            INITDB_IMAGES.mkdir(exist_ok=True)
+            copy = INITDB_IMAGES / f".{os.getpid()}-{image.name}"
+            shutil.copytree(image, copy)
+            copy.rename(INITDB_IMAGES / image.name)
+
+
+class HeliumError(Exception):
+    """Raised when a `helium` command fails. Has the attributes `status` and `stderr`."""
+
+    def __init__(self, arguments, result):
+        super().__init__(f"helium {' '.join(arguments)}: exit status {result.returncode}: {result.stderr.strip()}")
+        self.status = result.returncode
+        self.stderr = result.stderr
+        self.stdout = result.stdout
+
+
+class Cluster:
+    def __init__(self, folder, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
+                 auth=True):
+        self.folder = pathlib.Path(folder)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.repo = self.folder / ".helium"
+        self.bin = pathlib.Path(bin_dir)
+        self.run_as = list(run_as or [])  # a command prefix that changes the user
+        self.expected_log = []
+        self.first_port = free_port_block()
+        _cluster_at.update(dict.fromkeys(range(self.first_port, self.first_port + PORTS_PER_CLUSTER), self))
+        self.pageserver_port = self.first_port
+        self.pageserver_http = self.first_port + 1
+        self.broker_port = self.first_port + 2
+        self.broker_http = self.first_port + 3
+        self.safekeeper_port = self.first_port + 4
+        self.safekeeper_http = self.first_port + 10
+        self.endpoint_port = self.first_port + 20
+        self.api_port = self.first_port + 40
+        self.proxy_port = self.first_port + 42
+        self.endpoints = {}
+        self.init_options = list(init_options)
+        self.auth_options = ["--no-pgpass"] if auth else ["--auth", "off"]
+        if start:
+            self.init()
+            self.start()
+        if start and tenant:
+            self.create_tenant(*tenant_options)
+
+    # --- the command line
+
+    def run(self, *arguments, check=True, timeout=180, env=None):
+        environment = {key: value for key, value in os.environ.items() if key != "HELIUM_REPO_DIR"}
+        environment |= env or {}
+        result = subprocess.run([*self.run_as, self.bin / "helium", *arguments], cwd=self.folder, env=environment,
+                                stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
+        if check and result.returncode != 0:
+            raise HeliumError(arguments, result)
+        return result
+
+    def helium(self, *arguments, **options):
+        return self.run(*arguments, **options).stdout
+
+    def refused(self, *arguments, status=1):
+        """Runs a command that must fail with a one-line error message. Returns that line."""
+        result = self.run(*arguments, check=False)
+        assert result.returncode == status, f"helium {arguments}: status {result.returncode}, {result.stderr}"
+        lines = result.stderr.rstrip("\n").split("\n")
+        while lines and lines[0].endswith(" ..."):  # skip progress lines, of which a slow machine prints more
+            lines.pop(0)
+        first, *rest = lines or [""]
+        assert first.startswith("error: "), result.stderr
+        assert not rest or "last lines of" in first, result.stderr
+        return "\n".join(lines) + "\n"
+
+    def port_options(self):
+        return ["--pageserver-port", str(self.pageserver_port), "--pageserver-http-port", str(self.pageserver_http),
+                "--storage-broker-port", str(self.broker_port), "--storage-broker-http-port", str(self.broker_http),
+                "--safekeeper-port", str(self.safekeeper_port), "--safekeeper-http-port", str(self.safekeeper_http),
+                "--api-port", str(self.api_port), "--proxy-port", str(self.proxy_port),
+                "--endpoint-port", str(self.endpoint_port)]
+
+    def init(self):
+        return self.helium("init", *self.port_options(), *self.auth_options, *self.init_options)
+
+    def start(self):
+        """Starts only the storage daemons. Tests start their endpoints themselves."""
+        return self.helium("start", "--no-endpoints")
+
+    def stop(self, mode="fast"):
+        return self.helium("stop", "-m", mode)
+
+    def create_tenant(self, *options):
+        cache = self.repo / "pageserver_1" / "initdb_cache"
+        if not self.run_as:
+            _lend_images(cache)
+        output = self.helium("tenant", "create", "--set-default", *options)
+        if not self.run_as:
+            _keep_images(cache)
+        self.tenant_id = re.search(r"tenant ([0-9a-f]{32}) successfully created", output).group(1)
+        self.main_id = re.search(r"initial timeline '([0-9a-f]{32})' at Lsn", output).group(1)
+        self.initdb_lsn = re.search(r"at Lsn ([0-9A-F]+/[0-9A-F]+)", output).group(1)
+
+    def branch(self, name, ancestor="main", lsn=None):
+        """Creates a branch; returns (timeline id, LSN of the branch point)."""
+        arguments = ["timeline", "branch", "--branch-name", name, "--ancestor-branch-name", ancestor]
+        if lsn:
+            arguments += ["--ancestor-start-lsn", lsn]
+        output = self.helium(*arguments)
+        found = re.search(r"Created timeline '([0-9a-f]{32})' at Lsn (\S+) for tenant", output)
+        return found.group(1), found.group(2)
+
+    def endpoint(self, name="main", branch=None, settings=None, start=True, take_over=False, options=()):
+        """Creates an endpoint and by default starts it. `branch` defaults to the endpoint's name."""
+        endpoint = Endpoint(self, name, branch or name, settings or {})
+        endpoint.options = options
+        endpoint.create()
+        self.endpoints[name] = endpoint
+        if start:
+            endpoint.start(take_over)
+        return endpoint
+
+    # --- daemons as processes
+
+    def pid_file(self, daemon):
+        if daemon == "pageserver":
+            return self.repo / "pageserver_1" / "pageserver.pid"
+        if daemon in ("storage_broker", "control", "proxy"):
+            return self.repo / f"{daemon}.pid"
+        return self.repo / "safekeepers" / daemon / "safekeeper.pid"
+
+    def pid(self, daemon):
+        return int(self.pid_file(daemon).read_text())
+
+    def kill(self, daemon):
+        """Sends SIGKILL to "pageserver", "storage_broker" or "skN"."""
+        pid = self.pid(daemon)
+        os.kill(pid, signal.SIGKILL)
+        wait_until(lambda: not pid_alive(pid), what=f"the end of {daemon}", interval=0.01)
+
+    def start_daemon(self, daemon):
+        if daemon.startswith("sk"):
+            return self.helium("safekeeper", "start", daemon.removeprefix("sk"))
+        return self.helium(daemon, "start")
+
+    def restart(self, daemon, pause=0.0):
+        self.kill(daemon)
+        time.sleep(pause)
+        self.start_daemon(daemon)
+
+    def wait_for_attach(self):
+        wait_until(lambda: self.run("tenant", "config", check=False).returncode == 0, 60, "the attach of the tenant")
+
+    def lose_pageserver_disk(self):
+        self.kill("pageserver")
+        shutil.rmtree(self.pid_file("pageserver").parent / "tenants")
+        self.start_daemon("pageserver")
+        self.wait_for_attach()
+
+    # --- HTTP
+
+    def token(self, holder="control"):
+        """Returns the token of a holder such as "endpoint-main" or "safekeeper-1", or None if authentication is off."""
+        with contextlib.suppress(FileNotFoundError):
+            return re.search(r"^token (\S+)$", (self.repo / "keys" / "holders" / holder).read_text(), re.M).group(1)
+
+    def pageserver(self, method, path, body=None, **options):
+        return http(method, self.pageserver_http, path, body, **options)
+
+    def timeline_path(self, timeline_id=None):
+        return f"/v1/tenant/{self.tenant_id}/timeline/{timeline_id or self.main_id}"
+
+    def timeline(self, timeline_id=None):
+        return self.pageserver("GET", self.timeline_path(timeline_id))
+
+    def checkpoint(self, timeline_id=None):
+        return self.pageserver("PUT", self.timeline_path(timeline_id) + "/checkpoint", timeout=300)
+
+    def safekeeper(self, number, method="GET", path=None, body=None):
+        return http(method, self.safekeeper_http + number - 1, path or self.timeline_path(), body)
+
+    def wait_for_ingest(self, lsn, timeline_id=None, timeout=60):
+        wait_until(lambda: parse_lsn(self.timeline(timeline_id)["last_record_lsn"]) >= parse_lsn(lsn), timeout,
+                   f"ingest up to {lsn}")
+
+    # --- logs
+
+    def log_files(self):
+        return [path for path in self.repo.rglob("*.log") if "pgdata" not in path.parts]
+
+    def expect_log(self, *patterns):
+        """Allows WARN and ERROR lines that match one of these regular expressions. Any other such line fails the test.
+
+        Each pattern must quote at least two words of a message, because a shorter one would allow unrelated lines.
+        """
+        for pattern in patterns:
+            assert all(re.search(r"\w\W? \W?\w", part) for part in pattern.split("|")), f"{pattern!r} allows too many log lines"
+        self.expected_log += patterns
+
+    def unexpected_log_lines(self):
+        lines = []
+        for path in self.log_files():
+            for line in path.read_text(errors="replace").splitlines():
+                try:
+                    record = json.loads(line)
+                except json.JSONDecodeError:
+                    continue
+                if not isinstance(record, dict) or record.get("level") not in ("WARN", "ERROR"):
+                    continue
+                if not any(re.search(pattern, line) for pattern in self.expected_log):
+                    lines.append(f"{path.relative_to(self.repo)}: {line}")
+        return lines
+
+    def check_logs(self):
+        unexpected = self.unexpected_log_lines()
+        assert not unexpected, "log lines that no expect_log() allowed:\n" + "\n".join(unexpected[:20])
+
+    # --- cleanup
+
+    def destroy(self):
+        """Ends every process of the cluster, whatever state a test left it in."""
+        if not self.repo.exists():
+            return
+        with contextlib.suppress(Exception):
+            self.run("stop", "-m", "immediate", check=False, timeout=60)
+        for path in self.repo.rglob("*.pid"):
+            if path.name == "postmaster.pid":
+                continue
+            with contextlib.suppress(OSError, ValueError):
+                pid = int(path.read_text())
+                command = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()
+                if os.fsencode(self.repo) in command:
+                    os.kill(pid, signal.SIGKILL)
+
+
+class Endpoint:
+    user = USER
+    options = ()  # extra options for `helium endpoint create`
+
+    def __init__(self, cluster, name, branch, settings):
+        self.cluster = cluster
+        self.name = name
+        self.branch = branch
+        self.settings = settings
+
+    @property
+    def folder(self):
+        return self.cluster.repo / "endpoints" / self.name
+
+    def create(self):
+        arguments = ["endpoint", "create", self.name, "--branch-name", self.branch, *self.options]
+        for setting, value in self.settings.items():
+            arguments += ["-c", f"{setting}={value}"]
+        self.cluster.helium(*arguments)
+        self.read_registration()
+
+    def read_registration(self):
+        registration = json.loads((self.folder / "endpoint.json").read_text())
+        self.pg_port = registration["pg_port"]
+        self.http_port = registration["http_port"]
+        self.timeline_id = registration["timeline_id"]
+
+    def start(self, take_over=False):
+        return self.cluster.helium("endpoint", "start", self.name, *(["--take-over"] if take_over else []))
+
+    def stop(self, mode="fast", destroy=False):
+        return self.cluster.helium("endpoint", "stop", self.name, "-m", mode, *(["--destroy"] if destroy else []))
+
+    def restart(self, mode="fast"):
+        self.stop(mode)
+        self.start()
+
+    def forget(self):
+        """Deletes all local files of the stopped endpoint and creates the endpoint again."""
+        shutil.rmtree(self.folder)
+        self.create()
+
+    def kill(self):
+        """Kills the agent, and with it every PostgreSQL process."""
+        pids = [self.agent_pid, *self.postgres_pids()]
+        os.kill(pids[0], signal.SIGKILL)
+        wait_until(lambda: not any(map(pid_alive, pids)), what="the end of the compute")
+
+    def lose(self):
+        """Simulates the loss of the endpoint's machine and its replacement by a new one."""
+        self.kill()
+        self.forget()
+        self.start()
+
+    @property
+    def agent_pid(self):
+        return int((self.folder / "compute_ctl.pid").read_text())
+
+    def postgres_pids(self):
+        """Returns the pids of the postmaster and its children."""
+        return [pid for pid in _descendants(self.agent_pid) if pid != self.agent_pid]
+
+    def status(self):
+        return http("GET", self.http_port, "/v1/status")
+
+    def metric(self, name):
+        """Returns the value of the agent's metric helium_compute_NAME."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_port}/metrics") as answer:
+            return float(re.search(rf"^helium_compute_{name} (\S+)$", answer.read().decode(), re.M).group(1))
+
+    # --- SQL
+
+    def dsn(self, database="postgres"):
+        return f"host=127.0.0.1 port={self.pg_port} user={self.user} password={PASSWORD} dbname={database} connect_timeout=10"
+
+    def connect(self, database="postgres", autocommit=True):
+        return psycopg.connect(self.dsn(database), autocommit=autocommit)
+
+    def sql(self, query, *parameters, database="postgres"):
+        """Runs one statement and returns its rows, if it has any."""
+        with self.connect(database) as connection:
+            cursor = connection.execute(query, parameters or None)
+            return cursor.fetchall() if cursor.description else None
+
+    def value(self, query, *parameters, database="postgres"):
+        return self.sql(query, *parameters, database=database)[0][0]
+
+    def lsn(self):
+        """Returns the LSN up to which all WAL is acknowledged."""
+        return self.value("SELECT pg_current_wal_flush_lsn()::text")
+
+    def wait_for_sql(self, timeout=60):
+        def answers():
+            try:
+                return self.value("SELECT 1") == 1
+            except psycopg.Error:
+                return False
+        wait_until(answers, timeout, f"endpoint {self.name} taking connections")
+
+    # --- PostgreSQL's own tools
+
+    def tool(self, name, *arguments, check=True, timeout=300, database="postgres"):
+        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(self.pg_port), "PGUSER": self.user, "PGDATABASE": database}
+        result = subprocess.run([PG_BIN / name, *arguments], env=env, stdin=subprocess.DEVNULL, capture_output=True,
+                                text=True, timeout=timeout)
+        if check:
+            assert result.returncode == 0, f"{name} {arguments}: {result.stdout[-2000:]}{result.stderr[-2000:]}"
+        return result
+
+    def pgbench_init(self, scale=1, *options):
+        self.tool("pgbench", "-i", "-q", "-s", str(scale), *options)
+
+    def pgbench(self, seconds=5, clients=4, *options):
+        """Runs pgbench to completion and returns the number of transactions."""
+        result = self.tool("pgbench", "-n", "-T", str(seconds), "-c", str(clients), "-j", "2", *options,
+                           timeout=seconds + 120)
+        return int(re.search(r"transactions actually processed: (\d+)", result.stdout).group(1))
+
+    def start_pgbench(self, seconds, clients=4, *options):
+        return PgbenchRun(self, seconds, clients, options)
+
+    def check_pgbench_sums(self):
+        """Checks the TPC-B invariant and returns the number of history rows."""
+        with self.connect(autocommit=False) as connection:
+            connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            def scalar(query):
+                return connection.execute(query).fetchone()[0]
+            accounts = scalar("SELECT coalesce(sum(abalance), 0) FROM pgbench_accounts")
+            tellers = scalar("SELECT coalesce(sum(tbalance), 0) FROM pgbench_tellers")
+            branches = scalar("SELECT coalesce(sum(bbalance), 0) FROM pgbench_branches")
+            history = scalar("SELECT coalesce(sum(delta), 0) FROM pgbench_history")
+            assert accounts == tellers == branches == history, (accounts, tellers, branches, history)
+            return scalar("SELECT count(*) FROM pgbench_history")
+
+    def amcheck(self):
+        self.sql("CREATE EXTENSION IF NOT EXISTS amcheck")
+        result = self.tool("pg_amcheck", "--heapallindexed", "--parent-check", "--no-dependent-toast", "--all",
+                           "--install-missing", check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
+
+
+class PgbenchRun:
+    """Runs pgbench in the background. Its log counts the transactions that clients saw committed."""
+
+    def __init__(self, endpoint, seconds, clients, options):
+        self.endpoint = endpoint
+        env = os.environ | {"PGHOST": "127.0.0.1", "PGPORT": str(endpoint.pg_port), "PGUSER": endpoint.user,
+                            "PGDATABASE": "postgres"}
+        self.process = subprocess.Popen(
+            [PG_BIN / "pgbench", "-n", "-T", str(seconds), "-c", str(clients), "-j", "2", "-P", "1", *options], env=env,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.timeout = seconds + 120
+
+    def finish(self):
+        """Waits for pgbench to exit and returns the number of transactions. Fails if a client was aborted."""
+        stdout, stderr = self.process.communicate(timeout=self.timeout)
+        assert self.process.returncode == 0, stdout[-2000:] + stderr[-3000:]
+        return int(re.search(r"transactions actually processed: (\d+)", stdout).group(1))
+
+    def stop(self):
+        """Terminates pgbench early."""
+        self.process.terminate()
+        self.abandon()
+
+    def abandon(self):
+        """Waits for pgbench to exit after its server has gone away."""
+        stdout, _ = self.process.communicate(timeout=self.timeout)
+        found = re.search(r"transactions actually processed: (\d+)", stdout)
+        return int(found.group(1)) if found else 0
+
+
+def _descendants(pid):
+    children = {}
+    for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError, IndexError):
+            fields = path.read_text().rsplit(")", 1)[1].split()
+            if fields[0] not in "ZX":
+                children.setdefault(int(fields[1]), []).append(int(path.parent.name))
+    found, todo = [], [pid]
+    while todo:
+        current = todo.pop()
+        found.append(current)
+        todo += children.get(current, [])
+    return found

@@ -1,0 +1,179 @@
+"""A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description."""
+
+import datetime
+import functools
+import http.client
+import json
+import pathlib
+import re
+import subprocess
+import urllib.parse
+
+import jsonschema
+import psycopg
+import pytest
+import yaml
+
+from harness.cluster import BIN, ROOT, Cluster, _keep_images, _lend_images, wait_until
+
+
+@functools.cache
+def node_modules():
+    """Returns the directory that contains Neon's own clients, and installs them if necessary."""
+    return pathlib.Path(subprocess.run([ROOT / "scripts" / "neon_clients"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
+
+
+@functools.cache
+def description():
+    return yaml.load((node_modules() / "@neondatabase/api-client/public-v2-for-users.gen.yaml").read_text(), yaml.CSafeLoader)
+
+
+@functools.cache
+def validator(method, template, status):
+    answers = {str(code): each for code, each in description()["paths"][template][method.lower()]["responses"].items()}
+    answer = answers["default" if status >= 400 else str(status)]
+    if "$ref" in answer:
+        answer = description()["components"]["responses"][answer["$ref"].split("/")[-1]]
+    formats = jsonschema.FormatChecker(())
+    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
+    return jsonschema.Draft4Validator(answer["content"]["application/json"]["schema"], jsonschema.RefResolver("", description()), formats)
+
+
+def check_answer(method, path, status, body):
+    fitting = [each for each, methods in description()["paths"].items()
+               if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
+    is_later = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
+    assert fitting or status >= 400 or is_later, f"{method} {path} is not described"
+    if fitting and status != 204:
+        validator(method, min(fitting, key=lambda each: each.count("{")), status).validate(body)
+
+
+class Api:
+    def __init__(self, cluster, key):
+        self.cluster, self.key = cluster, key
+
+    def send(self, method, path, body=None, headers=None):
+        """Sends a request. Returns the HTTP status and the JSON body."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.cluster.api_port, timeout=180)
+        try:
+            connection.request(method, "/api/v2" + path, json.dumps(body) if isinstance(body, dict) else body,
+                               {"Authorization": f"Bearer {self.key}"} | (headers or {}))
+            answer = connection.getresponse()
+            status, content = answer.status, json.loads(answer.read() or "null")
+        finally:
+            connection.close()
+        check_answer(method, path, status, content)
+        return status, content
+
+    def __call__(self, method, path, body=None, headers=None, wait=True):
+        """Sends a request that must succeed. With `wait`, returns after its operations have finished."""
+        status, content = self.send(method, path, body, headers)
+        assert status in (200, 201, 202) or (status == 204 and "hard_delete" in path), (method, path, status, content)
+        if wait and content and method != "GET":
+            self.finish(content)
+        return content
+
+    def refused(self, status, method, path, body=None, headers=None):
+        answer = self.send(method, path, body, headers)
+        assert answer[0] == status, (method, path, body, answer)
+        return answer[1] and answer[1]["message"]
+
+    def operation(self, known):
+        return self("GET", f"/projects/{known['project_id']}/operations/{known['id']}")["operation"]
+
+    def finish(self, answer, status="finished"):
+        for each in answer.get("operations", []):
+            if each["status"] != status:
+                wait_until(lambda: self.operation(each)["status"] != "running", 180, f"the end of {each}")
+                assert self.operation(each)["status"] == status, self.operation(each)
+
+    def project(self, **options):
+        """Creates a project and returns its first branch."""
+        return Branch(self, self("POST", "/projects", {"project": options}))
+
+
+class Branch:
+    """A branch as described by the response to its creation. `project`, `path` and `endpoint` are API paths."""
+
+    def __init__(self, api, answer):
+        self.api, self.answer = api, answer
+        self.id, self.project_id = answer["branch"]["id"], answer["branch"]["project_id"]
+        self.project = f"/projects/{self.project_id}"
+        self.path = f"{self.project}/branches/{self.id}"
+        if answer["endpoints"]:
+            self.endpoint_id = answer["endpoints"][0]["id"]
+            self.endpoint = f"{self.project}/endpoints/{self.endpoint_id}"
+            self.folder = api.cluster.repo / "endpoints" / self.endpoint_id
+        if answer.get("connection_uris"):
+            self.uri = answer["connection_uris"][0]["connection_uri"]
+            self.password = urllib.parse.urlsplit(self.uri).password
+
+    def order(self, endpoint=True, **options):
+        return {"branch": {"parent_id": self.id} | options, "endpoints": [{"type": "read_write"}] * endpoint}
+
+    def child(self, endpoint=True, **options):
+        return Branch(self.api, self.api("POST", f"{self.project}/branches", self.order(endpoint, **options)))
+
+    def get(self):
+        return self.api("GET", self.path)["branch"]
+
+    def state(self):
+        return self.api("GET", self.endpoint)["endpoint"]["current_state"]
+
+    def agent_pid(self):
+        return int((self.folder / "compute_ctl.pid").read_text())
+
+    def connect(self, **options):
+        """Connects through the proxy, which wakes the endpoint."""
+        return psycopg.connect(self.uri, autocommit=True, **options)
+
+    def sql(self, query, **options):
+        """Runs a query. Returns the first value of the result, if there is one."""
+        with self.connect(**options) as connection:
+            cursor = connection.execute(query)
+            return cursor.fetchone()[0] if cursor.description else None
+
+    def timelines(self):
+        """Returns the project's timeline ids as the command line lists them. Asserts that the pageserver has the
+        same."""
+        cluster = self.api.cluster
+        known = {each["timeline_id"] for each in json.loads(cluster.helium("timeline", "list", "--json", "--tenant-id", self.project_id))}
+        assert known == {each["timeline_id"] for each in cluster.pageserver("GET", f"/v1/tenant/{self.project_id}/timeline")}
+        return known
+
+
+def as_admin(branch, query):
+    """Wakes the endpoint and runs a query as the administrator on the endpoint's own port."""
+    branch.api("POST", branch.endpoint + "/start")
+    port = json.loads((branch.folder / "endpoint.json").read_text())["pg_port"]
+    with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", autocommit=True) as admin:
+        admin.execute(query)
+
+
+class ControlledCluster(Cluster):
+    def __init__(self, folder, **options):
+        if not (BIN / "helium_proxy").exists():
+            pytest.skip("helium_proxy is not built")
+        super().__init__(folder, tenant=False, **options)
+        _lend_images(self.repo / "pageserver_1" / "initdb_cache")
+        self.api = self.key("tests")
+
+    def start(self):
+        return self.helium("start")
+
+    def key(self, *arguments):
+        return Api(self, self.helium("api-key", "create", *arguments).splitlines()[-1])
+
+    def configure(self, **settings):
+        """Changes the control plane's settings. They take effect with the next request."""
+        config = json.loads((self.repo / "config.json").read_text())
+        config["control"] |= settings
+        (self.repo / "new.json").write_text(json.dumps(config))
+        (self.repo / "new.json").rename(self.repo / "config.json")
+
+    def status(self):
+        return json.loads(self.helium("status", "--json"))
+
+    def destroy(self):
+        _keep_images(self.repo / "pageserver_1" / "initdb_cache")
+        super().destroy()

@@ -1,0 +1,178 @@
+"""Tests the proxy step by step, between hostile clients and a simulated compute."""
+
+import contextlib
+import os
+import pathlib
+import ssl
+import struct
+import subprocess
+
+import pytest
+
+from harness.cluster import wait_until
+from harness.proxy_rig import SSL_REQUEST, WELCOME, Client, LoneProxy, Refused, message, metric, startup
+
+
+@pytest.fixture
+def proxy(folder):
+    with LoneProxy(folder, "--strangers", "20", "--guesses-per-minute", "3", "--login-seconds", "600") as running:
+        yield running
+
+
+def test_it_agrees_to_sleep_only_at_rest_and_passes_nothing_on_until_the_agent_opens(proxy):
+    client = Client(proxy.port).tls()
+    backend = proxy.log_in(client)
+
+    def votes(epoch, word):
+        proxy.say(f"quiesce {epoch}")
+        proxy.hears(f"{word} {epoch}")
+
+    def answer(status):
+        backend.send(message(b"Z", status))
+        client.until(b"Z")
+
+    for epoch, status, word in [(1, b"T", "busy"), (3, b"I", "agree")]:
+        client.query("sent")
+        backend.until(b"Q")
+        votes(epoch, "busy")
+        answer(status)
+        votes(epoch + 1, word)
+
+    client.query("in time")
+    proxy.hears("busy 4")
+    proxy.say("open 1 de")
+    assert backend.until(b"Q") == b"in time\0"
+    answer(b"I")
+
+    votes(5, "agree")
+    client.query("too late")
+    proxy.hears("busy 5")
+    proxy.link.socket.shutdown(1)
+    assert proxy.link.socket.recv(1) == b""
+    backend.send(message(b"E", b"SFATAL\0C57P01\0\0")).socket.shutdown(1)
+    with pytest.raises(Refused, match="57P01"):
+        client.value()
+    assert backend.socket.recv(1) == b""
+
+
+def test_a_server_that_does_not_prove_the_verifier_gets_no_client(proxy):
+    with pytest.raises(Refused, match="does not authenticate"):
+        proxy.log_in(Client(proxy.port), password="another tenant's")
+    for trick in [WELCOME, message(b"R", b"\0\0\0\3"), message(b"S", bytes(1000)) * 70]:
+        client = Client(proxy.port)
+        backend = proxy.authenticate(client).send(trick)
+        with pytest.raises(Refused, match="does not authenticate"):
+            client.query("secret").ready()
+        with pytest.raises(Refused, match="closed"):
+            backend.read(1)
+
+
+def test_what_is_no_login_is_refused_with_a_reason(proxy):
+    for data, reason in [
+        (struct.pack("!I", 1 << 30), "at most 10000 bytes"), (b"GET ", "at most"), (bytes(4), "at most"),
+        (startup(2 << 16, user="ann"), "protocol 2.0"), (startup(user="ann"), "no endpoint is named"),
+        (startup(user="ann", options="endpoint=ep-a/../ep-a"), "malformed"), (startup(user="ann\0@ep-a"), "08P01"),
+        (startup(user="ann@ep-a", options="endpoint=ep-b"), "two endpoints"), (startup(user="cloud_admin@ep-a"), "helium psql"),
+        (startup(user="ann@ep-b") + message(b"Q", b"SELECT 1\0"), "password message"),
+        (startup(user="ann@ep-b") + message(b"p", b"SCRAM-SHA-256"), "malformed"),
+        (startup(user="ann@ep-b") + b"p\x7f\0\0\0", "at most 2048"),
+    ]:
+        with pytest.raises(Refused, match=reason):
+            Client(proxy.port).send(data).ready()
+    with pytest.raises(Refused, match="negotiated once"):
+        Client(proxy.port).tls().send(SSL_REQUEST).ready()
+    with pytest.raises(Refused, match="ALPN"):
+        Client(proxy.port).tls(direct=True).ready()
+    with pytest.raises(OSError):
+        Client(proxy.port).tls("http/1.1", direct=True)
+    injected = Client(proxy.port).send(SSL_REQUEST + startup(user="ann@ep-a"))
+    assert injected.read(1) == b"S"
+    with pytest.raises(Refused, match="closed"):  # the bytes count as a bad handshake: at most an alert
+        injected.read(8)
+    proxy.log_in(Client(proxy.port).tls("postgresql", direct=True))
+    assert "\nUid:\t0" not in pathlib.Path(f"/proc/{proxy.process.pid}/status").read_text()
+
+
+def test_guesses_are_limited_even_side_by_side_and_for_their_address_alone(proxy):
+    for number, client in enumerate([Client(proxy.port).greet("%s{}\"@ep-b") for _ in range(5)]):
+        with pytest.raises(Refused, match="28P01" if number < 3 else "too many wrong"):
+            client.prove("guess").ready()
+    Client(proxy.port, "127.0.0.2").greet("ann@ep-b")
+    proxy.log_in(Client(proxy.port))
+
+
+def test_silent_and_deaf_clients_keep_nobody_out(proxy):
+    deaf = Client(proxy.port).tls()
+    flood = proxy.log_in(deaf).socket
+    flood.settimeout(0.3)
+    sent, data = 0, os.urandom(1 << 20) * 64
+    with pytest.raises(TimeoutError):  # the proxy does not read what it cannot forward
+        while sent < len(data):
+            sent += flood.send(data[sent:sent + 65536])
+    early = Client(proxy.port).tls()
+    silent = [Client(proxy.port, "127.0.0.2").send(b"\x16\3"[number % 2:]) for number in range(100)]
+    wait_until(lambda: metric(proxy.port + 1, "helium_proxy_evictions_total") == len(silent) - 19)
+    proxy.log_in(early)
+    assert deaf.socket.makefile("rb").read(sent) == data[:sent]
+
+
+def test_a_client_without_a_password_keeps_no_endpoint_awake(proxy):
+    proxy.log_in(Client(proxy.port))
+    proxy.say("quiesce 1")
+    proxy.hears("agree 1")
+    stranger = Client(proxy.port).send(startup(user="ann@ep-a"))
+    Client(proxy.port).greet("ann@ep-b")  # gives the proxy time to process the first client
+    proxy.say("open 1 de")
+    proxy.hears("ask 616e6e")
+    stranger.socket.close()
+
+
+def test_strangers_who_wait_for_an_endpoint_are_bounded_though_they_have_gone(proxy):
+    for _ in range(200):
+        with Client(proxy.port).send(startup(user="ann@ep-a")).socket:
+            Client(proxy.port).greet("ann@ep-b").socket.close()
+    with pytest.raises(Refused, match="53300"):
+        Client(proxy.port).greet("ann@ep-a")
+    assert metric(proxy.port + 1, "helium_proxy_connections") < 30
+
+
+def test_a_stranger_cannot_make_it_derive_keys_without_end(proxy):
+    command = ["openssl", "s_client", "-starttls", "postgres", "-connect", f"127.0.0.1:{proxy.port}"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, bufsize=0) as client:
+        try:
+            with contextlib.suppress(BrokenPipeError):
+                for _ in range(200):
+                    client.stdin.write(b"k\n")
+                    any(b"KEYUPDATE" in line for line in client.stderr)
+            client.wait(30)
+        finally:
+            client.kill()
+
+
+def test_a_deaf_client_ends_with_its_backend(folder):
+    with LoneProxy(folder, "--wait-seconds", "3") as proxy:
+        deaf = Client(proxy.port)
+        with proxy.log_in(deaf).socket as flood, pytest.raises(TimeoutError):
+            flood.settimeout(0.3)
+            flood.sendall(bytes(64 << 20))
+        wait_until(lambda: metric(proxy.port + 1, "helium_proxy_connections") == 0, what="the end of the session")
+
+
+def test_a_silent_client_is_closed_and_a_hostile_copy_of_roles_holds_nothing_up(folder):
+    with LoneProxy(folder, "--login-seconds", "2", "--wait-seconds", "1") as proxy:
+        silent = Client(proxy.port)
+        proxy.agent.close()
+        os.mkfifo(folder / "endpoints/a/roles")
+        with pytest.raises(Refused, match="57P03"):
+            Client(proxy.port).greet("ann@ep-a")
+        assert silent.socket.recv(1) == b""
+
+
+def test_an_own_certificate_and_the_limit_of_sessions(folder):
+    subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -sha384 -nodes -subj /CN=x -keyout key -out cert".split(),
+                   cwd=folder, check=True, capture_output=True)
+    with LoneProxy(folder, "--tls-cert", folder / "cert", "--tls-key", folder / "key", "--sessions-per-endpoint", "1") as proxy:
+        first, second = Client(proxy.port).tls(), Client(proxy.port)
+        assert ssl.DER_cert_to_PEM_cert(first.socket.getpeercert(True)) == (folder / "cert").read_text()
+        with proxy.log_in(first).socket, pytest.raises(Refused, match="at most 1 clients"):
+            proxy.prove(second).ready()

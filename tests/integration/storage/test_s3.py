@@ -1,0 +1,145 @@
+"""An S3 bucket works as the object store, and each problem with it is reported in one sentence (docs/operations/manage.md)."""
+
+import os
+import pathlib
+import socket
+import subprocess
+
+import pytest
+
+from harness.ceph import ceph_server
+from harness.cluster import BIN, wait_until
+from harness.s3_fixtures import s3_options, write_keys
+from s3_server import S3Server
+from test_offload import SAFEKEEPERS, check_received, local_segments, receive_all, wait_until_offloaded
+
+
+@pytest.fixture(autouse=True)
+def no_keys_of_the_user(monkeypatch):
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
+        monkeypatch.delenv(name, raising=False)
+
+
+def write_a_segment(endpoint):
+    endpoint.sql("CREATE TABLE t AS SELECT generate_series(1, 5000) i")
+    endpoint.sql("SELECT pg_switch_wal()")
+    endpoint.sql("INSERT INTO t VALUES (0)")
+
+
+def check_that_wal_leaves_and_comes_back(cluster, endpoint, folder):
+    last = endpoint.lsn()
+    endpoint.stop()
+    wait_until_offloaded(cluster)
+    wait_until(lambda: all(cluster.safekeeper(n)["residency"] == "evicted" for n in SAFEKEEPERS), 60, "sleeping timelines")
+    wait_until(lambda: not any(local_segments(cluster, n) for n in SAFEKEEPERS), 60, "disks without WAL")
+    check_received(cluster, receive_all(cluster, folder, last), last)
+    endpoint.start()
+    endpoint.sql("INSERT INTO t VALUES (-1)")
+    assert endpoint.value("SELECT count(*) FROM t") == 5002
+
+
+def test_wal_goes_to_s3_and_comes_back_though_the_server_fails(make_s3_cluster, s3_server, folder, monkeypatch):
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", s3_server.secret)
+    cluster = make_s3_cluster(init_options=["--keep-wal-mb", "0", "--evict-idle-after", "1"])
+    cluster.expect_log("no answer from the endpoint")
+    endpoint = cluster.endpoint()
+
+    # An unresponsive server does not block a commit, a stop or a start.
+    s3_server.inject("stall", "^(?!GET .*horizon)", times=None)  # the horizon is checked before each upload
+    write_a_segment(endpoint)
+    wait_until(lambda: any(request.startswith("PUT /helium/cluster/wal/") for request in s3_server.requests), 60, "an upload")
+    s3_server.inject("stall", times=None)
+    cluster.helium("safekeeper", "stop", "1")
+    cluster.start_daemon("sk1")
+    with s3_server.lock:
+        s3_server.heal()
+        s3_server.inject("lost", "PUT .*/wal/")
+        s3_server.inject("503", "HEAD .*/wal/", times=2)
+        s3_server.inject("cut", "GET .*partial")
+        s3_server.inject("short_range", "GET .*/wal/.*[0-9A-F]$", times=2)
+    check_that_wal_leaves_and_comes_back(cluster, endpoint, folder)
+    assert s3_server.heal() == 0, "a fault was not met"
+    assert s3_server.keys("cluster/wal/") and not (cluster.repo / "object_store").exists()
+
+    for path in [*cluster.log_files(), cluster.repo / "config.json", pathlib.Path(f"/proc/{cluster.pid('sk1')}/cmdline")]:
+        assert s3_server.secret.encode() not in path.read_bytes(), path
+    endpoint.sql("""COPY t FROM PROGRAM 'test -z "$AWS_SECRET_ACCESS_KEY"'""")
+
+
+def check_refusals(server, cluster, folder):
+    """Returns a function that runs `helium init` with changed options and returns its error."""
+    options = s3_options(server, folder)
+
+    def refused(**changes):
+        changed = dict(zip(options[::2], options[1::2])) | {"--" + name.replace("_", "-"): value for name, value in changes.items()}
+        error = cluster.refused("init", *(word for option in changed.items() if option[1] for word in option))
+        assert not cluster.repo.exists() and server.secret not in error and "hush" not in error
+        return error
+
+    assert "there is no bucket 'other'" in refused(object_store="s3://other")
+    assert "check AWS_ACCESS_KEY_ID" in refused(s3_keys_file=write_keys(folder / "bad", "hush", server.secret))
+    assert "check AWS_SECRET_ACCESS_KEY" in refused(s3_keys_file=write_keys(folder / "bad", server.key_id, "hush"))
+    return refused
+
+
+def test_init_says_what_is_wrong_with_an_s3_store(s3_server, make_cluster, folder):
+    refused = check_refusals(s3_server, make_cluster(start=False), folder)
+    assert "a bucket's name" in refused(object_store="s3://me:hush@helium/")
+    assert "a prefix" in refused(object_store="s3://helium/a/../b")
+    assert "a folder or s3://" in refused(object_store="gs://helium")
+    assert "need --object-store s3://" in refused(object_store=None)
+    assert "needs --s3-endpoint" in refused(s3_endpoint=None)
+    for endpoint in ("localhost:9000", "ftp://localhost", "http://me:hush@localhost", "http://localhost/helium"):
+        assert "--s3-endpoint is https://" in refused(s3_endpoint=endpoint)
+    with socket.socket() as deaf:
+        deaf.bind(("127.0.0.1", 0))
+        assert "no answer from the endpoint" in refused(s3_endpoint=f"http://127.0.0.1:{deaf.getsockname()[1]}")
+    assert "use --s3-region us-east-1" in refused(s3_region="north-1")
+    assert "there are no keys" in refused(s3_keys_file=None)
+    assert "No such file" in refused(s3_keys_file="absent")
+    assert "needs the lines" in refused(s3_keys_file=write_keys(folder / "bad", "hush", ""))
+    (folder / "bad").chmod(0o640)
+    assert "chmod 600" in refused(s3_keys_file=str(folder / "bad"))
+    s3_server.flaw = "ignores_conditions"
+    assert "no conditional put" in refused()
+    assert not s3_server.objects
+
+
+def test_s3_by_https_trusts_whom_it_is_told_to(make_cluster, folder):
+    certificate, key = folder / "certificate.pem", folder / "key.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", "-addext",
+                    "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    cluster = make_cluster(start=False)
+    with S3Server(tls=(certificate, key)) as server:
+        server.region = "north-1"
+        init = ["init", *cluster.port_options(), *s3_options(server, folder), "--s3-region", "north-1"]
+        assert "certificate is not trusted" in cluster.refused(*init)
+        init += ["--s3-ca-file", "../certificate.pem"]
+        assert "for another name" in cluster.refused(*(word.replace("//127.0.0.1", "//localhost") for word in init))
+        assert not server.requests
+        cluster.helium(*init)
+        server.requests.clear()
+        cluster.start()
+        assert server.requests
+        cluster.stop()
+
+
+def test_no_program_loads_the_libraries_for_s3_at_its_start():
+    for program in ("helium", "compute_ctl", "safekeeper", "pageserver"):
+        assert "libcurl" not in subprocess.run(["ldd", BIN / program], capture_output=True, text=True, check=True).stdout
+
+
+@pytest.mark.long
+def test_ceph_passes_what_the_light_s3_server_does(make_cluster, folder):
+    with ceph_server(folder / "ceph") as server:
+        environment = os.environ | {"HELIUM_TEST_S3_ENDPOINT": server.endpoint, "HELIUM_TEST_S3_BUCKET": server.bucket,
+                                    "AWS_ACCESS_KEY_ID": server.key_id, "AWS_SECRET_ACCESS_KEY": server.secret}
+        battery = subprocess.run([BIN.parent / "tests" / "store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
+                                 capture_output=True, text=True, timeout=600)
+        assert battery.returncode == 0 and "[       OK ]" in battery.stdout, battery.stdout + battery.stderr
+        check_refusals(server, make_cluster("refused", start=False), folder)
+        cluster = make_cluster(init_options=[*s3_options(server, folder), "--keep-wal-mb", "0", "--evict-idle-after", "1"])
+        endpoint = cluster.endpoint()
+        write_a_segment(endpoint)
+        check_that_wal_leaves_and_comes_back(cluster, endpoint, folder)
+        cluster.stop()
