@@ -130,7 +130,8 @@ int run(int argc, char** argv) {
   }
   if (status) return 0;
   std::fflush(stdout);
-  fmt::print(stderr, "{} {}\n", error_word(), status.error().full_text());
+  fmt::print(stderr, "{} {}\n", error_word(), status.error().description());
+  if (!status.error().hint.empty()) fmt::print(stderr, "hint: {}\n", status.error().hint);
   return 1;
 }
 

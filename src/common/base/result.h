@@ -2,7 +2,8 @@
 // invariants use CHECK instead.
 //
 // An error code exists only where a caller acts on it. Everything else goes into the message, which has the form "verb
-// object: cause" and gains context as it propagates. These are plain values that any thread may use.
+// object: cause" and gains context as it propagates. Advice goes into the hint. No code may depend on the wording of
+// either. These are plain values that any thread may use.
 
 #pragma once
 
@@ -43,14 +44,19 @@ struct [[nodiscard]] Error {
   // Text for the operator only, such as paths, log lines or the names of other projects. Logs and the command line
   // print it. The API and the proxy never send it to a client.
   std::string detail;
+  // Tells the reader what to do, in full sentences: "Run 'helium start'." It is empty if there is no useful advice.
+  std::string hint;
 
-  // Prefixes the message with "what: ". The code and the detail do not change.
+  // Prefixes the message with "what: ". The other fields do not change.
   Error context(std::string_view what) && {
-    return Error{code, std::string(what) + ": " + std::move(message), std::move(detail)};
+    return Error{code, std::string(what) + ": " + std::move(message), std::move(detail), std::move(hint)};
   }
 
-  // Returns the message followed by the detail, for logs and the command line.
-  std::string full_text() const { return detail.empty() ? message : message + ": " + detail; }
+  // Returns the message followed by the detail.
+  std::string description() const { return detail.empty() ? message : message + ": " + detail; }
+
+  // Returns the message, the detail and the hint as one line, for logs and for protocols that have only one text field.
+  std::string full_text() const { return hint.empty() ? description() : description() + ". " + hint; }
 };
 
 template <typename T>
@@ -59,6 +65,9 @@ using Status = Result<void>;
 
 inline std::unexpected<Error> fail(ErrorCode code, std::string message) {
   return std::unexpected(Error{code, std::move(message)});
+}
+inline std::unexpected<Error> fail(ErrorCode code, std::string message, std::string hint) {
+  return std::unexpected(Error{.code = code, .message = std::move(message), .hint = std::move(hint)});
 }
 inline std::unexpected<Error> fail(Error error) { return std::unexpected(std::move(error)); }
 
