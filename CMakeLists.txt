@@ -25,6 +25,7 @@ endif()
 
 add_library(project_options INTERFACE)
 target_compile_options(project_options INTERFACE -Wall -Wextra -Wno-missing-field-initializers)
+target_compile_options(project_options INTERFACE $<$<CXX_COMPILER_ID:Clang>:-Wthread-safety>)
 target_compile_options(project_options INTERFACE -msse4.2)
 target_include_directories(project_options INTERFACE ${CMAKE_SOURCE_DIR}/src)
 

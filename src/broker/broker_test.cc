@@ -5,13 +5,12 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <map>
-#include <mutex>
 
 #include "common/auth/test_keys.h"
 #include "common/base/cluster_identity.h"
 #include "broker/broker.grpc.pb.h"
+#include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 #include "common/broker_client/message.h"
 #include "broker/server.h"
@@ -46,7 +45,7 @@ class Inbox {
  public:
   std::function<void(const TimelineProgress&)> receiver() {
     return [this](const TimelineProgress& value) {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       last_[{value.id, value.safekeeper_id}] = value;
       ++received_;
       changed_.notify_all();
@@ -54,24 +53,24 @@ class Inbox {
   }
   // Waits until the last value of this timeline and safekeeper equals `expected`.
   bool wait_for(const TimelineProgress& expected, std::chrono::milliseconds timeout = 5s) {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     return changed_.wait_for(lock, timeout, [&] {
       const auto found = last_.find({expected.id, expected.safekeeper_id});
       return found != last_.end() && found->second == expected;
     });
   }
   size_t size() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return last_.size();
   }
   size_t received() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return received_;
   }
 
  private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   std::map<std::pair<TenantTimelineId, uint64_t>, TimelineProgress> last_;
   size_t received_ = 0;
 };

@@ -2,13 +2,15 @@
 
 #include <vector>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::broker {
 
 void Hub::publish(const TimelineProgress& progress) {
   const Key key{progress.id, progress.safekeeper_id};
   std::vector<std::shared_ptr<Wakeable>> idle;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     store(key, progress);
     ++published_;
     for (auto& [id, subscriber] : subscribers_) {
@@ -38,7 +40,7 @@ void Hub::store(const Key& key, const TimelineProgress& progress) {
 }
 
 Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (subscribers_.size() >= limits_.subscribers_max) return fail(ErrorCode::kUnavailable, "too many subscribers");
   Subscriber& subscriber = subscribers_[++last_id_];
   subscriber.filter = filter;
@@ -58,12 +60,12 @@ Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter,
 }
 
 void Hub::unsubscribe(SubscriberId id) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   subscribers_.erase(id);
 }
 
 std::optional<TimelineProgress> Hub::take(SubscriberId id) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = subscribers_.find(id);
   if (found == subscribers_.end()) return std::nullopt;
   Subscriber& subscriber = found->second;
@@ -80,7 +82,7 @@ std::optional<TimelineProgress> Hub::take(SubscriberId id) {
 }
 
 Hub::Counts Hub::counts() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return {entries_.size(), subscribers_.size(), published_, delivered_};
 }
 

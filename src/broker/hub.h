@@ -14,12 +14,12 @@
 #include <list>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <utility>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 
 namespace helium::broker {
@@ -72,7 +72,7 @@ class Hub {
   void store(const Key& key, const TimelineProgress& progress);
 
   const Limits limits_;
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::map<Key, Entry> entries_;
   std::list<Key> by_age_;  // The least recently updated key comes first.
   std::map<SubscriberId, Subscriber> subscribers_;

@@ -2,12 +2,11 @@
 
 #include <grpcpp/grpcpp.h>
 
-#include <mutex>
-
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
 #include "broker/broker.grpc.pb.h"
+#include "common/base/threads/mutex.h"
 #include "common/broker_client/message.h"
 
 namespace helium::broker {
@@ -99,7 +98,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
       return;
     }
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       id_ = *id;
     }
     StartSendInitialMetadata();
@@ -109,7 +108,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   void wake() override { write_next(); }
   void OnWriteDone(bool ok) override {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       writing_ = false;
       canceled_ |= !ok;
     }
@@ -117,7 +116,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   }
   void OnCancel() override {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       canceled_ = true;
     }
     write_next();
@@ -131,7 +130,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
  private:
   void finish(grpc::Status status) {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (finished_) return;
       finished_ = true;
     }
@@ -143,7 +142,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   void write_next() {
     bool write = false;
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (writing_ || finished_) return;
       if (!canceled_) {
         if (id_ == 0) return;
@@ -163,7 +162,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   Hub& hub_;
   std::shared_ptr<SubscribeReactor> self_;
   std::unique_ptr<auth::TokenWatch> watch_;
-  std::mutex mutex_;
+  Mutex mutex_;
   Hub::SubscriberId id_ = 0;
   bool writing_ = false;
   bool canceled_ = false;

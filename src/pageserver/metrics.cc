@@ -8,8 +8,8 @@
 
 #include <algorithm>
 #include <atomic>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "common/pg/wal/wal_record.h"
 
 namespace helium::pageserver {
@@ -24,11 +24,11 @@ const prometheus::Histogram::BucketBoundaries kSeconds = {0.00005, 0.0001, 0.000
 
 class ScrapedRegistry : public prometheus::Registry {
  public:
-  mutable std::mutex source_mutex;
+  mutable Mutex source_mutex;
   Metrics::Source source;
   std::vector<prometheus::MetricFamily> Collect() const override {
     std::vector<prometheus::MetricFamily> families = prometheus::Registry::Collect();
-    const std::lock_guard lock(source_mutex);
+    const MutexLock lock(source_mutex);
     if (source) source(families);
     return families;
   }
@@ -142,7 +142,7 @@ void Metrics::count_refused_message(std::string_view reason) {
 void Metrics::count_connection(int change) { impl_->connections.Increment(change); }
 
 void Metrics::set_source(Source source) {
-  std::lock_guard lock(impl_->registry->source_mutex);
+  MutexLock lock(impl_->registry->source_mutex);
   impl_->registry->source = std::move(source);
 }
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::proxy {
 namespace {
 
@@ -27,7 +29,7 @@ bool is_loopback(const wire::IpAddress& address) {
 
 Lobby::Place::Place(Lobby& lobby, const wire::IpAddress& address, std::function<void()> evict)
     : lobby_(lobby), origin_(origin_of(address)) {
-  const std::lock_guard lock(lobby.mutex_);
+  const MutexLock lock(lobby.mutex_);
   if (lobby.taken_ == lobby.places_) {
     const auto crowd = std::ranges::max_element(lobby.guests_, {}, [](const auto& each) {
       return std::pair(each.second.size(), ~each.second.begin()->first);
@@ -41,7 +43,7 @@ Lobby::Place::Place(Lobby& lobby, const wire::IpAddress& address, std::function<
 }
 
 Lobby::Place::~Place() {
-  const std::lock_guard lock(lobby_.mutex_);
+  const MutexLock lock(lobby_.mutex_);
   lobby_.remove(origin_, number_);
 }
 
@@ -51,12 +53,12 @@ void Lobby::remove(wire::IpAddress origin, uint64_t number) {
 }
 
 Waiters::Place::Place(Waiters& waiters, std::string endpoint) : waiters_(waiters), endpoint_(std::move(endpoint)) {
-  const std::lock_guard lock(waiters_.mutex_);
+  const MutexLock lock(waiters_.mutex_);
   is_one_too_many_ = ++waiters_.counts_[endpoint_] > waiters_.per_endpoint_;
 }
 
 Waiters::Place::~Place() {
-  const std::lock_guard lock(waiters_.mutex_);
+  const MutexLock lock(waiters_.mutex_);
   if (--waiters_.counts_[endpoint_] == 0) waiters_.counts_.erase(endpoint_);
 }
 
@@ -75,14 +77,14 @@ Guesses::Count* Guesses::slowing_count(const Attempt& key) {
 }
 
 bool Guesses::are_used_up(Time now, const Attempt& attempt) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   expire(now);
   const auto found = counts_.find(key_of(attempt));
   return found != counts_.end() && found->second.wrong >= per_minute_;
 }
 
 Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt, Time since) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   expire(now);
   Count* const count = slowing_count(key_of(attempt));
   if (count == nullptr) return now;
@@ -97,7 +99,7 @@ Guesses::Time Guesses::take_turn(Time now, const Attempt& attempt, Time since) {
 }
 
 void Guesses::count_wrong(Time now, const Attempt& attempt) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   expire(now);
   const Attempt key = key_of(attempt);
   ++counts_[key].wrong;
@@ -106,7 +108,7 @@ void Guesses::count_wrong(Time now, const Attempt& attempt) {
 }
 
 void Guesses::count_right(Time now, const Attempt& attempt) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const Attempt key = key_of(attempt);
   if (Count* const count = slowing_count(key)) count->next_check = now;  // a correct password does not use up a turn
   if (proved_.size() >= kEntriesMax) proved_.clear();
@@ -114,7 +116,7 @@ void Guesses::count_right(Time now, const Attempt& attempt) {
 }
 
 size_t Guesses::entries() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return counts_.size() + proved_.size();
 }
 

@@ -7,10 +7,10 @@
 #include <chrono>
 #include <functional>
 #include <map>
-#include <mutex>
 #include <set>
 #include <string>
 
+#include "common/base/threads/mutex.h"
 #include "common/wire/route.h"
 
 namespace helium::proxy {
@@ -49,7 +49,7 @@ class Lobby {
   void remove(wire::IpAddress origin, uint64_t number);
 
   const size_t places_;
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<wire::IpAddress, std::map<uint64_t, std::function<void()>>> guests_;
   size_t taken_ = 0;
   uint64_t entered_ = 0;
@@ -76,7 +76,7 @@ class Waiters {
 
  private:
   const size_t per_endpoint_;
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<std::string, size_t> counts_;
 };
 
@@ -123,7 +123,7 @@ class Guesses {
   Count* slowing_count(const Attempt& key);
 
   const uint32_t per_minute_;
-  std::mutex mutex_;
+  Mutex mutex_;
   Time since_;
   std::map<Attempt, Count> counts_;  // an empty role stands for all roles, an empty endpoint for all endpoints
   std::set<Attempt> proved_;

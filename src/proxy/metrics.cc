@@ -1,5 +1,6 @@
 #include "proxy/metrics.h"
 
+#include "common/base/threads/mutex.h"
 #include "proxy/session/refusal.h"
 
 namespace helium::proxy {
@@ -29,7 +30,7 @@ Metrics::Metrics()
 }
 
 std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& route) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::shared_ptr<Usage>& usage = usage_[id];
   if (!usage) {
     const std::map<std::string, std::string> labels{
@@ -40,7 +41,7 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
 }
 
 void Metrics::forget_deleted(const Directory& directory) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::erase_if(usage_, [&](const auto& each) {
     const std::shared_ptr<Usage>& usage = each.second;
     if (usage.use_count() > 1 || directory.route(each.first)) return false;

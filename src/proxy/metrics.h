@@ -10,8 +10,8 @@
 
 #include <map>
 #include <memory>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "proxy/routing/directory.h"
 
 namespace helium::proxy {
@@ -39,7 +39,7 @@ class Metrics {
  private:
   prometheus::Family<prometheus::Gauge>& sessions_;
   prometheus::Family<prometheus::Counter>&logins_, &ingress_, &egress_, &refusals_;
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<std::string, std::shared_ptr<Usage>> usage_;
 };
 

@@ -5,6 +5,7 @@
 #include <chrono>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 #include "safekeeper/timeline/news_pace.h"
 #include "safekeeper/timeline/peer_follower.h"
@@ -194,7 +195,7 @@ std::filesystem::path Safekeeper::creation_mark_of(const TenantTimelineId& id) c
 void Safekeeper::adopt(const std::shared_ptr<Timeline>& timeline) {
   timeline->set_hooks({.wants_housekeeping =
                            [this] {
-                             const std::lock_guard lock(work_mutex_);
+                             const MutexLock lock(work_mutex_);
                              housekeep_soon_ = true;
                              work_.notify_all();
                            },
@@ -205,7 +206,7 @@ void Safekeeper::adopt(const std::shared_ptr<Timeline>& timeline) {
 Status Safekeeper::create_timeline(const ControlFile& initial) {
   const TenantTimelineId id = initial.id;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (options_.environment.disk->exists(tombstone_of(id))) {
       return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted here; its id cannot be used again",
                                                   to_string(id)));
@@ -228,7 +229,7 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   const Status created = create_files(initial);
   if (created) opened = Timeline::open(options_.environment, folder_of(id), options_.id, metrics_);
 
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   being_created_.erase(id);
   if (!created) {
     (void)undo_creation(id);  // If this fails, the marker remains.
@@ -251,7 +252,7 @@ Status Safekeeper::leave_timeline(const TenantTimelineId& id, uint64_t generatio
 Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   std::shared_ptr<Timeline> timeline;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     const auto found = timelines_.find(id);
     if (found == timelines_.end()) {
       if (options_.environment.disk->exists(tombstone_of(id))) return {};
@@ -281,7 +282,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
 Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& id) {
   std::shared_ptr<Timeline> timeline;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     const auto found = timelines_.find(id);
     if (found == timelines_.end()) {
       return fail(ErrorCode::kNotFound, fmt::format("timeline {} is not at safekeeper {}", to_string(id), options_.id));
@@ -293,7 +294,7 @@ Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& i
   if (const Status recovered = timeline->ensure_recovered(); !recovered) {
     if (recovered.error().code == ErrorCode::kCorrupt) {
       log::error("timeline refused", {{"timeline", to_string(id)}, {"error", recovered.error()}});
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       const auto found = timelines_.find(id);
       if (found != timelines_.end() && found->second.timeline == timeline) {
         found->second = {.timeline = nullptr, .broken = recovered.error()};
@@ -306,13 +307,13 @@ Result<std::shared_ptr<Timeline>> Safekeeper::timeline(const TenantTimelineId& i
 }
 
 std::shared_ptr<Timeline> Safekeeper::find(const TenantTimelineId& id) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = timelines_.find(id);
   return found == timelines_.end() ? nullptr : found->second.timeline;
 }
 
 std::vector<Safekeeper::Listed> Safekeeper::timelines() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<Listed> all;
   for (const auto& [id, entry] : timelines_) all.push_back({id, entry.timeline, entry.broken.message});
   return all;
@@ -348,7 +349,7 @@ void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address
 void Safekeeper::on_progress(const broker::TimelineProgress& progress) {
   if (progress.safekeeper_id == options_.id) return;
   {
-    const std::lock_guard lock(heard_mutex_);
+    const MutexLock lock(heard_mutex_);
     heard_[progress.safekeeper_id] = {options_.environment.time->now(), progress.wal_address};
   }
   const std::shared_ptr<Timeline> timeline = find(progress.id);
@@ -367,13 +368,13 @@ void Safekeeper::on_progress(const broker::TimelineProgress& progress) {
 Offloader::Silence Safekeeper::silence() const {
   const auto now = options_.environment.time->now();
   Offloader::Silence silence;
-  const std::lock_guard lock(heard_mutex_);
+  const MutexLock lock(heard_mutex_);
   for (const auto& [id, heard] : heard_) silence[id] = std::chrono::duration_cast<Age>(now - heard.at);
   return silence;
 }
 
 std::optional<HostPort> Safekeeper::address_of(uint64_t safekeeper_id) const {
-  const std::lock_guard lock(heard_mutex_);
+  const MutexLock lock(heard_mutex_);
   const auto heard = heard_.find(safekeeper_id);
   if (heard == heard_.end()) return std::nullopt;
   const auto address = parse_host_port(heard->second.wal_address);
@@ -383,7 +384,7 @@ std::optional<HostPort> Safekeeper::address_of(uint64_t safekeeper_id) const {
 void Safekeeper::follow_loop() {
   PeerFollower follower([this](uint64_t id) { return address_of(id); }, *options_.environment.time);
   std::set<TenantTimelineId> known;
-  std::unique_lock lock(work_mutex_);
+  MutexLock lock(work_mutex_);
   while (!stopping_) {
     work_.wait_for(lock, kFollowInterval, [&] { return stopping_; });
     lock.unlock();
@@ -402,7 +403,7 @@ void Safekeeper::follow_loop() {
 }
 
 void Safekeeper::note_change(const TenantTimelineId& id) {
-  const std::lock_guard lock(work_mutex_);
+  const MutexLock lock(work_mutex_);
   if (changed_.insert(id).second) news_.notify_one();
 }
 
@@ -410,7 +411,7 @@ void Safekeeper::publish_loop() {
   auto last_all = std::chrono::steady_clock::time_point();
   size_t part = 0;
   NewsPace pace;
-  std::unique_lock lock(work_mutex_);
+  MutexLock lock(work_mutex_);
   while (!stopping_) {
     news_.wait_until(lock, last_all + kPublishAllInterval, [&] { return stopping_ || !changed_.empty() || !pace.is_idle(); });
     const std::set<TenantTimelineId> changed = pace.round(std::exchange(changed_, {}));
@@ -453,7 +454,7 @@ void Safekeeper::publish(const TenantTimelineId& id, const Timeline& timeline) {
 }
 
 void Safekeeper::housekeep_loop() {
-  std::unique_lock lock(work_mutex_);
+  MutexLock lock(work_mutex_);
   while (!stopping_) {
     work_.wait_for(lock, kHousekeepInterval, [&] { return stopping_ || housekeep_soon_; });
     housekeep_soon_ = false;
@@ -475,7 +476,7 @@ void Safekeeper::housekeep_loop() {
 void Safekeeper::recover_loop() {
   for (const Listed& listed : timelines()) {
     {
-      const std::lock_guard lock(work_mutex_);
+      const MutexLock lock(work_mutex_);
       if (stopping_) return;
     }
     if (!listed.timeline || listed.timeline->recovered()) continue;
@@ -493,7 +494,7 @@ void Safekeeper::offload_loop() {
                       *options_.environment.time, metrics_);
   std::set<TenantTimelineId> known;
   bool more = false;
-  std::unique_lock lock(work_mutex_);
+  MutexLock lock(work_mutex_);
   while (!stopping_) {
     if (!more) work_.wait_for(lock, kOffloadInterval, [&] { return stopping_; });
     more = false;
@@ -515,7 +516,7 @@ void Safekeeper::offload_loop() {
 
 void Safekeeper::stop() {
   {
-    const std::lock_guard lock(work_mutex_);
+    const MutexLock lock(work_mutex_);
     if (stopping_) return;
     stopping_ = true;
     news_.notify_one();

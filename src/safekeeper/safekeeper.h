@@ -16,17 +16,16 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <filesystem>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <thread>
 #include <vector>
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 #include "common/io/net.h"
 #include "safekeeper/consensus/control_file.h"
@@ -102,7 +101,7 @@ class Safekeeper {
   Metrics metrics_;
   HostPort wal_address_, http_address_;
 
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   struct Entry {
     std::shared_ptr<Timeline> timeline;
     Error broken;
@@ -110,16 +109,16 @@ class Safekeeper {
   std::map<TenantTimelineId, Entry> timelines_;
   std::set<TenantTimelineId> being_created_;
 
-  std::mutex work_mutex_;
-  std::condition_variable work_;
-  std::condition_variable news_;  // Wakes the idle publisher thread.
+  Mutex work_mutex_;
+  CondVar work_;
+  CondVar news_;  // Wakes the idle publisher thread.
   bool stopping_ = false;
   bool housekeep_soon_ = false;
   std::set<TenantTimelineId> changed_;  // Timelines waiting to be published.
   std::unique_ptr<broker::BrokerClient> broker_;
   std::thread publisher_, housekeeper_, recoverer_, offloader_thread_, follower_;
 
-  mutable std::mutex heard_mutex_;
+  mutable Mutex heard_mutex_;
   struct Heard {
     TimeSource::TimePoint at;
     std::string wal_address;

@@ -5,9 +5,8 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 
-#include <mutex>
-
 #include "common/auth/credentials.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
 #include "common/io/peer_owner.h"
@@ -25,7 +24,7 @@ class Knowledge {
     constexpr size_t kRememberedMax = 20'000;
     // Looking up the digest instead of the token keeps the lookup time from leaking the token.
     std::string digest = token_digest(token);
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (good_.contains(digest)) return unverified_claims(token);
     lock.unlock();
     const std::optional<Claims> claims = judge_token(credentials.trust, token);
@@ -40,14 +39,14 @@ class Knowledge {
   const uid_t owner;
 
  private:
-  std::mutex mutex_;
+  Mutex mutex_;
   std::set<std::string> good_{token_digest(credentials.token)};
 };
 
 class OwnFile {
  public:
   Status adopt(Fd file) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (file) HELIUM_TRY(read(file));
     else known_.reset();
     file_ = std::move(file);
@@ -55,7 +54,7 @@ class OwnFile {
   }
   // Rereads the file and returns its current content, or null if authentication is off.
   std::shared_ptr<Knowledge> now() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (file_) std::ignore = read(file_);
     return known_;
   }
@@ -72,7 +71,7 @@ class OwnFile {
     return {};
   }
 
-  std::mutex mutex_;
+  Mutex mutex_;
   Fd file_;
   std::shared_ptr<Knowledge> known_;
 };
@@ -86,7 +85,7 @@ OwnFile& own_file() {
 class Watches {
  public:
   void add(const TokenWatch* watch, std::string token, std::function<void()> end) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     watched_[watch] = {std::move(token), std::move(end), nullptr};
     if (runs_) return;
     Result<std::thread> thread = start_thread([this] { run(); });
@@ -95,7 +94,7 @@ class Watches {
     else watched_[watch].end();
   }
   void remove(const TokenWatch* watch) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     watched_.erase(watch);
   }
 
@@ -108,7 +107,7 @@ class Watches {
   void run() {
     while (true) {
       std::this_thread::sleep_for(std::chrono::milliseconds(500));
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       const std::shared_ptr<Knowledge> known = own_file().now();
       for (auto& [watch, each] : watched_) {
         if (known && std::exchange(each.judged_by, known) != known && !known->judge(each.token)) each.end();
@@ -116,7 +115,7 @@ class Watches {
     }
   }
 
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<const TokenWatch*, Watched> watched_;
   bool runs_ = false;
 };

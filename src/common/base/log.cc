@@ -9,9 +9,9 @@
 #include <atomic>
 #include <cstdlib>
 #include <ctime>
-#include <mutex>
 
 #include "common/base/log_file.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::log {
 namespace {
@@ -75,9 +75,9 @@ void keep_log_small(size_t written) {
   constexpr size_t kEvery = 256 << 10;
   static std::atomic<size_t> unseen{kEvery};
   if (unseen.fetch_add(written, std::memory_order_relaxed) + written < kEvery) return;
-  static std::mutex* const mutex = new std::mutex;
-  const std::unique_lock lock(*mutex, std::try_to_lock);
-  if (!lock) return;
+  static Mutex* const mutex = new Mutex;
+  const MutexLock lock(*mutex, std::try_to_lock);
+  if (!lock.owns_lock()) return;
   unseen.store(0, std::memory_order_relaxed);
   rotate_own_log(path);
 }

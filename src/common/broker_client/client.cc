@@ -5,16 +5,15 @@
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
-#include <condition_variable>
 #include <list>
 #include <map>
-#include <mutex>
 #include <set>
 #include <thread>
 
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "broker/broker.grpc.pb.h"
 #include "common/broker_client/message.h"
@@ -60,8 +59,8 @@ struct BrokerClient::Impl {
 
   const HostPort address;
 
-  std::mutex mutex;
-  std::condition_variable changed;
+  Mutex mutex;
+  CondVar changed;
   bool stopping = false;
   std::set<grpc::ClientContext*> open;        // The contexts of the open streams, which stop() cancels.
   std::map<Key, TimelineProgress> published;  // The last value of each key, which is resent after a reconnect.
@@ -82,7 +81,7 @@ struct BrokerClient::Impl {
 void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& use) {
   milliseconds backoff = kBackoffMin;
   bool reported = false;  // Log once per outage, not once per attempt.
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   while (!stopping) {
     grpc::ClientContext context;
     if (const ClusterIdentity& ours = own_cluster(); ours.is_known()) {
@@ -114,7 +113,7 @@ void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& us
 void BrokerClient::Impl::publish(const TimelineProgress& progress) {
   const Key key{progress.id, progress.safekeeper_id};
   {
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     if (stopping) return;
     published[key] = progress;
     unsent.insert(key);
@@ -136,7 +135,7 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
     v1::PublishReply reply;
     while (stream->Read(&reply)) {
     }
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     broken = true;
     changed.notify_all();
   });
@@ -145,7 +144,7 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
     return stream->Finish();
   }
 
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   for (const auto& [key, progress] : published) unsent.insert(key);
   while (true) {
     changed.wait(lock, [&] { return stopping || broken || !unsent.empty(); });
@@ -166,7 +165,7 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
 
 void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
                                    std::function<void(const TimelineProgress&)> on_progress) {
-  const std::lock_guard lock(mutex);
+  const MutexLock lock(mutex);
   if (stopping) return;
   threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
     keep_connected("subscribe", [&](v1::Broker::Stub& stub, grpc::ClientContext& context) {
@@ -183,7 +182,7 @@ void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
 void BrokerClient::Impl::stop() {
   std::list<std::thread> ending;
   {
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     stopping = true;
     for (grpc::ClientContext* context : open) context->TryCancel();
     ending = std::move(threads);

@@ -2,12 +2,11 @@
 // beyond that. The class is thread safe.
 #pragma once
 
-#include <condition_variable>
 #include <deque>
 #include <functional>
-#include <mutex>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 
 namespace helium::net {
@@ -18,7 +17,7 @@ class Workers {
   // Waits for running work and discards queued work.
   ~Workers() {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       ends_ = true;
     }
     changed_.notify_all();
@@ -27,7 +26,7 @@ class Workers {
 
   // Queues `work`. The queue is unbounded, so the caller must limit how much it adds.
   void add(std::function<void()> work) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (ends_) return;
     line_.push_back(std::move(work));
     changed_.notify_one();
@@ -37,7 +36,7 @@ class Workers {
 
  private:
   void serve() {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     while (true) {
       ++idle_;
       changed_.wait(lock, [this] { return ends_ || !line_.empty(); });
@@ -52,8 +51,8 @@ class Workers {
   }
 
   const size_t threads_max_;
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   std::deque<std::function<void()>> line_;
   std::vector<std::thread> threads_;
   size_t idle_ = 0;

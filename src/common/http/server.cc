@@ -13,7 +13,6 @@
 #include <cstring>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <regex>
@@ -25,6 +24,7 @@
 #include "common/base/check.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/browser_guard.h"
 #include "common/http/workers.h"
@@ -192,7 +192,7 @@ class Listener : public httplib::Server {
 struct Server::Impl {
   Listener server;
   std::shared_ptr<prometheus::Registry> registry;
-  std::mutex status_mutex;
+  Mutex status_mutex;
   std::function<std::string()> status = [] { return std::string("{}"); };  // Guarded by status_mutex.
   uint16_t port = 0;
 };
@@ -213,7 +213,7 @@ Server::Server(std::shared_ptr<prometheus::Registry> registry) : impl_(std::make
                          "text/plain; version=0.0.4");
   });
   impl_->server.Get("/v1/status", [this](const httplib::Request&, httplib::Response& response) {
-    std::unique_lock lock(impl_->status_mutex);
+    MutexLock lock(impl_->status_mutex);
     const auto status = impl_->status;
     lock.unlock();
     response.set_content(status(), "application/json");
@@ -265,7 +265,7 @@ void Server::route(std::string_view method, std::string pattern, Handler handler
 }
 
 void Server::set_status(std::function<std::string()> status) {
-  const std::lock_guard lock(impl_->status_mutex);
+  const MutexLock lock(impl_->status_mutex);
   impl_->status = std::move(status);
 }
 

@@ -6,12 +6,11 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <deque>
 #include <functional>
 #include <memory>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 
 namespace helium::http {
@@ -21,18 +20,18 @@ class Workers {
   static constexpr size_t kLeast = 2, kMost = 512;
 
   Workers() {
-    const std::lock_guard lock(shared_->mutex);
+    const MutexLock lock(shared_->mutex);
     for (size_t i = 0; i < kLeast; ++i) add_thread();
   }
   ~Workers() {
-    std::unique_lock lock(shared_->mutex);
+    MutexLock lock(shared_->mutex);
     shared_->stopping = true;
     shared_->changed.notify_all();
     shared_->changed.wait(lock, [this] { return shared_->threads == 0; });
   }
 
   void run(std::function<void()> task) {
-    const std::lock_guard lock(shared_->mutex);
+    const MutexLock lock(shared_->mutex);
     shared_->tasks.push_back(std::move(task));
     if (shared_->threads < std::min(shared_->busy + shared_->tasks.size(), kMost)) add_thread();
     shared_->changed.notify_one();
@@ -40,14 +39,14 @@ class Workers {
 
  private:
   struct Shared {
-    std::mutex mutex;
-    std::condition_variable changed;
+    Mutex mutex;
+    CondVar changed;
     std::deque<std::function<void()>> tasks;
     size_t threads = 0, busy = 0;
     bool stopping = false;
 
     void work() {
-      std::unique_lock lock(mutex);
+      MutexLock lock(mutex);
       while (true) {
         changed.wait(lock, [this] { return stopping || !tasks.empty() || threads - busy > kLeast; });
         if (tasks.empty()) break;

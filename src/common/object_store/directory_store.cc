@@ -12,6 +12,7 @@
 #include <cstring>
 
 #include "common/base/ids.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 
 namespace helium {
@@ -173,11 +174,11 @@ Status DirectoryStore::make_names_durable(const fs::path& folder) {
   for (fs::path at = folder; at != folder_.parent_path() && at.has_relative_path(); at = at.parent_path()) {
     const int64_t stamp = folder_stamp(at);
     if (stamp != 0) {
-      const std::lock_guard lock(durable_mutex_);
+      const MutexLock lock(durable_mutex_);
       if (const auto known = durable_.find(at.native()); known != durable_.end() && known->second == stamp) continue;
     }
     HELIUM_TRY(sync_folder(at.parent_path()));
-    const std::lock_guard lock(durable_mutex_);
+    const MutexLock lock(durable_mutex_);
     if (durable_.size() >= kDurableFoldersMax) durable_.clear();
     durable_[at.native()] = stamp;
   }

@@ -18,8 +18,8 @@
 #include <atomic>
 #include <filesystem>
 #include <map>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
 #include "common/object_store/object_store.h"
 
@@ -65,7 +65,7 @@ class DirectoryStore : public ObjectStore {
   const std::filesystem::path folder_;
   const Sync sync_;
   std::atomic<bool> is_canceled_{false};
-  std::mutex durable_mutex_;
+  Mutex durable_mutex_;
   // The directories whose entries are known to be durable, each with its creation time.
   std::map<std::string, int64_t> durable_;
 };

@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <functional>
 #include <map>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "common/object_store/object_store.h"
 
 namespace helium {
@@ -24,7 +24,7 @@ class MemoryStore : public ObjectStore {
     HELIUM_TRY(check_object_key(key));
     HELIUM_TRY(ask(Operation::kPut, key));
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       const auto found = objects_.find(key);
       if (found != objects_.end() && mode == PutMode::kIfAbsent) return fail(ErrorCode::kExists, std::string(key));
       objects_.insert_or_assign(std::string(key), Bytes(content.begin(), content.end()));
@@ -33,13 +33,13 @@ class MemoryStore : public ObjectStore {
   }
   Result<Bytes> get(std::string_view key) override {
     HELIUM_TRY(ask(Operation::kGet, key));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     return *object;
   }
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
     HELIUM_TRY(ask(Operation::kGet, key));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     if (offset + to.size() > object->size()) return fail(ErrorCode::kTruncated, std::string(key));
     std::copy_n(object->begin() + static_cast<ptrdiff_t>(offset), to.size(), to.begin());
@@ -47,13 +47,13 @@ class MemoryStore : public ObjectStore {
   }
   Result<uint64_t> size(std::string_view key) override {
     HELIUM_TRY(ask(Operation::kSize, key));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_ASSIGN(const Bytes* object, find(key));
     return object->size();
   }
   Result<std::vector<ObjectInfo>> list(std::string_view prefix) override {
     HELIUM_TRY(ask(Operation::kList, prefix));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     std::vector<ObjectInfo> all;
     for (auto at = objects_.lower_bound(prefix); at != objects_.end() && at->first.starts_with(prefix); ++at) {
       all.push_back({at->first, at->second.size()});
@@ -62,7 +62,7 @@ class MemoryStore : public ObjectStore {
   }
   Status remove(std::string_view key) override {
     HELIUM_TRY(ask(Operation::kRemove, key));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (const auto found = objects_.find(key); found != objects_.end()) objects_.erase(found);
     return {};
   }
@@ -76,7 +76,7 @@ class MemoryStore : public ObjectStore {
     return &found->second;
   }
 
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<std::string, Bytes, std::less<>> objects_;
 };
 

@@ -16,7 +16,6 @@
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
-#include <mutex>
 #include <sstream>
 #include <thread>
 
@@ -24,6 +23,7 @@
 #include "common/base/readiness.h"
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
 
@@ -125,7 +125,7 @@ struct DaemonPaths {
   int ready_fd;  // -1 if there is no ready pipe.
 };
 
-std::mutex spawned_mutex;
+Mutex spawned_mutex;
 std::vector<pid_t> spawned;
 
 std::vector<char*> c_strings(const std::vector<std::string>& texts) {
@@ -315,12 +315,12 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
     }
     return fail(ErrorCode::kIo, fmt::format("run '{}': {}", argv[0], std::strerror(error)));
   }
-  const std::lock_guard lock(spawned_mutex);
+  const MutexLock lock(spawned_mutex);
   return spawned.emplace_back(pid);
 }
 
 void reap_daemons() {
-  const std::lock_guard lock(spawned_mutex);
+  const MutexLock lock(spawned_mutex);
   std::erase_if(spawned, [](pid_t pid) { return waitpid(pid, nullptr, WNOHANG) != 0; });
 }
 

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 
 namespace helium::walclient {
@@ -35,12 +36,12 @@ WalProposer::~WalProposer() {
 Result<WalProposer::Elected> WalProposer::elect(Timeout timeout) { return impl_->elect(timeout); }
 
 EarlierTerms WalProposer::terms() const {
-  const std::lock_guard lock(impl_->mutex_);
+  const MutexLock lock(impl_->mutex_);
   return impl_->core.terms();
 }
 
 void WalProposer::append(Lsn start, ByteView whole_records) {
-  std::unique_lock lock(impl_->mutex_);
+  MutexLock lock(impl_->mutex_);
   CHECK(impl_->fenced || impl_->stopping || start == impl_->buffer.end());
   // Only whole records can be committed, so each must fit into the buffer. It grows temporarily for a large append.
   const size_t wanted = std::max(impl_->options.buffer_bytes, whole_records.size());
@@ -59,7 +60,7 @@ void WalProposer::append(Lsn start, ByteView whole_records) {
 }
 
 bool WalProposer::is_abandoned() const {
-  const std::lock_guard lock(impl_->mutex_);
+  const MutexLock lock(impl_->mutex_);
   const Lsn committed = impl_->core.commit_lsn();
   if (impl_->stopping || impl_->fenced || !committed.is_valid() || impl_->buffer.end() <= committed) return false;
   std::set<uint64_t> reached;
@@ -70,12 +71,12 @@ bool WalProposer::is_abandoned() const {
 }
 
 Lsn WalProposer::commit_lsn() const {
-  const std::lock_guard lock(impl_->mutex_);
+  const MutexLock lock(impl_->mutex_);
   return impl_->core.commit_lsn();
 }
 
 Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
-  std::unique_lock lock(impl_->mutex_);
+  MutexLock lock(impl_->mutex_);
   const auto deadline = Impl::Clock::now() + timeout;
   while (impl_->core.commit_lsn() < lsn) {
     if (impl_->fenced) return fail(ErrorCode::kFenced, "another compute holds a later term");
@@ -88,7 +89,7 @@ Status WalProposer::wait_commit(Lsn lsn, Timeout timeout) {
 }
 
 std::vector<WalProposer::SafekeeperState> WalProposer::safekeepers() const {
-  const std::lock_guard lock(impl_->mutex_);
+  const MutexLock lock(impl_->mutex_);
   std::vector<SafekeeperState> states;
   for (const auto& peer : impl_->peers) {
     if (peer->removed) continue;
@@ -98,14 +99,14 @@ std::vector<WalProposer::SafekeeperState> WalProposer::safekeepers() const {
 }
 
 TermHistory WalProposer::term_history() const {
-  const std::lock_guard lock(impl_->mutex_);
+  const MutexLock lock(impl_->mutex_);
   return impl_->core.history();
 }
 
 void WalProposer::stop() {
-  const std::lock_guard one_at_a_time(impl_->stop_mutex);
+  const MutexLock one_at_a_time(impl_->stop_mutex);
   {
-    const std::lock_guard lock(impl_->mutex_);
+    const MutexLock lock(impl_->mutex_);
     impl_->send_due(Impl::Clock::now() + kSendInterval);  // Send what was delayed for batching.
     impl_->stopping = true;
     for (const auto& peer : impl_->peers) {

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 
 namespace helium::walclient {
@@ -20,7 +21,7 @@ void WalProposer::Impl::run_peer(Peer& peer) {
   while (true) {
     const auto began = Clock::now();
     const Status ended = serve_connection(peer);
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     peer.socket.reset();
     const bool was_streaming = std::exchange(peer.streaming, false);
     if (stopping) return;  // We closed the connection, so this is not a safekeeper failure.
@@ -56,7 +57,7 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
                                                         "proposer"));
   const auto socket = std::make_shared<PgSocket>(std::move(connected));
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (stopping) return fail(ErrorCode::kCanceled, "stopping");
     peer.socket = socket;
   }
@@ -67,7 +68,7 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
                                                  greeting.safekeeper_id, peer.safekeeper.id));
   }
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (system_id == 0) system_id = greeting.system_id;
     if (greeting.system_id != system_id) {
       return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} has system identifier {}, another one {}",
@@ -91,7 +92,7 @@ Status WalProposer::Impl::serve_connection(Peer& peer) {
 }
 
 Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   enter_loop(peer);
   while (peer.in_loop) {
     if (stopping || fenced) {

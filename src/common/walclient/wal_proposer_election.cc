@@ -7,6 +7,7 @@
 #include <set>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 #include "common/wire/quorum.h"
 #include "common/wire/term_limits.h"
@@ -50,7 +51,7 @@ Error WalProposer::Impl::fenced_error() const {
 
 Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
   const auto deadline = Clock::now() + timeout;
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   start_peers();
   const auto is_over = [&] { return stopping || core.fenced_by(); };
   for (int attempt = 1;;) {
@@ -92,7 +93,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
   }
 }
 
-std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(std::unique_lock<std::mutex>& lock,
+std::optional<Result<WalProposer::Elected>> WalProposer::Impl::finish_election(MutexLock& lock,
                                                                                 Clock::time_point deadline) {
   const auto is_lost = [&] { return core.election() == Proposer::Election::kLost; };
   const bool ended = changed.wait_until(lock, deadline, [&] {
@@ -168,7 +169,7 @@ Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socke
   uint64_t known_system_id;
   uint32_t known_generation;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     known_system_id = system_id;
     known_generation = core.newest() ? core.newest()->generation : 0;
   }
@@ -186,13 +187,13 @@ Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socke
 Status WalProposer::Impl::ask_for_log(Peer& peer, PgSocket& socket) {
   std::optional<wire::VoteRequest> question;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     question = core.question(peer.safekeeper.id);
   }
   if (!question) return {};
   HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(*question))}));
   HELIUM_ASSIGN(const auto reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   peer.promised = reply.term;
   core.on_vote(peer.safekeeper.id, reply);
   check_fenced();
@@ -224,7 +225,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     wire::ProposerMessage request;
     bool greets = false;
     {
-      std::unique_lock lock(mutex_);
+      MutexLock lock(mutex_);
       const auto is_won = [&] { return core.election() == Proposer::Election::kWon; };
       changed.wait(lock, [&] {
         return stopping || fenced || is_won() || !core.is_heard(safekeeper) ||
@@ -241,7 +242,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     if (greets) {
       HELIUM_ASSIGN(const wire::GreetingReply greeting, greet(peer, socket));
       {
-        const std::lock_guard lock(mutex_);
+        const MutexLock lock(mutex_);
         core.on_greeting(safekeeper,
                          {.term = greeting.term, .filling = greeting.filling, .membership = greeting.membership});
         follow_membership();
@@ -254,7 +255,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
     HELIUM_TRY(lead_up(peer, socket, std::get<wire::VoteRequest>(request)));
     HELIUM_TRY(socket.send_copy_data({wire::encode(request)}));
     HELIUM_ASSIGN(const wire::VoteReply reply, receive<wire::VoteReply>(peer, socket, kAnswerTimeout));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     peer.promised = reply.term;
     const bool was_won = core.election() == Proposer::Election::kWon;
     core.on_vote(safekeeper, reply);
@@ -270,7 +271,7 @@ Status WalProposer::Impl::vote(Peer& peer, PgSocket& socket) {
 Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   wire::ProposerMessage message;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (core.election() != Proposer::Election::kWon) return fail(ErrorCode::kUnavailable, "the term was given up");
     if (core.has_left(peer.safekeeper.id)) {
       return fail(ErrorCode::kUnavailable, fmt::format("it has promised term {}, which nobody won, and takes no WAL of term {}: the "
@@ -283,7 +284,7 @@ Status WalProposer::Impl::announce(Peer& peer, PgSocket& socket) {
   HELIUM_TRY(lead_up(peer, socket, {.generation = elected.generation, .term = elected.term, .proposer = id}));
   HELIUM_TRY(socket.send_copy_data({wire::encode(message)}));
   HELIUM_ASSIGN(const wire::AppendReply reply, receive<wire::AppendReply>(peer, socket, kAnswerTimeout));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   peer.pace = {};
   HELIUM_TRY(on_ack(peer, reply));
   peer.streaming = true;

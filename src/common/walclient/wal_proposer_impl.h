@@ -14,14 +14,13 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <thread>
 #include <utility>
 #include <variant>
 
+#include "common/base/threads/mutex.h"
 #include "common/walclient/pace.h"
 #include "common/walclient/pg_socket.h"
 #include "common/walclient/proposer.h"
@@ -89,7 +88,7 @@ struct WalProposer::Impl {
   void ask_for_votes();  // Requires mutex_ and a next_term().
   bool all_have_spoken() const;  // Requires mutex_. True if each safekeeper has reported its term or is unreachable.
   // Waits until the term's start is committed. Returns nullopt if the term was lost first, as when its generation ends.
-  std::optional<Result<WalProposer::Elected>> finish_election(std::unique_lock<std::mutex>& lock,
+  std::optional<Result<WalProposer::Elected>> finish_election(MutexLock& lock,
                                                               Clock::time_point deadline);
   std::optional<Error> hopeless() const;
   Error timed_out() const;
@@ -113,8 +112,8 @@ struct WalProposer::Impl {
   // -- the event loop; all require mutex_ ------------------------------------------------------------------------------
   void start_loop();
   void wake_loop();
-  void turn(std::unique_lock<std::mutex>& lock, Timeout longest);
-  void wait_for_commits(std::unique_lock<std::mutex>& lock, Timeout longest);  // May return early.
+  void turn(MutexLock& lock, Timeout longest);
+  void wait_for_commits(MutexLock& lock, Timeout longest);  // May return early.
   void enter_loop(Peer& peer);
   void leave_loop(Peer& peer, Error why);
   void watch_for_room(Peer& peer);
@@ -135,7 +134,7 @@ struct WalProposer::Impl {
   void send_next(Peer& peer, Clock::time_point now);
   void send_rest(Peer& peer);
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto);
-  Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock);
+  Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock);
 
   // -- notifications ---------------------------------------------------------------------------------------------------
   void check_fenced();  // Requires mutex_.
@@ -148,9 +147,9 @@ struct WalProposer::Impl {
   const Options options;
   const ProposerId id;
 
-  mutable std::mutex mutex_;
-  std::condition_variable changed;
-  std::condition_variable for_threads;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
+  mutable Mutex mutex_;
+  CondVar changed;
+  CondVar for_threads;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
   int commit_waiters = 0;               // Threads waiting on `changed` for a commit.
   Proposer core;
   WalBuffer buffer;
@@ -172,14 +171,14 @@ struct WalProposer::Impl {
   bool turns_itself = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps = false;
 
-  std::mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
+  Mutex stop_mutex;  // Serializes stop(), so that every caller waits for the threads.
 };
 
 template <typename Reply>
 Result<Reply> WalProposer::Impl::receive(Peer& peer, PgSocket& socket, Timeout timeout) {
   HELIUM_ASSIGN(const auto message, socket.receive(timeout));
   if (!message) return fail(ErrorCode::kTimeout, "no answer in time");
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return understand<Reply>(peer, *message);
 }
 

@@ -3,6 +3,7 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 
 namespace helium::walclient {
@@ -27,7 +28,7 @@ void WalProposer::Impl::start_loop() {
   bell = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
   watch_bell(epoll, bell.get());
   loop_thread = std::thread([this] {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     while (!stopping) {
       if (driver == std::thread::id()) {
         turns_itself = true;
@@ -45,7 +46,7 @@ void WalProposer::Impl::wake_loop() {
 }
 
 WalProposer::Loop::Loop(WalProposer& proposer, int bell) : impl_(*proposer.impl_), bell_(bell) {
-  std::unique_lock lock(impl_.mutex_);
+  MutexLock lock(impl_.mutex_);
   CHECK(impl_.started && impl_.driver == std::thread::id());
   impl_.driver = std::this_thread::get_id();
   impl_.wake_loop();
@@ -54,18 +55,18 @@ WalProposer::Loop::Loop(WalProposer& proposer, int bell) : impl_(*proposer.impl_
 }
 
 WalProposer::Loop::~Loop() {
-  const std::lock_guard lock(impl_.mutex_);
+  const MutexLock lock(impl_.mutex_);
   if (bell_ >= 0) control(impl_.epoll, EPOLL_CTL_DEL, bell_, 0);
   impl_.driver = {};
   impl_.for_threads.notify_all();
 }
 
 void WalProposer::Loop::turn(Timeout longest) {
-  std::unique_lock lock(impl_.mutex_);
+  MutexLock lock(impl_.mutex_);
   impl_.turn(lock, longest);
 }
 
-void WalProposer::Impl::wait_for_commits(std::unique_lock<std::mutex>& lock, Timeout longest) {
+void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout longest) {
   if (driver == std::this_thread::get_id()) return turn(lock, longest);
   ++commit_waiters;
   changed.wait_for(lock, longest);
@@ -74,7 +75,7 @@ void WalProposer::Impl::wait_for_commits(std::unique_lock<std::mutex>& lock, Tim
 
 // -- one iteration -----------------------------------------------------------------------------------------------------
 
-void WalProposer::Impl::turn(std::unique_lock<std::mutex>& lock, Timeout longest) {
+void WalProposer::Impl::turn(MutexLock& lock, Timeout longest) {
   const auto now = Clock::now();
   const auto due = std::clamp(send_due(now), now, now + longest);
   epoll_event events[kEventsPerTurn];

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 
 namespace helium::walclient {
@@ -13,14 +14,14 @@ namespace helium::walclient {
 Status WalProposer::Impl::tell_membership(Peer& peer, PgSocket& socket) {
   wire::TellMembership news;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!core.lags(peer.safekeeper.id)) return {};
     news.membership = *core.newest();
     peer.told_generation = news.membership.generation;
   }
   HELIUM_TRY(socket.send_copy_data({wire::encode(wire::ProposerMessage(news))}));
   HELIUM_ASSIGN(const auto told, receive<wire::MembershipTold>(peer, socket, kAnswerTimeout));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   core.on_greeting(peer.safekeeper.id, {.term = told.term, .filling = told.filling, .membership = told.membership});
   follow_membership();
   check_fenced();

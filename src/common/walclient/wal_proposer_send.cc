@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
 #include "common/wire/quorum.h"
 
@@ -116,7 +117,7 @@ const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
 }
 
 // Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
-Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, std::unique_lock<std::mutex>& lock) {
+Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) {
   const Lsn upto = buffer.start();
   const uint64_t term = core.term();
   const uint32_t generation = peer.generation;

@@ -9,9 +9,9 @@
 #include <algorithm>
 #include <atomic>
 #include <list>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 #include "common/walclient/pg_socket.h"
 #include "common/walclient/wal_proposer_impl.h"
@@ -23,7 +23,7 @@ namespace helium::walclient {
 
 struct WalProposerInside {
   static void begin_election(WalProposer& proposer) {
-    std::unique_lock lock(proposer.impl_->mutex_);
+    MutexLock lock(proposer.impl_->mutex_);
     proposer.impl_->start_peers();
     proposer.impl_->changed.wait(lock, [&] { return proposer.impl_->core.next_term().has_value(); });
     proposer.impl_->ask_for_votes();
@@ -64,18 +64,18 @@ class FakeSafekeeper {
   Safekeeper address() const { return {id_, {"127.0.0.1", port_}}; }
 
   void drop_connections() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (const auto& socket : sockets_) {
       if (const auto live = socket.lock()) live->shutdown();
     }
     sockets_.clear();
   }
   Bytes log() const {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return log_;
   }
   Lsn told_commit() const {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return told_commit_;
   }
 
@@ -84,12 +84,12 @@ class FakeSafekeeper {
   std::atomic<int> pieces = 0;  // Number of appends that carried WAL.
   std::atomic<int> greeting_pause_ms = 0;
   void promise(uint64_t term) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     term_ = term;
   }
   // Simulates another proposer that has won `term` and sent its history.
   void adopt(uint64_t term) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     term_ = term;
     history_.push_back({term, flush_lsn()});
   }
@@ -98,7 +98,7 @@ class FakeSafekeeper {
   void accept_loop() {
     while (Result<Fd> fd = tcp_accept(listener_)) {
       const auto socket = std::make_shared<PgSocket>(std::move(*fd));
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       sockets_.push_back(socket);
       connections_.emplace_back([this, socket] { (void)serve(*socket); });
     }
@@ -120,20 +120,20 @@ class FakeSafekeeper {
   }
   std::optional<wire::AcceptorMessage> on(const wire::Greeting& greeting) {
     if (greeting_pause_ms > 0) std::this_thread::sleep_for(std::chrono::milliseconds(greeting_pause_ms));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return wire::GreetingReply{.generation = 1, .safekeeper_id = id_, .term = term_, .pg_version = greeting.pg_version,
                                .system_id = 7, .timeline_start_lsn = kEnd, .membership = kMembership};
   }
   std::optional<wire::AcceptorMessage> on(const wire::TellMembership&) { return std::nullopt; }
   std::optional<wire::AcceptorMessage> on(const wire::VoteRequest& request) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (request.term > term_ + wire::kTermStep) return too_far(request.term);
     term_ = std::max(term_, request.term);
     return wire::VoteReply{.generation = 1, .term = term_, .granted = request.term == term_, .flush_lsn = flush_lsn(),
                            .history = history_};
   }
   std::optional<wire::AcceptorMessage> on(const wire::Elected& message) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (message.term > term_ + wire::kTermStep) return too_far(message.term);
     term_ = std::max(term_, message.term);
     history_ = message.history;
@@ -143,7 +143,7 @@ class FakeSafekeeper {
     stalls.wait(true);
     pieces += !append.wal.empty();
     if (pause_us > 0) std::this_thread::sleep_for(std::chrono::microseconds(pause_us));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     told_commit_ = std::max(told_commit_, append.commit_lsn);
     EXPECT_EQ(append.start_lsn, flush_lsn()) << "a gap or an overlap";
     log_.insert(log_.end(), append.wal.begin(), append.wal.end());
@@ -161,7 +161,7 @@ class FakeSafekeeper {
   const uint64_t id_;
   const Fd listener_;
   const uint16_t port_;
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   uint64_t term_ = 0;
   TermHistory history_;
   Bytes log_;

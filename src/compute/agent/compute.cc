@@ -14,6 +14,7 @@
 
 #include "common/base/log.h"
 #include "common/base/readiness.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/postgres/log_tail.h"
 #include "common/io/durable_file.h"
@@ -106,18 +107,18 @@ void Compute::request_stop(StopMode mode) {
 
 void Compute::set_pageservers(std::vector<HostPort> pageservers) {
   log::info("told of pageservers", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
   if (life_) life_->set_pageservers(pageservers_);
 }
 
 bool Compute::wait_ended(milliseconds timeout) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   return ended_changed_.wait_for(lock, timeout, [&] { return ended_; });
 }
 
 Compute::State Compute::state() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return state_;
 }
 
@@ -127,17 +128,17 @@ bool Compute::was_elected() const {
 }
 
 std::shared_ptr<ComputeLife> Compute::life() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return life_;
 }
 
 void Compute::set_status(ComputeStatus status) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.status = status;
 }
 
 void Compute::set_error(std::string error) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.error = std::move(error);
 }
 
@@ -182,7 +183,7 @@ int Compute::run() {
     if (outcome != Outcome::kCrashed) break;
     crashes_in_a_row = Clock::now() - life_started_ > kStableLife ? 1 : crashes_in_a_row + 1;
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       state_.restarts++;
       state_.status = ComputeStatus::kStarting;
     }
@@ -194,7 +195,7 @@ int Compute::run() {
   }
   report_stop(outcome);
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (outcome == Outcome::kFailed) state_.status = ComputeStatus::kFailed;
     ended_elected_ = heritage_.terms.won != 0;
     life_.reset();
@@ -229,12 +230,12 @@ void Compute::report_stop(Outcome outcome) {
   }
   write_unclean_stop_file(reason);
   if (fast_stop_) log::warn("the stop was not clean: unlogged tables will be empty", {{"why", reason}});
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.unclean_stop = std::move(reason);
 }
 
 void Compute::note_stop_progress(Clock::time_point at) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.stop_progress_at = at;
 }
 
@@ -260,7 +261,7 @@ bool Compute::try_kept_settings_otherwise() {
     return false;
   }
   set_aside_ = true;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.notices = {fmt::format("PostgreSQL did not start with what ALTER SYSTEM had set ({}): it runs without; the settings are in "
                                 "{}, set anew what is right",
                                 reason_of(last_lines("postgres.log", kLogLinesShown)), kRefusedFile)};
@@ -272,7 +273,7 @@ void Compute::bring_settings_back() {
   set_aside_ = false;
   blameless_ = true;
   if (Status back = bring_kept_back("."); !back) log::error("cannot bring ALTER SYSTEM's settings back", {{"error", back.error()}});
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   state_.notices.clear();
 }
 
@@ -293,7 +294,7 @@ Compute::Outcome Compute::run_life() {
   stop_cleaner();  // The new run moves directories into the trash that the cleaner is emptying.
   auto life = std::make_shared<ComputeLife>(options_.spec, heritage_, peers_, [this] { wake(); });
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     life_ = life;
     life->set_pageservers(pageservers_);
     state_.postgres_pid = 0;
@@ -316,7 +317,7 @@ Compute::Outcome Compute::run_life() {
     const Result<pid_t> pid = postgres.release(life->command(bare_command()));
     if (pid) {
       {
-        const std::lock_guard lock(mutex_);
+        const MutexLock lock(mutex_);
         state_.postgres_pid = *pid;
       }
       outcome = supervise(*pid);
@@ -398,7 +399,7 @@ void Compute::look_for_readiness() {
   const std::vector<std::string> left_out = life()->kept_settings().dropped;
   const double took = milliseconds_since(life_started_);
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     state_.status = ComputeStatus::kRunning;
     state_.start_milliseconds = took;
     state_.error.clear();

@@ -14,14 +14,13 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <thread>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/compute_life.h"
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/postgres/fast_stop.h"
@@ -135,8 +134,8 @@ class Compute {
   std::thread cleaner_;  // Removes the files of earlier runs.
   std::atomic<bool> cleaner_stop_{false};
 
-  mutable std::mutex mutex_;
-  std::condition_variable ended_changed_;
+  mutable Mutex mutex_;
+  CondVar ended_changed_;
   // Guarded by mutex_.
   State state_;
   std::vector<HostPort> pageservers_ = options_.spec.pageservers;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 
@@ -34,22 +35,22 @@ Peers::Peers(const EndpointSpec& spec)
       generation_(spec.generation) {}
 
 void Peers::set_pageserver_apis(std::vector<HostPort> apis) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   pageserver_apis_ = std::move(apis);
 }
 
 std::vector<HostPort> Peers::pageserver_apis() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return pageserver_apis_;
 }
 
 void Peers::set_primary_apis(std::vector<HostPort> apis) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   primary_apis_ = std::move(apis);
 }
 
 std::optional<Peers::Primary> Peers::ask_for_primary() const {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const std::vector<HostPort> apis = primary_apis_;
   lock.unlock();
   std::optional<Primary> found;
@@ -68,12 +69,12 @@ std::optional<Peers::Primary> Peers::ask_for_primary() const {
 }
 
 void Peers::set_standby_apis(std::vector<HostPort> apis) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   standby_apis_ = std::move(apis);
 }
 
 std::vector<HostPort> Peers::standby_apis() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return standby_apis_;
 }
 
@@ -92,7 +93,7 @@ std::optional<Peers::Feedback> Peers::ask_for_feedback(const HostPort& api) cons
 void Peers::ask_safekeepers() {
   const std::string path = fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
   std::vector<Safekeeper> answering;
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   for (const SafekeeperAddress& asked : std::vector(members_)) {
     lock.unlock();
     json status = ask_peer(asked.http, path, auth::own_pass());
@@ -115,7 +116,7 @@ void Peers::ask_safekeepers() {
 }
 
 void Peers::note_commit(Lsn commit_lsn) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
 }
 
@@ -128,7 +129,7 @@ void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string&
   }
   if (!is_valid_history(history)) return;
   history = cut_history(history, commit_lsn);
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!history_conflict_) return;
   if (!history_.empty() && fit_history(history_, history_end_lsn_, history, commit_lsn) == HistoryFit::kDisagrees) {
     history_conflict_ =
@@ -143,12 +144,12 @@ void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string&
 }
 
 Status Peers::check_histories_agree() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return history_conflict_;
 }
 
 Peers::WalService Peers::wal_service() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return wal_service_;
 }
 

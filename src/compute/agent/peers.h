@@ -8,12 +8,12 @@
 
 #pragma once
 
-#include <mutex>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <vector>
 
 #include "common/base/lsn.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/endpoint_spec.h"
 #include "common/wire/term_history.h"
 
@@ -68,7 +68,7 @@ class Peers {
  private:
   const TenantTimelineId timeline_;
 
-  mutable std::mutex mutex_;  // Guards the following fields. It is never held during a request.
+  mutable Mutex mutex_;  // Guards the following fields. It is never held during a request.
   std::vector<HostPort> pageserver_apis_, primary_apis_, standby_apis_;
   std::vector<SafekeeperAddress> members_;
   uint32_t generation_;

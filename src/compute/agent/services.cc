@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "common/base/quantity.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/pages/first_catalogs.h"
 #include "compute/agent/pages/page_compare.h"
@@ -47,14 +48,14 @@ Status Services::make_cache() {
   if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.patience = std::chrono::hours(1);  // for tests on a slow machine
   if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_leaving_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   cache_ = std::move(cache);
   return {};
 }
 
 Status Services::connect(const WalRole& role, std::function<void()> on_fenced,
                          std::function<void(const Error&)> on_history_conflict) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (canceled_) return fail(ErrorCode::kCanceled, "the compute is stopping");
   PageClient::Options options{
       .pageservers = pageservers_,
@@ -105,19 +106,19 @@ std::vector<StorageWait> Services::waits() const {
 }
 
 void Services::set_pageservers(const std::vector<HostPort>& pageservers) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   pageservers_ = pageservers;
   if (client_) client_->set_pageservers(pageservers);
   if (ahead_client_) ahead_client_->set_pageservers(pageservers);
 }
 
 HostPort Services::pageserver() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return client_ ? client_->pageserver() : pageservers_.front();
 }
 
 void Services::kill_postgres() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!cache_) return;
   cache_->fence();
   cache_->kill_all();
@@ -126,7 +127,7 @@ void Services::kill_postgres() {
 void Services::cancel() {
   std::shared_ptr<PageClient> client, ahead_client;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     canceled_ = true;
     client = client_;
     ahead_client = ahead_client_;

@@ -9,10 +9,10 @@
 
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <vector>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/pages/page_client.h"
 #include "compute/agent/pages/pageserver_source.h"
@@ -48,7 +48,7 @@ class Services {
  private:
   const EndpointSpec& spec_;
 
-  mutable std::mutex mutex_;  // Guards the following fields while they are being created.
+  mutable Mutex mutex_;  // Guards the following fields while they are being created.
   bool canceled_ = false;
   std::vector<HostPort> pageservers_ = spec_.pageservers;
   std::unique_ptr<vfs::CacheServer> cache_;

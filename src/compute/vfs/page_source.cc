@@ -1,7 +1,8 @@
 #include "compute/vfs/page_source.h"
 
 #include <memory>
-#include <mutex>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::vfs {
 
@@ -20,13 +21,13 @@ void collect_pages(PageSource& source, const BlockFile& file, const std::vector<
                    Priority priority, std::function<void(PagesByBlock)> done) {
   if (blknos.empty()) return done({});
   struct Collected {
-    std::mutex mutex;
+    Mutex mutex;
     PagesByBlock pages;
     size_t answers = 0;
   };
   source.get_pages(file, blknos, not_modified_since,
                    [done, all = blknos.size(), so_far = std::make_shared<Collected>()](uint32_t blkno, Result<ByteView> page) {
-                     const std::lock_guard lock(so_far->mutex);
+                     const MutexLock lock(so_far->mutex);
                      if (page) so_far->pages.emplace(blkno, Bytes(page->begin(), page->end()));
                      else so_far->pages.emplace(blkno, fail(std::move(page).error()));
                      if (++so_far->answers == all) done(std::move(so_far->pages));

@@ -4,13 +4,12 @@
 #include <signal.h>
 
 #include <chrono>
-#include <condition_variable>
 #include <cstdlib>
 #include <memory>
-#include <mutex>
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 
@@ -42,8 +41,8 @@ struct Answer {
 // Collects responses. A response that arrives after its round is used by a later round. The request threads share
 // ownership of the mailbox.
 struct Mailbox {
-  std::mutex mutex;
-  std::condition_variable arrived;
+  Mutex mutex;
+  CondVar arrived;
   std::vector<Answer> answers;
   std::map<uint64_t, size_t> outstanding;
 };
@@ -95,7 +94,7 @@ class Host {
     size_t begun = 0;
     for (const MembershipChange::Request& request : change_.requests()) {
       {
-        const std::lock_guard lock(mailbox_->mutex);
+        const MutexLock lock(mailbox_->mutex);
         size_t& outstanding = mailbox_->outstanding[request.to.id];
         if (outstanding >= kOutstandingMax) continue;
         ++outstanding;
@@ -108,7 +107,7 @@ class Host {
         std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request)).detach();
       }
     }
-    std::unique_lock lock(mailbox_->mutex);
+    MutexLock lock(mailbox_->mutex);
     const auto has = [&](size_t count) { return mailbox_->answers.size() >= count; };
     mailbox_->arrived.wait_for(lock, kAnswerTimeout, [&] { return has(begun) || has(begun / 2 + 1); });
     mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&] { return has(begun); });
@@ -119,7 +118,7 @@ class Host {
   void take_answers() {
     std::vector<Answer> answers;
     {
-      const std::lock_guard lock(mailbox_->mutex);
+      const MutexLock lock(mailbox_->mutex);
       answers.swap(mailbox_->answers);
     }
     for (const Answer& answer : answers) {
@@ -143,7 +142,7 @@ class Host {
     Answer answer{.from = to, .is_delete = is_delete};
     answer.body = http::expect_ok(http::request(call.server, call.method, call.path, call.body, call.timeout));
     if (then) answer.body = http::expect_ok(http::request(then->server, then->method, then->path, "", then->timeout));
-    const std::lock_guard lock(mailbox->mutex);
+    const MutexLock lock(mailbox->mutex);
     mailbox->answers.push_back(std::move(answer));
     --mailbox->outstanding[to];
     mailbox->arrived.notify_all();

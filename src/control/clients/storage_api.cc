@@ -3,12 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <condition_variable>
 #include <memory>
-#include <mutex>
 #include <nlohmann/json.hpp>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/base/failpoint.h"
 #include "control/state/names.h"
@@ -136,8 +135,8 @@ ClusterConfig safekeepers_of(const ClusterConfig& config) { return {.host = conf
 template <typename Answer, typename Ask>
 std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
   struct Round {
-    std::mutex mutex;
-    std::condition_variable changed;
+    Mutex mutex;
+    CondVar changed;
     std::vector<Answer> answers;
     size_t finished = 0;
   };
@@ -146,7 +145,7 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
   for (const uint64_t member : members) {
     const auto hear = [round, member, ask] {
       Result<Answer> answer = ask(member);
-      const std::lock_guard lock(round->mutex);
+      const MutexLock lock(round->mutex);
       if (answer) round->answers.push_back(std::move(*answer));
       ++round->finished;
       round->changed.notify_all();
@@ -154,7 +153,7 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
     if (Result<std::thread> thread = start_thread(hear)) thread->detach();
     else hear();
   }
-  std::unique_lock lock(round->mutex);
+  MutexLock lock(round->mutex);
   const auto all_finished = [&] { return round->finished == members.size(); };
   const auto has_majority = [&] { return round->answers.size() > members.size() / 2; };
   round->changed.wait(lock, [&] { return all_finished() || has_majority(); });

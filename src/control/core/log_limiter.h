@@ -6,10 +6,11 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <utility>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::control {
 
@@ -23,7 +24,7 @@ class LogLimiter {
   // Returns nullopt if the line must be dropped. Otherwise returns the number of lines dropped since the last admitted
   // one, over all sources.
   std::optional<uint64_t> admit(const std::string& source, Clock::time_point now = Clock::now()) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (now - minute_start_ >= std::chrono::minutes(1)) {
       minute_start_ = now;
       lines_.clear();
@@ -36,7 +37,7 @@ class LogLimiter {
 
  private:
   const uint64_t lines_per_minute_;
-  std::mutex mutex_;
+  Mutex mutex_;
   Clock::time_point minute_start_{};
   std::map<std::string, uint64_t> lines_;
   uint64_t left_out_ = 0;

@@ -2,6 +2,7 @@
 
 #include <chrono>
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/base/output.h"
 
@@ -15,7 +16,7 @@ thread_local bool has_notice = false;
 Notice::Notice(std::string what) {
   if (speaks_to_log || has_notice) return;
   Result<std::thread> started = start_thread([this, what = std::move(what)] {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (!changed_.wait_for(lock, std::chrono::seconds(1), [this] { return is_over_; })) tell("Waiting for {} ...", what);
   });
   if (started) thread_ = std::move(*started);
@@ -26,7 +27,7 @@ Notice::~Notice() {
   if (!thread_.joinable()) return;
   has_notice = false;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     is_over_ = true;
   }
   changed_.notify_all();

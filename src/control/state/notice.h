@@ -3,10 +3,10 @@
 
 #pragma once
 
-#include <condition_variable>
-#include <mutex>
 #include <string>
 #include <thread>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::cluster {
 
@@ -18,8 +18,8 @@ class Notice {
   Notice& operator=(const Notice&) = delete;
 
  private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   bool is_over_ = false;
   std::thread thread_;
 };

@@ -12,12 +12,12 @@
 #include <cerrno>
 #include <chrono>
 #include <cstring>
-#include <mutex>
 #include <optional>
 #include <vector>
 
 #include "common/base/ids.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/fd.h"
 
@@ -134,8 +134,8 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
 
 Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin_dir, int pg_version,
                                bool data_checksums) {
-  static std::mutex one_at_a_time;
-  std::lock_guard lock(one_at_a_time);
+  static Mutex one_at_a_time;
+  MutexLock lock(one_at_a_time);
   if (access((bin_dir / "initdb").c_str(), X_OK) != 0)
     return fail(ErrorCode::kNotFound, "there is no initdb in " + bin_dir.string() + ": a new timeline needs it");
 

@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <ctime>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/store_impl.h"
 #include "pageserver/layer/files/version_cache.h"
@@ -114,13 +115,13 @@ StoreImpl::~StoreImpl() { stop(); }
 
 void StoreImpl::stop() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopping_ = true;
     changed_.notify_all();
   }
   for (Task* task : {&flush_task_, &job_task_, &upload_task_}) task->end();
   // Also wait for flushes, jobs and uploads that callers run on their own threads.
-  for (std::mutex* busy : {&flush_mutex_, &job_mutex_}) const std::lock_guard lock(*busy);
+  for (Mutex* busy : {&flush_mutex_, &job_mutex_}) const MutexLock lock(*busy);
   uploader_.wait();
   state_->close();
 }
@@ -132,9 +133,9 @@ void StoreImpl::set_interpreter(const Interpreter* interpreter) {
   if (state_->map()->files.size() > 1) job_task_.wake();
 }
 
-Result<std::unique_lock<std::mutex>> StoreImpl::turn_for_job() {
+Result<MutexLock> StoreImpl::turn_for_job() {
   ++wanting_turn_;
-  std::unique_lock lock(job_mutex_);
+  MutexLock lock(job_mutex_);
   --wanting_turn_;
   if (stopping_) return fail(ErrorCode::kCanceled, "the timeline is closed");
   if (interpreter_ == nullptr || !interpreter_.load()->is_ready()) {

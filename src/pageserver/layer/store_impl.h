@@ -13,10 +13,9 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <list>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/compactor.h"
 #include "pageserver/layer/compaction/history.h"
 #include "pageserver/layer/compaction/scheduler.h"
@@ -109,7 +108,7 @@ class StoreImpl final : public TimelineStore {
   Result<bool> flush_oldest();  // returns false if the queue was empty
   Status flush(FlushItem& item);
   Result<LayoutEntry> write_level0(const FlushItem& item);
-  Result<std::unique_lock<std::mutex>> turn_for_job();
+  Result<MutexLock> turn_for_job();
   Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching = Caching::kKeep) const;
   Result<std::vector<Version>> read_stored(const VersionQuery& query) const;
   void count_reads(std::span<const KeyRead> keys, size_t ancestors) const;
@@ -130,18 +129,18 @@ class StoreImpl final : public TimelineStore {
   std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
-  std::mutex write_mutex_;
+  Mutex write_mutex_;
   Lsn last_write_lsn_;  // guarded by write_mutex_, like the next three members
   MemLayer* open_layer_ = state_->snapshot()->open.get();
   Lsn frozen_lsn_;      // everything up to here has been frozen
   std::optional<Bytes> metadata_queued_;  // the value of metadata() once the queue has been flushed, if known
 
-  std::mutex flush_mutex_;  // held while flushing the front of the queue
-  mutable std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex flush_mutex_;  // held while flushing the front of the queue
+  mutable Mutex mutex_;
+  CondVar changed_;
   std::list<FlushItem> queue_;  // guarded by mutex_
 
-  std::mutex job_mutex_;
+  Mutex job_mutex_;
   Compactor compactor_;               // guarded by job_mutex_
   std::atomic<int> wanting_turn_{0};  // Number of callers waiting for job_mutex_. Background jobs yield to them.
 

@@ -1,5 +1,6 @@
 #include <map>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/layer_output.h"
 #include "pageserver/layer/store_impl.h"
 
@@ -28,7 +29,7 @@ class StoreImport final : public ImageImport {
   }
 
   Status finish(Bytes metadata) override {
-    const std::lock_guard lock(store_.write_mutex_);
+    const MutexLock lock(store_.write_mutex_);
     HELIUM_TRY(check_importable(store_));
     for (const Column& column : layout_.columns) {
       const Key& start = column.keys.start;

@@ -1,6 +1,7 @@
 #include "pageserver/layer/store_state.h"
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 
 namespace helium::layer {
@@ -81,13 +82,13 @@ void StoreState::remove_leftovers(Lsn upto) {
 }
 
 std::shared_ptr<const StoreSnapshot> StoreState::snapshot() const {
-  const std::lock_guard lock(snapshot_mutex_);
+  const MutexLock lock(snapshot_mutex_);
   return snapshot_;
 }
 
 void StoreState::change_snapshot(const std::function<void(StoreSnapshot&)>& change) {
   std::shared_ptr<const StoreSnapshot> before;  // freed after the lock is released
-  const std::lock_guard lock(snapshot_mutex_);
+  const MutexLock lock(snapshot_mutex_);
   auto next = std::make_shared<StoreSnapshot>(*snapshot_);
   change(*next);
   before = std::exchange(snapshot_, std::move(next));
@@ -100,7 +101,7 @@ void StoreState::freeze_open_layer() {
 }
 
 Status StoreState::publish(const std::function<void(TimelineIndex&)>& change, const MemLayer* flushed) {
-  const std::lock_guard lock(publish_mutex_);
+  const MutexLock lock(publish_mutex_);
   if (is_closed_) return fail(ErrorCode::kCanceled, "the timeline is closed");
   const std::shared_ptr<const LayerMap> before = map();
   auto next = std::make_shared<LayerMap>(LayerMap{before->index, {}});
@@ -138,22 +139,22 @@ bool StoreState::may_be_on_disk(const Status& published) {
 }
 
 void StoreState::remove_after_next_index(const std::vector<LayerDesc>& layers) {
-  const std::lock_guard lock(publish_mutex_);
+  const MutexLock lock(publish_mutex_);
   in_doubt_.insert(in_doubt_.end(), layers.begin(), layers.end());
 }
 
 void StoreState::make_room_for_flush(Lsn upto) {
-  const std::lock_guard lock(publish_mutex_);
+  const MutexLock lock(publish_mutex_);
   remove_leftovers(upto);
 }
 
 void StoreState::begin_generation(uint32_t generation) {
-  const std::lock_guard lock(publish_mutex_);
+  const MutexLock lock(publish_mutex_);
   generation_ = generation;
 }
 
 void StoreState::close() {
-  const std::lock_guard lock(publish_mutex_);
+  const MutexLock lock(publish_mutex_);
   is_closed_ = true;
 }
 

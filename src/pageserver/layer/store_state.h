@@ -5,8 +5,7 @@
 
 #pragma once
 
-#include <mutex>
-
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/files/mem_layer.h"
 #include "pageserver/layer/store_options.h"
@@ -60,7 +59,7 @@ class StoreState {
   const std::function<UnixSeconds()> clock_;
   const std::shared_ptr<const LayerHome> home_;
 
-  std::mutex publish_mutex_;
+  Mutex publish_mutex_;
   // Files left by an earlier run. This and the next members are guarded by publish_mutex_.
   std::vector<LayerDesc> leftovers_;
   std::vector<LayerDesc> in_doubt_;   // layers that an index whose write failed may reference
@@ -69,7 +68,7 @@ class StoreState {
   bool is_closed_ = false;
   uint32_t generation_ = 0;
 
-  mutable std::mutex snapshot_mutex_;
+  mutable Mutex snapshot_mutex_;
   std::shared_ptr<const StoreSnapshot> snapshot_;
 };
 

@@ -1,5 +1,6 @@
 #include <fmt/format.h>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/store_impl.h"
 #include "pageserver/layer/compaction/version_sieve.h"
 
@@ -20,7 +21,7 @@ Status check_put(const Put& put) {
 
 Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
   for (const Put& put : puts) HELIUM_TRY(check_put(put));
-  const std::lock_guard lock(write_mutex_);
+  const MutexLock lock(write_mutex_);
   if (lsn < last_write_lsn_ || lsn <= frozen_lsn_ || lsn == Lsn::max()) {
     return fail(ErrorCode::kInvalid, fmt::format("write at {}: the last write was at {}, frozen is up to {}",
                                                  to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
@@ -34,7 +35,7 @@ Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
 }
 
 void StoreImpl::expect(std::span<const uint64_t> key_hashes) {
-  const std::lock_guard lock(write_mutex_);
+  const MutexLock lock(write_mutex_);
   open_layer_->expect(key_hashes);
 }
 
@@ -60,18 +61,18 @@ bool StoreImpl::should_freeze() const {
 }
 
 bool StoreImpl::freeze_would_wait() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return queue_.size() >= options_.max_frozen_layers;
 }
 
 Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
-  const std::lock_guard write_lock(write_mutex_);
+  const MutexLock write_lock(write_mutex_);
   if (last_record_lsn < last_write_lsn_ || last_record_lsn < frozen_lsn_ || last_record_lsn == Lsn::max()) {
     return fail(ErrorCode::kInvalid, fmt::format("freeze at {}: the last write was at {}, frozen is up to {}",
                                                  to_string(last_record_lsn), to_string(last_write_lsn_),
                                                  to_string(frozen_lsn_)));
   }
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const std::shared_ptr<MemLayer> open = state_->snapshot()->open;
   if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == metadata_queued_) return {};
   changed_.wait(lock, [this] { return queue_.size() < options_.max_frozen_layers || stopping_; });
@@ -95,7 +96,7 @@ Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
 }
 
 Status StoreImpl::flush_and_wait() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   size_t left = queue_.size();
   lock.unlock();
   for (; left > 0; --left) HELIUM_TRY(flush_oldest());
@@ -119,8 +120,8 @@ Result<NextStep> StoreImpl::flush_step() {
 }
 
 Result<bool> StoreImpl::flush_oldest() {
-  const std::lock_guard flush_lock(flush_mutex_);
-  std::unique_lock lock(mutex_);
+  const MutexLock flush_lock(flush_mutex_);
+  MutexLock lock(mutex_);
   if (queue_.empty()) return false;
   if (stopping_) return fail(ErrorCode::kCanceled, "flush: stopped");
   FlushItem& item = queue_.front();
@@ -171,7 +172,7 @@ Result<LayoutEntry> StoreImpl::write_level0(const FlushItem& item) {
 }
 
 Status StoreImpl::set_metadata(Bytes metadata) {
-  const std::lock_guard lock(write_mutex_);
+  const MutexLock lock(write_mutex_);
   metadata_queued_.reset();
   return state_->publish([&](TimelineIndex& index) { index.metadata = metadata; });
 }

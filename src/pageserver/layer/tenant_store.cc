@@ -2,6 +2,7 @@
 
 #include "common/base/log.h"
 #include "common/base/quantity.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/store_state.h"
 #include "pageserver/layer/unfinished_folder.h"
 
@@ -36,20 +37,20 @@ std::filesystem::path TenantStore::folder_of(const TimelineId& id, std::string_v
 }
 
 std::optional<TenantStore::Member> TenantStore::find(const TimelineId& id) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = members_.find(id);
   return found == members_.end() ? std::nullopt : std::optional(found->second);
 }
 
 void TenantStore::put(Member member) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (member.former_ancestor.is_valid()) promotions_.insert(member.id);
   else promotions_.erase(member.id);
   std::swap(members_[member.id], member);
 }
 
 std::vector<TenantStore::Member> TenantStore::members() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::map<TimelineId, std::optional<TimelineId>> ancestors;
   for (const auto& [id, member] : members_) ancestors[id] = member.ancestor_id;
   std::vector<Member> members;
@@ -78,7 +79,7 @@ Status TenantStore::load() {
     } else if (UnfinishedFolder::name_of(name) == to_string(*id)) {
       UnfinishedFolder::remove(disk, dir_ / "timelines" / name);
     } else if (name == folder_of(*id, kDeletedSuffix).filename()) {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       removals_[*id];
     }
   }
@@ -86,7 +87,7 @@ Status TenantStore::load() {
   for (const auto& [id, index] : indexes)
     ancestors[id] = index && index->ancestor ? std::optional(index->ancestor->id) : std::nullopt;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     members_.clear();
     promotions_.clear();
   }
@@ -144,7 +145,7 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
   HELIUM_TRY(keep_trying(try_again, [&] { return prepare_store_for(create); }));
   const TimelineId id = create.timeline_id;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (members_.contains(id)) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " exists already");
     if (removals_.contains(id) || tombstones_.contains(id)) {
       return fail(ErrorCode::kInvalid,
@@ -177,7 +178,7 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     (void)mark_deleted(id);
     store = fail(std::move(stored).error());
   }
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   being_created_.erase(id);
   return store;
 }
@@ -208,7 +209,7 @@ Status TenantStore::remove(const TimelineId& id) {
   // A broken timeline blocks the promotion, so it may always be deleted.
   if (member && member->store) HELIUM_TRY(check_no_promotion(id));
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
     if (has_remains && !member) removals_[id];
     if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
@@ -231,7 +232,7 @@ Status TenantStore::mark_deleted(const TimelineId& id) {
   HELIUM_TRY(disk.exists(folder_of(id)) ? disk.rename(folder_of(id), folder_of(id, kDeletedSuffix))
                                         : disk.make_folder(folder_of(id, kDeletedSuffix)));
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     promotions_.erase(id);
     const auto member = members_.extract(id);
     removals_[id] = member ? member.mapped().ancestor_id : std::nullopt;
@@ -240,7 +241,7 @@ Status TenantStore::mark_deleted(const TimelineId& id) {
 }
 
 bool TenantStore::has_removals() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return !removals_.empty();
 }
 
@@ -253,7 +254,7 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
     HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
     if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->release(id);
     log::info("timeline deleted", {{"timeline", id}});
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     removals_.erase(id);
     tombstones_.insert(id);
   }
@@ -263,7 +264,7 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
 Status TenantStore::check_may_forget() const {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!removals_.empty())
     return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted: try again");
   for (const auto& [id, member] : members_) {

@@ -18,8 +18,8 @@
 #pragma once
 
 #include <map>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/layer/store.h"
 
@@ -118,7 +118,7 @@ class TenantStore {
   UnixSeconds remove_from_ = 0;
   std::map<TimelineId, Error> unreadable_;  // newer indexes in the object store that could not be decoded
 
-  mutable std::mutex mutex_;  // guards the members below; never held during disk I/O
+  mutable Mutex mutex_;  // guards the members below; never held during disk I/O
   std::map<TimelineId, Member> members_;
   std::set<TimelineId> being_created_, tombstones_, promotions_;
   // Timelines that have layers but no index in the object store. The layers are kept until the timeline is deleted.

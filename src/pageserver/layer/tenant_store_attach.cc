@@ -6,6 +6,7 @@
 
 #include "common/base/log.h"
 #include "common/base/quantity.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/layer/unfinished_folder.h"
 
@@ -78,7 +79,7 @@ Status TenantStore::claim(Take take) {
     // timelines.
     for (const auto& [id, ancestor_id] : removals_) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
     HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     removals_.clear();
   }
   uint32_t generation = newest.generation;
@@ -114,14 +115,14 @@ Status TenantStore::catch_up(const Listing& listing) {
     if (removals_.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
     // This is an unfinished creation, or the interrupted first upload from another disk, which may come back.
     if (there.indexes.empty()) {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       without_index_.insert(id);
       continue;
     }
     if (there.is_deleted()) {
       if (here || there.indexes.size() > 1 || !there.layers.empty()) deleted.push_back(id);
       must_load |= here.has_value();
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       tombstones_.insert(id);
       continue;
     }

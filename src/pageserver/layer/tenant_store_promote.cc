@@ -11,6 +11,7 @@
 // flight.
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/tenant_store.h"
 
 namespace helium::layer {
@@ -97,7 +98,7 @@ Status TenantStore::reopen_trees(std::set<TimelineId> tops, const OnReplaced& on
 }
 
 Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (const TimelineId& id : promotions_) {
     if (of && of != id && of != members_.at(id).former_ancestor) continue;
     return fail(ErrorCode::kUnavailable,

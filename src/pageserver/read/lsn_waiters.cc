@@ -3,12 +3,14 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::pageserver {
 
 void LsnWaiters::add(Lsn lsn, Clock::time_point deadline, Callback callback) {
   bool closed = false;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     closed = closed_;
     if (!closed && lsn > reached_) {
       waiters_.emplace(lsn, Waiter{deadline, std::move(callback)});
@@ -21,7 +23,7 @@ void LsnWaiters::add(Lsn lsn, Clock::time_point deadline, Callback callback) {
 void LsnWaiters::advance(Lsn reached) {
   std::vector<Callback> ready;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (reached <= reached_) return;
     reached_ = reached;
     const auto end = waiters_.upper_bound(reached);
@@ -35,7 +37,7 @@ void LsnWaiters::expire(Clock::time_point now, const std::string& why) {
   std::vector<std::pair<Lsn, Callback>> late;
   Lsn reached;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     reached = reached_;
     for (auto it = waiters_.begin(); it != waiters_.end();) {
       if (it->second.deadline > now) {
@@ -52,18 +54,18 @@ void LsnWaiters::expire(Clock::time_point now, const std::string& why) {
 }
 
 Lsn LsnWaiters::wanted() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return waiters_.empty() ? Lsn() : waiters_.rbegin()->first;
 }
 
 void LsnWaiters::hurry() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   is_hurried_ = true;
   demand_.notify_one();
 }
 
 bool LsnWaiters::wait_for_demand(Clock::time_point deadline) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   demand_.wait_until(lock, deadline, [&] { return closed_ || is_hurried_ || !waiters_.empty(); });
   return std::exchange(is_hurried_, false) || !waiters_.empty();
 }
@@ -71,7 +73,7 @@ bool LsnWaiters::wait_for_demand(Clock::time_point deadline) {
 void LsnWaiters::close() {
   std::multimap<Lsn, Waiter> waiters;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     closed_ = true;
     demand_.notify_one();
     waiters.swap(waiters_);

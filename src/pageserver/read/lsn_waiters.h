@@ -7,14 +7,13 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <functional>
 #include <map>
-#include <mutex>
 #include <string>
 
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::pageserver {
 
@@ -45,11 +44,11 @@ class LsnWaiters {
     Clock::time_point deadline;
     Callback callback;
   };
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   Lsn reached_;
   bool closed_ = false;
   bool is_hurried_ = false;
-  std::condition_variable demand_;
+  CondVar demand_;
   std::multimap<Lsn, Waiter> waiters_;
 };
 

@@ -1,5 +1,6 @@
 #include "pageserver/read/page_reader.h"
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/format.h"
 
 #include <algorithm>
@@ -274,12 +275,12 @@ Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
   HELIUM_ASSIGN(const auto version, store_->get_latest(Key::control_file(), lsn));
   if (!version) return fail(ErrorCode::kCorrupt, "the timeline has no control file");
   {
-    std::lock_guard lock(hints_mutex_);
+    MutexLock lock(hints_mutex_);
     if (hints_version_ == version->lsn) return hints_value_;
   }
   HELIUM_ASSIGN(const pg::ControlFile control, pg::ControlFile::parse(version->bytes, pg_version_));
   const bool logged = control.data_checksums() || control.wal_log_hints();
-  std::lock_guard lock(hints_mutex_);
+  MutexLock lock(hints_mutex_);
   hints_version_ = version->lsn;
   hints_value_ = logged;
   return logged;

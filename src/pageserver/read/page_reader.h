@@ -18,11 +18,11 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <span>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/store.h"
 #include "pageserver/read/values.h"
 #include "common/pg/files/control_file.h"
@@ -119,7 +119,7 @@ class PageReader {
   const int pg_version_;
   const std::shared_ptr<Metrics> metrics_;  // May be null.
 
-  mutable std::mutex hints_mutex_;
+  mutable Mutex hints_mutex_;
   mutable Lsn hints_version_;     // The LSN of the control file version from which hints_value_ was read.
   mutable bool hints_value_ = false;
 };

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "pageserver/format.h"
 #include "pageserver/read/size_check.h"
@@ -59,7 +60,7 @@ Verification::~Verification() {
 void Verification::cancel() { canceled_ = true; }
 
 VerifyState Verification::state() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   VerifyState state = state_;
   state.records = oracle_.counts();
   state.record_differences = oracle_.differences();
@@ -67,7 +68,7 @@ VerifyState Verification::state() const {
 }
 
 bool Verification::is_running() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return state_.phase == VerifyState::Phase::kRecords || state_.phase == VerifyState::Phase::kPages;
 }
 
@@ -76,7 +77,7 @@ void Verification::run() {
   Status done;
   if (request_.records) done = check_records();
   if (done && request_.pages) done = check_pages();
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   using Phase = VerifyState::Phase;
   state_.phase = done ? Phase::kDone : done.error().code == ErrorCode::kCanceled ? Phase::kCanceled : Phase::kFailed;
   if (!done) state_.error = done.error().message;
@@ -86,7 +87,7 @@ void Verification::run() {
 Status Verification::check_records() {
   Lsn at = from_lsn_;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     state_.all = to_lsn_ - from_lsn_;
   }
   if (at >= to_lsn_) return {};
@@ -134,7 +135,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
         oracle_.check(timeline_->reader(), decoded, record->end_lsn);
         HELIUM_TRY(check_sizes_of(decoded, at, record->end_lsn));
         at = record->end_lsn;
-        std::lock_guard lock(mutex_);
+        MutexLock lock(mutex_);
         ++state_.records_read;
         state_.wal_bytes_read += record->bytes.size();
         state_.done = std::min(at, to_lsn_) - from_lsn_;
@@ -151,7 +152,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
 Status Verification::check_sizes_of(const pg::DecodedRecord& record, Lsn before, Lsn end) {
   HELIUM_ASSIGN(auto findings, check_sizes(timeline_->reader(), record, before, end));
   if (findings.empty()) return {};
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   for (SizeFinding& finding : findings)
     if (++state_.size_differences <= Oracle::kDifferencesKept)
       state_.first_size_differences.push_back({pg::record_type_name(record.rmgr, record.info, timeline_->pg_version()),
@@ -161,19 +162,19 @@ Status Verification::check_sizes_of(const pg::DecodedRecord& record, Lsn before,
 
 Status Verification::check_pages() {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     state_.phase = VerifyState::Phase::kPages;
     state_.done = state_.all = 0;
   }
   PageFindings findings;
   PageCheck check(timeline_->reader(), to_lsn_, [this](uint64_t done, uint64_t all) {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     state_.done = done;
     state_.all = all;
     return !canceled();
   });
   const Status done = check.run(findings);
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   state_.pages = std::move(findings);
   return done;
 }
@@ -190,7 +191,7 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the range from {} to {} is empty", from, to));
 
   std::shared_ptr<Verification> last;  // Declared first, so that it is destroyed after the lock is released.
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   last = verifications_[id];
   if (last && last->is_running())
     return fail(ErrorCode::kExists, "a verification of this timeline is at work: wait for it, or cancel it (DELETE)");
@@ -200,7 +201,7 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
 }
 
 Result<std::shared_ptr<Verification>> Verifications::find(const TenantTimelineId& id) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   const auto found = verifications_.find(id);
   if (found == verifications_.end()) return fail(ErrorCode::kNotFound, "no verification of this timeline was started");
   return found->second;
@@ -220,7 +221,7 @@ Status Verifications::cancel(const TenantTimelineId& id) {
 void Verifications::stop() {
   std::map<TenantTimelineId, std::shared_ptr<Verification>> all;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     all.swap(verifications_);
   }
   for (const auto& [id, verification] : all) verification->cancel();

@@ -17,12 +17,12 @@
 #include <atomic>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <thread>
 
 #include "common/base/ids.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/testing/oracle.h"
 #include "pageserver/read/page_check.h"
 #include "pageserver/tenant/tenants.h"
@@ -80,7 +80,7 @@ class Verification {
   Oracle oracle_;
   std::atomic<bool> canceled_{false};
 
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   VerifyState state_;  // Excludes the results that oracle_ holds.
   std::thread thread_;
 };
@@ -100,7 +100,7 @@ class Verifications {
 
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications_;
 };
 

@@ -1,5 +1,6 @@
 #include "pageserver/server/fair_lane.h"
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 
 namespace helium::pageserver {
@@ -9,7 +10,7 @@ FairLane::FairLane(size_t threads, size_t threads_per_tenant) : threads_max_(thr
 }
 
 void FairLane::submit(const TenantId& tenant, Work work) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   if (stopping_) return;
   const auto queue = queues_.try_emplace(tenant).first;
   queue->second.waiting.push_back(std::move(work));
@@ -26,7 +27,7 @@ void FairLane::line_up_locked(Queues::iterator queue) {
 }
 
 void FairLane::run() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (true) {
     ready_.wait(lock, [this] { return stopping_ || !line_.empty(); });
     if (stopping_) return;
@@ -55,7 +56,7 @@ void FairLane::run() {
 
 void FairLane::stop() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopping_ = true;
     ready_.notify_all();
   }

@@ -7,15 +7,14 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <deque>
 #include <functional>
 #include <map>
-#include <mutex>
 #include <thread>
 #include <vector>
 
 #include "common/base/ids.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::pageserver {
 
@@ -41,8 +40,8 @@ class FairLane {
   void line_up_locked(Queues::iterator queue);
 
   const size_t threads_max_, threads_per_tenant_;
-  std::mutex mutex_;
-  std::condition_variable ready_;
+  Mutex mutex_;
+  CondVar ready_;
   Queues queues_;                      // One queue for each tenant with waiting or running tasks.
   std::deque<Queues::iterator> line_;  // The queues that may start a task now, in serving order.
   size_t running_ = 0;

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/testing/feeding_safekeeper.h"
 
 namespace helium::pageserver {
@@ -10,13 +11,13 @@ namespace {
 TEST(FairLane, TenantsTakeTurnsHoweverLongTheirQueues) {
   std::string order;
   std::atomic<int> done{0};
-  std::mutex gate;
+  Mutex gate;
   FairLane lane(1, 1);
   {
-    const std::lock_guard closed(gate);
+    const MutexLock closed(gate);
     for (const uint8_t tenant : std::string("aaaaabbc")) {
       lane.submit(TenantId{{tenant}}, [&, tenant] {
-        const std::lock_guard passed(gate);
+        const MutexLock passed(gate);
         order += static_cast<char>(tenant);
         ++done;
       });
@@ -28,13 +29,13 @@ TEST(FairLane, TenantsTakeTurnsHoweverLongTheirQueues) {
 
 TEST(FairLane, ATenantWhoseWorkHangsLeavesThreadsToOthers) {
   std::atomic<int> hanging{0}, others{0};
-  std::mutex gate;
+  Mutex gate;
   FairLane lane(4, 3);
-  std::unique_lock closed(gate);
+  MutexLock closed(gate);
   for (int i = 0; i < 20; ++i) {
     lane.submit(TenantId{{1}}, [&] {
       ++hanging;
-      const std::lock_guard passed(gate);
+      const MutexLock passed(gate);
     });
   }
   ASSERT_TRUE(comes_true([&] { return hanging >= 3; }));

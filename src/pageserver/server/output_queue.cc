@@ -10,13 +10,14 @@
 #include <vector>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/net.h"
 
 namespace helium::pageserver {
 
 bool OutputQueue::reserve(size_t bytes) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   changed_.wait(lock, [&] {
     return closed_ || finishing_ || queued_ + reserved_ == 0 || queued_ + reserved_ + bytes <= kMaxBytes;
   });
@@ -26,18 +27,18 @@ bool OutputQueue::reserve(size_t bytes) {
 }
 
 void OutputQueue::release(size_t bytes) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   reserved_ -= bytes;
   changed_.notify_all();
 }
 
 bool OutputQueue::push(Bytes frame) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return push_locked(std::move(frame));
 }
 
 bool OutputQueue::push_copy(ByteView frames) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (frames_.empty() && !closed_ && !finishing_) frames = frames.subspan(send_now(socket_, {frames}).value_or(0));
   return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
 }
@@ -55,7 +56,7 @@ bool OutputQueue::push_locked(Bytes frame) {
 }
 
 bool OutputQueue::send_more(Clock::time_point now) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   send_locked(now);
   if (!frames_.empty() && now - last_taken_ > patience_) {
     log::info("page service client cut off: it takes no answers", {{"bytes", queued_}});
@@ -89,25 +90,25 @@ void OutputQueue::close_locked() {
 }
 
 void OutputQueue::finish() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   finishing_ = true;
   ::shutdown(socket_.get(), SHUT_RD);
   changed_.notify_all();
 }
 
 void OutputQueue::drain() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   changed_.wait_for(lock, 2 * patience_, [this] { return closed_ || frames_.empty(); });
   close_locked();
 }
 
 void OutputQueue::close() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   close_locked();
 }
 
 bool OutputQueue::closed() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return closed_;
 }
 
@@ -122,7 +123,7 @@ Status OutputSender::start() {
 
 void OutputSender::stop() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopping_ = true;
   }
   if (!thread_.joinable()) return;
@@ -133,7 +134,7 @@ void OutputSender::stop() {
 
 void OutputSender::watch(std::shared_ptr<OutputQueue> queue) {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (stopping_) return;
     watched_.insert(std::move(queue));
   }
@@ -145,7 +146,7 @@ void OutputSender::run() {
   std::vector<pollfd> polled;
   while (true) {
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (stopping_) return;
       queues.assign(watched_.begin(), watched_.end());
     }
@@ -157,7 +158,7 @@ void OutputSender::run() {
     ::eventfd_read(wake_.get(), &ignored);
     const auto now = Clock::now();
     for (const auto& queue : queues) {
-      const std::lock_guard lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.
+      const MutexLock lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.
       if (!queue->send_more(now)) watched_.erase(queue);
     }
     queues.clear();

@@ -8,15 +8,14 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <deque>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <thread>
 
 #include "common/base/bytes.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
 #include "pageserver/read/lsn_waiters.h"
 
@@ -60,8 +59,8 @@ class OutputQueue {
 
   const Fd socket_;
   const Clock::duration patience_;
-  mutable std::mutex mutex_;
-  std::condition_variable changed_;
+  mutable Mutex mutex_;
+  CondVar changed_;
   std::deque<Bytes> frames_;
   size_t sent_of_first_ = 0;
   size_t queued_ = 0, reserved_ = 0;
@@ -84,7 +83,7 @@ class OutputSender {
   void run();
 
   Fd wake_;  // An eventfd that wakes the thread.
-  std::mutex mutex_;
+  Mutex mutex_;
   std::set<std::shared_ptr<OutputQueue>> watched_;
   bool stopping_ = false;
   std::thread thread_;

@@ -4,6 +4,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/accept_backoff.h"
 #include "pageserver/format.h"
@@ -31,15 +32,15 @@ struct PageServiceServer::Connection {
   mutable std::atomic<bool> has_same_history{false};  // Set once the history check is final, so that reads can skip it.
   bool is_counted = false;  // True if the connection is registered as a primary in its timeline's Fence.
 
-  std::mutex flight_mutex;
-  std::condition_variable landed;
+  Mutex flight_mutex;
+  CondVar landed;
   int in_flight = 0;
   bool closing = false;
   // Waits until another request may be in flight, and reserves queue space for its response. Returns false if the
   // connection has ended.
   bool take_off(size_t answer_bytes) {
     {
-      std::unique_lock lock(flight_mutex);
+      MutexLock lock(flight_mutex);
       landed.wait(lock, [this] { return closing || in_flight < kMaxInFlight; });
       if (closing) return false;
       ++in_flight;
@@ -50,13 +51,13 @@ struct PageServiceServer::Connection {
   }
   void land(size_t answer_bytes) {
     if (answer_bytes > 0) output.release(answer_bytes);
-    std::lock_guard lock(flight_mutex);
+    MutexLock lock(flight_mutex);
     --in_flight;
     landed.notify_all();
   }
   void close() {
     {
-      std::lock_guard lock(flight_mutex);
+      MutexLock lock(flight_mutex);
       closing = true;
       landed.notify_all();
     }
@@ -121,7 +122,7 @@ uint16_t PageServiceServer::port() const { return local_port(listener_); }
 
 void PageServiceServer::stop() {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (stopping_) return;
     stopping_ = true;
     changed_.notify_all();
@@ -142,7 +143,7 @@ void PageServiceServer::accept_loop() {
   while (true) {
     auto socket = tcp_accept(listener_);
     if (!socket && socket.error().code != ErrorCode::kClosed) backoff.failed("page service", socket.error());
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (stopping_) return;
     if (!socket) {
       if (socket.error().code == ErrorCode::kClosed) return;
@@ -409,7 +410,7 @@ std::optional<Bytes> PageServiceServer::answer(const Connection& connection, con
 }
 
 void PageServiceServer::sweep_loop() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (!stopping_) {
     changed_.wait_for(lock, std::chrono::milliseconds(100));
     std::list<std::shared_ptr<Connection>> ended;
@@ -429,7 +430,7 @@ void PageServiceServer::sweep_loop() {
 void PageServiceServer::end_unwanted() {
   std::vector<std::shared_ptr<Connection>> unwanted;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     for (const auto& connection : connections_)
       if (connection->greeted && !connection->ended && (connection->is_superseded() || connection->is_stale()))
         unwanted.push_back(connection);

@@ -19,13 +19,12 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <cstdint>
 #include <list>
 #include <memory>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 #include "pageserver/layer/reach.h"
 #include "pageserver/server/fair_lane.h"
@@ -89,8 +88,8 @@ class PageServiceServer {
   std::thread acceptor_;
   std::thread sweeper_;
 
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   bool stopping_ = false;
   std::list<std::shared_ptr<Connection>> connections_;
 };

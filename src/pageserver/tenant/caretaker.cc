@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/arena.h"
 
 namespace helium::pageserver {
@@ -33,18 +34,18 @@ Caretaker::Caretaker(Tenants& tenants)
     do look_at_tenants();
     while (rest(std::chrono::seconds(1)));
   });
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   changed_.wait_for(lock, std::chrono::seconds(3), [this] { return has_looked_; });
 }
 
 Caretaker::~Caretaker() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   stopping_ = true;
   changed_.notify_all();
 }
 
 bool Caretaker::rest(std::chrono::milliseconds time) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   return !changed_.wait_for(lock, time, [this] { return stopping_; });
 }
 
@@ -79,7 +80,7 @@ void Caretaker::look_at_tenants() {
   note(TenantId(), tenants_.discover());
   for (const auto& tenant : tenants_.tenants())
     if (const Status done = look_at(*tenant, history_now); !done || history_now) note(tenant->id(), done);
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   has_looked_ = true;
   changed_.notify_all();
 }

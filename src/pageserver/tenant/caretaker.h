@@ -10,9 +10,9 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/tenant/history_clock.h"
 #include "pageserver/tenant/tenants.h"
 
@@ -36,8 +36,8 @@ class Caretaker {
   Clock::time_point last_gc_ = Clock::now();
   std::map<TenantId, ErrorCode> troubles_;
 
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   bool has_looked_ = false, stopping_ = false;
   std::jthread quick_, slow_;
 };

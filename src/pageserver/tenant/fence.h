@@ -6,8 +6,9 @@
 
 #include <algorithm>
 #include <atomic>
-#include <mutex>
 #include <set>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::pageserver {
 
@@ -26,19 +27,19 @@ class Fence {
     change([&] { primaries_.extract(term); });
   }
   bool has_primary() const {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return !primaries_.empty();
   }
 
  private:
   void change(const auto& work) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     work();
     latest_term_.store(std::max(history_term_, primaries_.empty() ? 0 : *primaries_.rbegin()), std::memory_order_release);
   }
 
   std::atomic<uint64_t> latest_term_{0};
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   uint64_t history_term_ = 0;
   std::multiset<uint64_t> primaries_;
 };

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "pageserver/server/api_support.h"
 #include "pageserver/ingest/cluster_image.h"
@@ -39,7 +40,7 @@ struct Imports::Import {
 
 Status Imports::start(const TenantTimelineId& id) {
   HELIUM_ASSIGN(const auto tenant, tenants_.tenant(id.tenant));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
   if (imports_.contains(id)) return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was begun already", id.timeline));
   if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >= kImportsAtOnce)
@@ -59,7 +60,7 @@ Status Imports::start(const TenantTimelineId& id) {
 }
 
 Result<Imports::State> Imports::state(const TenantTimelineId& id) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!imports_.contains(id)) return fail(unknown_import(id));
   const Import& found = *imports_.at(id);
   State state;
@@ -70,7 +71,7 @@ Result<Imports::State> Imports::state(const TenantTimelineId& id) const {
 }
 
 Status Imports::cancel(const TenantTimelineId& id) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = imports_.find(id);
   if (found == imports_.end()) return fail(unknown_import(id));
   found->second->progress.canceled = true;
@@ -79,7 +80,7 @@ Status Imports::cancel(const TenantTimelineId& id) {
 }
 
 void Imports::stop() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   is_stopped_ = true;
   imports_.clear();
 }

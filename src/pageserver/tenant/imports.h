@@ -12,8 +12,8 @@
 
 #include <map>
 #include <memory>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "common/http/server.h"
 #include "pageserver/tenant/tenants.h"
 
@@ -41,7 +41,7 @@ class Imports {
   struct Import;
 
   Tenants& tenants_;
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::map<TenantTimelineId, std::shared_ptr<Import>> imports_;
   bool is_stopped_ = false;
 };

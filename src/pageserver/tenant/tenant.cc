@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/unfinished_folder.h"
 #include "pageserver/tenant/attach_stamp.h"
 #include "pageserver/format.h"
@@ -116,7 +117,7 @@ void Tenant::follow_stores() {
   }
   if (!added.empty()) loaded_at_ = options_.store.clock();
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     timelines_.swap(now);
   }
   for (const auto& [id, entry] : gone) close_entry(entry);
@@ -142,7 +143,7 @@ Status Tenant::catch_up() {
     active = stores_.attach(take_);
     loaded_at_ = options_.store.clock();
     follow_stores();
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     attach_error_ = active ? "" : active.error().message;
   }
   if (active && !is_compared_with_store()) note_offloaded_wal();
@@ -173,7 +174,7 @@ Status Tenant::check_primary_may_start() const {
 }
 
 std::string Tenant::attach_error() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return attach_error_;
 }
 
@@ -190,7 +191,7 @@ void Tenant::note_offloaded_wal() {
 Status Tenant::load_config() {
   const Result<Bytes> stored = stores_.read_config();
   if (!stored && stored.error().code != ErrorCode::kCorrupt) return fail(stored.error());
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   config_ = stored ? changed_config({}, as_text(*stored)) : fail(stored.error());
   if (!config_)
     config_ = fail(ErrorCode::kCorrupt, "all history stays until the tenant's settings are set anew: " + config_.error().message);
@@ -293,7 +294,7 @@ void Tenant::close() {
 // --- Lookup ---
 
 Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (const auto found = timelines_.find(id); found != timelines_.end()) return found->second;
   if (!broken_.empty()) HELIUM_TRY(check_active());
   // The settings are read last, so without them the attach is not finished.
@@ -311,7 +312,7 @@ Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
 }
 
 std::vector<TimelineEntry> Tenant::timelines() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<TimelineEntry> entries;
   entries.reserve(timelines_.size());
   for (const auto& [id, entry] : timelines_) entries.push_back(entry);
@@ -365,7 +366,7 @@ Status Tenant::finish_deletions() {
 // --- History retention ---
 
 Result<TenantConfig> Tenant::config() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return config_;
 }
 
@@ -377,7 +378,7 @@ Result<TenantConfig> Tenant::change_config(std::string_view json_text) {
   if (!before && before.error().code != ErrorCode::kCorrupt) return before;
   HELIUM_ASSIGN(const TenantConfig after, changed_config(before.value_or(TenantConfig()), json_text));
   HELIUM_TRY(stores_.write_config(as_bytes(encode(after))));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return config_ = after;
 }
 

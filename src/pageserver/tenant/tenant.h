@@ -17,6 +17,7 @@
 #include <set>
 #include <shared_mutex>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/tenant/tenant_config.h"
 #include "pageserver/tenant/timeline.h"
@@ -184,7 +185,7 @@ class Tenant {
   const Clock::time_point constructed_at_ = Clock::now();
 
   // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
-  std::mutex imports_mutex_;
+  Mutex imports_mutex_;
   std::set<ImageProgress*> imports_;
   // Timeline creation takes this lock shared, and all other changes of stores_ take it exclusively. Reads do not take
   // it.
@@ -193,7 +194,7 @@ class Tenant {
   WalExpiry wal_expiry_;
   std::map<TimelineId, Lsn> offloaded_wal_ends_;  // Read at attach time. Guarded by tree_mutex_.
 
-  mutable std::mutex mutex_;  // Guards the fields below, and is only held briefly.
+  mutable Mutex mutex_;  // Guards the fields below, and is only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_;
   std::string attach_error_;
   Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");

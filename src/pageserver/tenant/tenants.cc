@@ -1,6 +1,7 @@
 #include "pageserver/tenant/tenants.h"
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/unfinished_folder.h"
 #include "pageserver/tenant/caretaker.h"
 #include "pageserver/format.h"
@@ -58,7 +59,7 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::Take ta
   if (before) (*before)->stop();
   if (!options_.store.disk->exists(Tenant::folder(options_, id))) HELIUM_TRY(Tenant::make_folder(options_, id));
   auto added = std::make_shared<Tenant>(id, options_, take, [this](const TimelineEntry& entry) { tell_news(entry); });
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return tenants_[id] = std::move(added);
 }
 
@@ -71,7 +72,7 @@ Status Tenants::remove(const TenantId& id) {
   HELIUM_TRY(disk.remove_tree(gone));
   HELIUM_TRY(disk.rename(folder, gone));
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     tenants_.erase(id);
   }
   HELIUM_TRY(disk.sync_folder(folder.parent_path()));
@@ -85,7 +86,7 @@ Result<Claim> Tenants::claim_of(const TenantId& id) const {
 
 Status Tenants::create_tenant(const TenantId& id) {
   if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id is zero");
-  const std::lock_guard alone(lifecycle_mutex_);
+  const MutexLock alone(lifecycle_mutex_);
   if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} exists already", id));
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
   if (claim.generation > 0)
@@ -96,7 +97,7 @@ Status Tenants::create_tenant(const TenantId& id) {
 }
 
 Status Tenants::attach_tenant(const TenantId& id) {
-  const std::lock_guard alone(lifecycle_mutex_);
+  const MutexLock alone(lifecycle_mutex_);
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
   const auto known = tenant(id);
   if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
@@ -114,14 +115,14 @@ Status Tenants::give_up(Tenant& tenant, std::string_view successor) {
 }
 
 Status Tenants::detach_tenant(const TenantId& id) {
-  const std::lock_guard alone(lifecycle_mutex_);
+  const MutexLock alone(lifecycle_mutex_);
   HELIUM_ASSIGN(const auto known, tenant(id));
   HELIUM_TRY(give_up(*known, Claim::kNobody));
   return remove(id);
 }
 
 Status Tenants::forget_tenant(const TenantId& id) {
-  const std::lock_guard alone(lifecycle_mutex_);
+  const MutexLock alone(lifecycle_mutex_);
   const auto known = tenant(id);
   if (!known) return {};
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
@@ -133,7 +134,7 @@ Status Tenants::forget_tenant(const TenantId& id) {
 }
 
 Status Tenants::delete_tenant(const TenantId& id) {
-  const std::lock_guard alone(lifecycle_mutex_);
+  const MutexLock alone(lifecycle_mutex_);
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
   if (claim.owner != Claim::kDeleted) {
     if (claim.generation > 0 && !tenant(id))
@@ -152,7 +153,7 @@ Status Tenants::discover() {
   if (has_discovered_) return {};
   HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
   const auto add_if_ours = [&](const TenantId& id) -> Status {
-    const std::lock_guard alone(lifecycle_mutex_);
+    const MutexLock alone(lifecycle_mutex_);
     if (tenant(id)) return {};
     HELIUM_ASSIGN(const Claim claim, claim_of(id));
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
@@ -168,7 +169,7 @@ Status Tenants::discover() {
 // --- Lookup ---
 
 Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
   if (has_discovered_)
     return fail(ErrorCode::kNotFound,
@@ -178,7 +179,7 @@ Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
 }
 
 std::vector<std::shared_ptr<Tenant>> Tenants::tenants() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<std::shared_ptr<Tenant>> all;
   for (const auto& [id, tenant] : tenants_) all.push_back(tenant);
   return all;
@@ -211,8 +212,8 @@ Result<std::vector<TimelineEntry>> Tenants::list_timelines(const TenantId& id) c
 }
 
 Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, const std::vector<HostPort>& safekeepers) {
-  const std::unique_lock only_one(rebuild_mutex_, std::try_to_lock);
-  if (!only_one)
+  const MutexLock only_one(rebuild_mutex_, std::try_to_lock);
+  if (!only_one.owns_lock())
     return fail(ErrorCode::kExists,
                 "another rebuild is at work, also if nobody waits for it any more: try again when it has ended");
   HELIUM_ASSIGN(const auto found, tenant(id.tenant));
@@ -229,7 +230,7 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   const auto address = parse_host_port(progress.wal_address);
   if (!address) return;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
     if (news_.size() < kMaxNewsKept || news_.contains(key)) news_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
   }
@@ -238,7 +239,7 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
 }
 
 void Tenants::tell_news(const TimelineEntry& entry) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (auto news = news_.lower_bound({entry.id, 0}); news != news_.end() && news->first.first == entry.id; ++news)
     entry.receiver->on_progress(news->second.safekeeper, news->second.commit_lsn, news->second.remote_consistent_lsn);
 }

@@ -9,6 +9,7 @@
 
 #pragma once
 
+#include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 #include "pageserver/tenant/tenant.h"
 
@@ -71,10 +72,10 @@ class Tenants {
   void tell_news(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
-  std::mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
+  Mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
   std::atomic<bool> has_discovered_;
 
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::map<TenantId, std::shared_ptr<Tenant>> tenants_;
   struct News {
     HostPort safekeeper;
@@ -86,7 +87,7 @@ class Tenants {
   std::unique_ptr<broker::BrokerClient> broker_;
   std::unique_ptr<Caretaker> caretaker_;
   std::atomic<bool> rebuilds_canceled_{false};
-  std::mutex rebuild_mutex_;  // Held by the running rebuild.
+  Mutex rebuild_mutex_;  // Held by the running rebuild.
 };
 
 }  // namespace helium::pageserver

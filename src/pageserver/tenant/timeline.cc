@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/format/timeline_index.h"
 #include "pageserver/format.h"
 #include "pageserver/metrics.h"
@@ -144,7 +145,7 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
   lsn = normalized(lsn);
   std::optional<WalPosition> position;
   {
-    std::lock_guard lock(progress_mutex_);
+    MutexLock lock(progress_mutex_);
     if (newest_ && newest_->lsn == lsn) return *newest_;
     position = recent_.find(lsn);
   }
@@ -176,7 +177,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
                                                    store_->first_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
   if (!inherits_all()) {
     {
-      std::lock_guard lock(progress_mutex_);
+      MutexLock lock(progress_mutex_);
       if (rounding == Rounding::kExact && newest_ && newest_->lsn == lsn) return BranchPoint{lsn, newest_};
     }
     // Other positions that are already ingested can be resolved only with the ancestor's data, and ingest will not pass
@@ -208,12 +209,12 @@ void Timeline::want_position(Lsn lsn) {
 
 void Timeline::forget_position(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->forget_position(lsn);
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   if (const auto found = wanted_.find(lsn); found != wanted_.end()) wanted_.erase(found);
 }
 
 Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
-  std::lock_guard lock(forgetting_mutex_);
+  MutexLock lock(forgetting_mutex_);
   if (history_keepers_.use_count() > 1)
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
@@ -225,7 +226,7 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
 Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
   // GC holds the lock while it waits for a step of a job. Lease requests that waited as long would occupy all API
   // threads.
-  std::unique_lock lock(forgetting_mutex_, std::defer_lock);
+  MutexLock lock(forgetting_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
     if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the window of history is being moved: try again");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
@@ -252,21 +253,21 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
 }
 
 std::optional<std::string> Timeline::standby_at_cutoff() const {
-  std::lock_guard lock(forgetting_mutex_);
+  MutexLock lock(forgetting_mutex_);
   for (const auto& [name, lease] : standby_leases_)
     if (lease.lsn <= store_->gc_cutoff_lsn()) return name;
   return std::nullopt;
 }
 
 std::shared_ptr<void> Timeline::keep_history() {
-  std::lock_guard lock(forgetting_mutex_);
+  MutexLock lock(forgetting_mutex_);
   return history_keepers_;
 }
 
 // --- WAL ingest ---
 
 Result<Lsn> Timeline::start_ingest() {
-  std::lock_guard lock(ingest_mutex_);
+  MutexLock lock(ingest_mutex_);
   if (ingest_) return ingest_->state().last_record_lsn;
   // Wait even if the branch has an ingest state. Ingest reads the ancestor's sizes, and stale sizes would cause
   // permanent damage (rule 22).
@@ -278,7 +279,7 @@ Result<Lsn> Timeline::start_ingest() {
     const auto start = start_point(start_lsn());
     if (start) {
       state = IngestState{start->record_start, start->lsn, start->checkpoint, {}};
-      std::lock_guard progress_lock(progress_mutex_);
+      MutexLock progress_lock(progress_mutex_);
       newest_ = *start;
     } else if (start.error().code == ErrorCode::kInvalid) {
       // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
@@ -311,9 +312,9 @@ Status Timeline::ingest_all(pg::WalStreamDecoder& decoder) {
 }
 
 Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
-  std::lock_guard lock(ingest_mutex_);
+  MutexLock lock(ingest_mutex_);
   if (!ingest_) return fail(ErrorCode::kInternal, "ingest was not started");
-  std::unique_lock progress_lock(progress_mutex_);
+  MutexLock progress_lock(progress_mutex_);
   const Lsn first_wanted_lsn = wanted_.empty() ? Lsn::max() : *wanted_.begin();
   progress_lock.unlock();
   std::vector<std::pair<Lsn, WalPosition>> taken;
@@ -343,7 +344,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
 void Timeline::publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) {
   const IngestState& state = ingest_->state();
   {
-    std::lock_guard progress_lock(progress_mutex_);
+    MutexLock progress_lock(progress_mutex_);
     wanted_.erase(wanted_.begin(), wanted_.upper_bound(state.last_record_lsn));
     newest_ = StartPoint{state.last_record_lsn, state.last_record_start, state.checkpoint};
     for (const auto& [end_lsn, position] : records) recent_.add(end_lsn, position);
@@ -355,7 +356,7 @@ void Timeline::publish_locked(std::span<const std::pair<Lsn, WalPosition>> recor
 Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) {
   bool wanted = false;
   if (record.end_lsn >= first_wanted_lsn) {
-    std::lock_guard progress_lock(progress_mutex_);
+    MutexLock progress_lock(progress_mutex_);
     wanted = wanted_.contains(record.end_lsn);
   }
   HELIUM_TRY(ingest_->ingest(record, wanted));
@@ -368,7 +369,7 @@ Status Timeline::ingest_locked(const pg::WalRecordView& record, Lsn first_wanted
 }
 
 Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_lsn) {
-  std::lock_guard lock(ingest_mutex_);
+  MutexLock lock(ingest_mutex_);
   if (!is_valid_history(history)) return fail(ErrorCode::kCorrupt, "malformed term history " + to_string(history));
   const Lsn have = last_record_lsn();
   const HistoryFit fit = fit_history(history_, have, history, commit_lsn);
@@ -379,31 +380,31 @@ Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_l
   if (fit == HistoryFit::kDisagrees)
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                  to_string(history), to_string(history_), have));
-  std::lock_guard progress_lock(progress_mutex_);
+  MutexLock progress_lock(progress_mutex_);
   history_ = history;
   if (!history_.empty()) fence_.saw_in_history(history_.back().term);
   return true;
 }
 
 TermHistory Timeline::term_history() const {
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   return history_;
 }
 
 Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
-  std::lock_guard lock(ingest_mutex_);
+  MutexLock lock(ingest_mutex_);
   if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
                                                to_string(history), to_string(history_), upto));
 }
 
 void Timeline::note_committed(Lsn lsn) {
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   noted_commit_lsn_ = std::max(noted_commit_lsn_, lsn);
 }
 
 Lsn Timeline::known_commit_lsn() const {
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   return std::max(noted_commit_lsn_, last_record_lsn());
 }
 
@@ -422,7 +423,7 @@ Status Timeline::check_primary_start(Lsn start_lsn) const {
 }
 
 Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   const wire::PrimaryFit fit = wire::fit_primary(history_, last_record_lsn(), elected);
   if (fit != wire::PrimaryFit::kConflicts) return fit == wire::PrimaryFit::kSame;
   return fail(history_conflict(fmt::format("their term {} starts at {}, but the pageserver has WAL of another history up to {}",
@@ -430,13 +431,13 @@ Result<bool> Timeline::check_primary_history(const TermHistory& elected) const {
 }
 
 void Timeline::set_ingest_error(std::string why) {
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   ingest_error_ = std::move(why);
 }
 
 std::string Timeline::ingest_error() const {
   if (!inherits_all()) return waits_for_ancestor().message;
-  std::lock_guard lock(progress_mutex_);
+  MutexLock lock(progress_mutex_);
   return ingest_error_;
 }
 
@@ -465,7 +466,7 @@ bool Timeline::freeze_is_due_locked(Clock::time_point now) {
 Status Timeline::freeze_if_due(Clock::time_point now) {
   while (true) {
     {
-      std::lock_guard lock(ingest_mutex_);
+      MutexLock lock(ingest_mutex_);
       const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->freeze_would_wait();
       if (is_due && !must_wait) HELIUM_TRY(freeze_locked());
       if (!must_wait && !still_owes_memory()) return {};
@@ -481,18 +482,18 @@ bool Timeline::still_owes_memory() {
 }
 
 void Timeline::rest() {
-  std::lock_guard lock(ingest_mutex_);
+  MutexLock lock(ingest_mutex_);
   if (!ingest_ || store_->freeze_would_wait() || !freeze_locked()) return;
   metadata_.state = ingest_->state();
   ingest_.reset();
-  std::lock_guard progress_lock(progress_mutex_);
+  MutexLock progress_lock(progress_mutex_);
   recent_ = {};
 }
 
 Status Timeline::checkpoint() {
   while (true) {
     {
-      std::lock_guard lock(ingest_mutex_);
+      MutexLock lock(ingest_mutex_);
       if (!store_->freeze_would_wait()) {
         HELIUM_TRY(freeze_locked());
         break;
@@ -506,8 +507,8 @@ Status Timeline::checkpoint() {
 void Timeline::housekeep(Clock::time_point now) {
   waiters_.expire(now, ingest_error());
   // Skip this while ingest is running, because ingest freezes the layer itself.
-  std::unique_lock lock(ingest_mutex_, std::try_to_lock);
-  if (lock && freeze_is_due_locked(now) && !store_->freeze_would_wait()) {
+  MutexLock lock(ingest_mutex_, std::try_to_lock);
+  if (lock.owns_lock() && freeze_is_due_locked(now) && !store_->freeze_would_wait()) {
     if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)
       log::warn("freeze failed", {{"timeline", to_string(id_)}, {"error", frozen.error()}});
   }

@@ -20,15 +20,14 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <filesystem>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <string>
 
 #include "common/base/ids.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/store.h"
 #include "pageserver/tenant/fence.h"
 #include "pageserver/ingest/ingest.h"
@@ -230,7 +229,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Oracle oracle_;
   std::atomic<uint64_t> last_record_lsn_;
   mutable Fence fence_;
-  mutable std::mutex forgetting_mutex_;
+  mutable Mutex forgetting_mutex_;
   std::map<std::string, layer::LsnAndTime> standby_leases_;  // Guarded by forgetting_mutex_.
   // Its use count reveals the keep_history() handles.
   const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();
@@ -238,7 +237,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   mutable std::atomic<bool> inherits_all_{false};  // Caches that inherits_all() has become true.
 
   // Guards the next three fields. It is held while WAL is applied, but never while waiting for the disk.
-  mutable std::mutex ingest_mutex_;
+  mutable Mutex ingest_mutex_;
   std::unique_ptr<Ingest> ingest_;
   // The announced history, which may extend beyond the ingested WAL. Writers also hold progress_mutex_.
   TermHistory history_;
@@ -246,7 +245,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
 
-  mutable std::mutex progress_mutex_;  // Guards the fields below, and is only held briefly.
+  mutable Mutex progress_mutex_;  // Guards the fields below, and is only held briefly.
   std::optional<StartPoint> newest_;   // The start point at last_record_lsn.
   RecentRecords recent_;
   std::multiset<Lsn> wanted_;

@@ -3,6 +3,7 @@
 #include <thread>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/pg_distribution.h"
 #include "pageserver/ingest/cluster_image.h"
 #include "pageserver/format.h"
@@ -58,24 +59,24 @@ layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
 }  // namespace
 
 Result<Tenant::TreeLock> Tenant::lock_tree() {
-  const std::lock_guard lock(imports_mutex_);
+  const MutexLock lock(imports_mutex_);
   if (imports_.empty()) return TreeLock(tree_mutex_);
   return fail(ErrorCode::kUnavailable, fmt::format("an import is at work in tenant {}: try again when it has ended", id_));
 }
 
 Tenant::TreeLock Tenant::cancel_imports_and_lock_tree() {
-  const std::lock_guard lock(imports_mutex_);
+  const MutexLock lock(imports_mutex_);
   for (ImageProgress* each : imports_) each->canceled = true;
   return TreeLock(tree_mutex_);
 }
 
 Status Tenant::import_timeline(const NewTimeline& request) {
   {
-    const std::lock_guard lock(imports_mutex_);
+    const MutexLock lock(imports_mutex_);
     imports_.insert(request.progress);
   }
   const auto created = create_timeline(request);
-  const std::lock_guard lock(imports_mutex_);
+  const MutexLock lock(imports_mutex_);
   imports_.erase(request.progress);
   return created ? Status() : fail(created.error());
 }
@@ -95,7 +96,7 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
   HELIUM_ASSIGN(const auto store, request.ancestor_id ? create_branch(request, ancestor) : create_root(request));
   const TimelineEntry entry = open_entry({request.id, request.ancestor_id, store}, ancestor.timeline);
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     timelines_[request.id] = entry;
   }
   if (entry.timeline) on_added_(entry);

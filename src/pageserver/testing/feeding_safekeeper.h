@@ -5,9 +5,9 @@
 #include <atomic>
 #include <list>
 #include <memory>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/read/lsn_waiters.h"
 #include "common/walclient/pg_socket.h"
 #include "common/wire/pgwire.h"
@@ -46,7 +46,7 @@ class FeedingSafekeeper {
   int asked() const { return asked_; }
 
   void has(Lsn start, ByteView wal) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     start_ = start;
     wal_.assign(wal.begin(), wal.end());
   }
@@ -68,12 +68,12 @@ class FeedingSafekeeper {
     wire::MessageWriter copy;
     HELIUM_TRY(socket.send(copy.copy_both_response().view()));
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       HELIUM_TRY(socket.send_copy_data({wire::encode_feed_history({{1, start_}})}));
     }
     for (; !closing_; std::this_thread::sleep_for(std::chrono::milliseconds(5))) {
       if (silent_) continue;
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       const Lsn commit = start_ + wal_.size();
       if (next < commit)
         HELIUM_TRY(socket.send_copy_data({wire::encode_wal_data_header(next, commit, 0), ByteView(wal_).subspan(next - start_)}));
@@ -89,7 +89,7 @@ class FeedingSafekeeper {
   std::atomic<bool> closing_{false};
   std::atomic<bool> silent_{false};
   std::atomic<int> asked_{0};
-  std::mutex mutex_;
+  Mutex mutex_;
   Lsn start_;
   Bytes wal_;
   std::list<std::thread> connections_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/format.h"
 #include "pageserver/metrics.h"
 #include "common/pg/page/page.h"
@@ -45,7 +46,7 @@ bool was_there(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now)
 
 void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Lsn record_end_lsn) {
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!first_lsn_) first_lsn_ = Lsn(record_end_lsn.bytes() - 1);
     copied_maps_.note(record, reader.pg_version(), record_end_lsn,
                       [&](const redo::MapPage& page) { return was_there(reader, page, *first_lsn_, record_end_lsn); });
@@ -56,13 +57,13 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
     const bool has_check_image = ref.image && !ref.image->apply;
     const Result<std::string> compared = has_check_image ? compare(reader, record, ref, record_end_lsn) : "";
     if (!has_check_image || (!compared && may_pass(compared.error()))) {
-      std::lock_guard lock(mutex_);
+      MutexLock lock(mutex_);
       ++counts_[type].unchecked;
       continue;
     }
     const bool differs = !compared || !compared->empty();
     if (metrics_) metrics_->count_redo_check(differs);
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     Count& count = counts_[type];
     ++count.compared;
     if (!differs) continue;
@@ -84,7 +85,7 @@ Result<std::string> Oracle::compare(const PageReader& reader, const pg::DecodedR
   Bytes image(pg::kBlockSize);
   HELIUM_TRY(pg::restore_image(*ref.image, image));
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     copied_maps_.copy_unknown({ref.rel, ref.blkno}, ours, image);
   }
   if (ref.rel.forknum == pg::Fork::kVm) return compare_vm(image, ours);
@@ -97,12 +98,12 @@ Result<std::string> Oracle::compare(const PageReader& reader, const pg::DecodedR
 }
 
 std::map<std::string, Oracle::Count> Oracle::counts() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return counts_;
 }
 
 std::vector<Oracle::Difference> Oracle::differences() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return differences_;
 }
 

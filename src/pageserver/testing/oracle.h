@@ -16,11 +16,11 @@
 #include <cstdint>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/read/page_reader.h"
 #include "common/pg/wal/wal_record.h"
 #include "common/redo/copied_maps.h"
@@ -65,7 +65,7 @@ class Oracle {
                               Lsn record_end_lsn) const;
 
   const std::shared_ptr<Metrics> metrics_;
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::optional<Lsn> first_lsn_;  // An LSN just before the end of the first checked record.
   redo::CopiedMaps copied_maps_;
   std::map<std::string, Count> counts_;

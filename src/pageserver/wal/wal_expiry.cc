@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/format.h"
 #include "common/pg/files/slot_file.h"
 #include "common/pg/wal/wal_position.h"
@@ -111,7 +112,7 @@ Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) 
   Settled now{timeline.store()->index()->retention.cutoff_lsn, timeline.last_record_lsn()};
   if (pg::wal_segment_number(now.cutoff_lsn) <= first_segno) return {};
   if (timeline.is_closed() || timeline.is_archived() || !timeline.inherits_all()) return {};
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   Settled& before = settled_[timeline.id().timeline];
   if (before.cutoff_lsn == now.cutoff_lsn && before.last_record_lsn == now.last_record_lsn) return {};
   HELIUM_ASSIGN(const WalNeed need, need_of_users(timeline, now.cutoff_lsn, now.last_record_lsn));
@@ -127,7 +128,7 @@ Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) 
 }
 
 void WalExpiry::forget(const TimelineId& id) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   settled_.erase(id);
 }
 

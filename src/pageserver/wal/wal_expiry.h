@@ -14,8 +14,8 @@
 #pragma once
 
 #include <map>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/tenant/timeline.h"
 
@@ -44,7 +44,7 @@ class WalExpiry {
     Lsn cutoff_lsn, last_record_lsn;
     uint64_t first_kept_segno = 0;
   };
-  std::mutex mutex_;  // Held throughout expire().
+  Mutex mutex_;  // Held throughout expire().
   std::map<TimelineId, Settled> settled_;
 };
 

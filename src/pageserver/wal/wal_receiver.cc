@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "pageserver/layer/compaction/background.h"
 #include "pageserver/format.h"
@@ -20,19 +21,19 @@ WalReceiver::WalReceiver(std::shared_ptr<Timeline> timeline) : timeline_(std::mo
 WalReceiver::~WalReceiver() { stop(); }
 
 void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn heard_lsn) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   sources_.on_progress(safekeeper, commit_lsn, heard_lsn);
   wake_locked();
 }
 
 void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   sources_.on_hint(safekeeper, upto, Clock::now());
   wake_locked();
 }
 
 void WalReceiver::look() {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   if (running_) return;
   if (thread_.joinable()) thread_.join();  // This frees the thread's stack.
   wake_locked();
@@ -68,29 +69,29 @@ void WalReceiver::wake_locked() {
 void WalReceiver::stop() {
   std::thread thread;
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     stopping_ = true;
     if (feed_) feed_->stop();
     changed_.notify_all();
     thread.swap(thread_);
   }
   if (thread.joinable()) thread.join();
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   set_unattended_locked(false);
 }
 
 std::vector<HostPort> WalReceiver::known_sources() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return sources_.known();
 }
 
 std::string WalReceiver::source() const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return current_ ? to_string(*current_) : "";
 }
 
 bool WalReceiver::would_report(Lsn uploaded) const {
-  std::lock_guard lock(mutex_);
+  MutexLock lock(mutex_);
   return choose_for_report_locked(uploaded).has_value();
 }
 
@@ -112,7 +113,7 @@ std::optional<HostPort> WalReceiver::next_source() {
   while (true) {
     // This walks the ancestor chain, so call it without the lock that broker updates need.
     const bool inherits_all = timeline_->inherits_all();
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
     const auto end = [&] {
@@ -144,7 +145,7 @@ void WalReceiver::run() {
   std::string last_error;
   while (auto source = next_source()) {
     auto done = stream(*source);
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     feed_.reset();
     current_.reset();
     if (stopping_) return;
@@ -169,7 +170,7 @@ Status WalReceiver::stream(const HostPort& source) {
                 WalFeed::connect(source, timeline_->id(), start, std::chrono::seconds(3)));
   std::shared_ptr<WalFeed> feed(std::move(connected));
   {
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (stopping_) return fail(ErrorCode::kCanceled, "stopping");
     feed_ = feed;
     current_ = source;
@@ -212,7 +213,7 @@ Status WalReceiver::stream(const HostPort& source) {
       if (!healthy && history_agrees) {
         healthy = true;
         timeline_->set_ingest_error("");
-        std::lock_guard lock(mutex_);
+        MutexLock lock(mutex_);
         sources_.on_success(source);
       }
     } else if (now - last_event > kSilence) {
@@ -222,7 +223,7 @@ Status WalReceiver::stream(const HostPort& source) {
       last_feedback = now;
       HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn()));
     }
-    std::lock_guard lock(mutex_);
+    MutexLock lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {
       level_at = std::max(level_at, now);
     } else if (now - level_at > kStandstill && sources_.give_up(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {

@@ -19,11 +19,10 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <memory>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 #include "pageserver/tenant/timeline.h"
 #include "pageserver/wal/wal_sources.h"
@@ -78,8 +77,8 @@ class WalReceiver {
 
   const std::shared_ptr<Timeline> timeline_;
 
-  mutable std::mutex mutex_;
-  std::condition_variable changed_;
+  mutable Mutex mutex_;
+  CondVar changed_;
   WalSources sources_;
   bool stopping_ = false;
   std::shared_ptr<walclient::WalFeed> feed_;  // Set while streaming, so that stop() can interrupt the stream.

@@ -2,6 +2,7 @@
 
 #include "common/auth/random.h"
 #include "common/base/sha256.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 #include "common/io/unix_socket.h"
 #include "common/wire/pgwire.h"
@@ -17,7 +18,7 @@ std::string short_cancel_key(const std::string& key) {
 }
 
 std::string CancelKeys::add(Backend backend) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   while (true) {
     std::string key = backend.key.substr(0, 4) + std::string(as_text(auth::random_bytes(backend.key.size() - 4)));
     if (backends_.try_emplace(short_cancel_key(key), backend).second) return key;
@@ -25,13 +26,13 @@ std::string CancelKeys::add(Backend backend) {
 }
 
 void CancelKeys::remove(const std::string& key) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   backends_.erase(short_cancel_key(key));
 }
 
 Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key) {
   constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = backends_.find(key);
   if (found == backends_.end()) return fail(ErrorCode::kNotFound, "no such cancel key");
   const Backend& backend = found->second;

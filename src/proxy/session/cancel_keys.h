@@ -7,9 +7,9 @@
 #pragma once
 
 #include <map>
-#include <mutex>
 #include <string>
 
+#include "common/base/threads/mutex.h"
 #include "proxy/routing/directory.h"
 
 namespace helium::proxy {
@@ -37,7 +37,7 @@ class CancelKeys {
   Result<Fd> cancel(const Directory& directory, const std::string& key);
 
  private:
-  std::mutex mutex_;
+  Mutex mutex_;
   std::map<std::string, Backend> backends_;
 };
 

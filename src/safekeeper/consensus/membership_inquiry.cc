@@ -4,6 +4,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
@@ -29,13 +30,13 @@ MembershipInquiry::MembershipInquiry(Timeline& timeline, const wire::Membership&
     return;
   }
   thread_ = std::move(*thread);
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   changed_.wait_for(lock, kInquiryPatience, [this] { return has_asked_; });
 }
 
 MembershipInquiry::~MembershipInquiry() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     ending_ = true;
   }
   changed_.notify_all();
@@ -44,7 +45,7 @@ MembershipInquiry::~MembershipInquiry() {
 
 void MembershipInquiry::run(const std::set<HostPort>& peers, uint32_t generation) {
   const auto is_over = [&] { return ending_ || timeline_.current_generation() >= generation; };
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   do {
     for (const HostPort& peer : peers) {
       if (is_over()) break;

@@ -7,10 +7,9 @@
 
 #pragma once
 
-#include <condition_variable>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "safekeeper/timeline/timeline.h"
 
 namespace helium::safekeeper {
@@ -25,8 +24,8 @@ class MembershipInquiry {
   Status take_from(const HostPort& peer);
 
   Timeline& timeline_;
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   bool has_asked_ = false;
   bool ending_ = false;
   std::thread thread_;

@@ -8,7 +8,8 @@
 
 #include <algorithm>
 #include <map>
-#include <mutex>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -19,13 +20,13 @@ using Positions = Metrics::TimelinePositions;
 class PositionsRegistry : public prometheus::Registry {
  public:
   void set_source(std::function<std::vector<Positions>()> source) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     source_ = std::move(source);
   }
 
   std::vector<prometheus::MetricFamily> Collect() const override {
     std::vector<prometheus::MetricFamily> all = prometheus::Registry::Collect();
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!source_) return all;
     std::vector<Positions> timelines = source_();
     const size_t count = timelines.size();
@@ -73,7 +74,7 @@ class PositionsRegistry : public prometheus::Registry {
     Lsn flush_lsn;
     uint64_t moved_at;  // Number of the scrape at which flush_lsn last changed.
   };
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::function<std::vector<Positions>()> source_;
   mutable uint64_t scrape_ = 0;
   mutable std::map<TenantTimelineId, Seen> seen_;

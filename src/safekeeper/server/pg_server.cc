@@ -5,6 +5,7 @@
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/accept_backoff.h"
 #include "common/pg/constants.h"
@@ -381,7 +382,7 @@ void PgServer::accept_loop() {
   while (true) {
     Result<Fd> accepted = tcp_accept(listener_);
     if (!accepted && accepted.error().code != ErrorCode::kClosed) backoff.failed("WAL service", accepted.error());
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (stopping_) return;
     if (!accepted) continue;
     backoff.succeeded("WAL service");
@@ -409,13 +410,13 @@ void PgServer::serve(uint64_t number, std::shared_ptr<walclient::PgSocket> socke
     log::info("connection ended", {{"error", ended.error()}});
   }
   safekeeper_.metrics().add_connection(-1);
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   connections_.erase(number);
   ended_.notify_all();
 }
 
 void PgServer::stop() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   if (stopping_) return;
   stopping_ = true;
   if (listener_) shutdown_socket(listener_);

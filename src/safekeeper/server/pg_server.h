@@ -8,13 +8,12 @@
 
 #pragma once
 
-#include <condition_variable>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <thread>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 #include "safekeeper/safekeeper.h"
 #include "common/walclient/pg_socket.h"
@@ -41,8 +40,8 @@ class PgServer {
   uint16_t port_ = 0;
   std::thread acceptor_;
 
-  std::mutex mutex_;
-  std::condition_variable ended_;
+  Mutex mutex_;
+  CondVar ended_;
   bool stopping_ = false;
   uint64_t next_number_ = 1;
   std::map<uint64_t, std::shared_ptr<walclient::PgSocket>> connections_;

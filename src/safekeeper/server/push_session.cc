@@ -1,10 +1,9 @@
 #include <fmt/format.h>
 
-#include <condition_variable>
-#include <mutex>
 #include <thread>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "safekeeper/consensus/membership_inquiry.h"
 #include "safekeeper/server/sessions.h"
@@ -31,7 +30,7 @@ class PushSession {
   ~PushSession() {
     timeline_.remove_listener(listener_);
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       ending_ = true;
       wake_.notify_all();
     }
@@ -109,7 +108,7 @@ class PushSession {
   Status on(const wire::Append& append) {
     if (!elected_) return refuse({ErrorCode::kInvalid, "an append before the election"});
     if (const Status written = timeline_.append(append); !written) return refuse(written.error());
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     answer_due_ = answer_due_ || append.wants_reply;
     unanswered_bytes_ += append.wal.size();
     if (unanswered_bytes_ < kSyncAsideBytes) return {};
@@ -124,16 +123,16 @@ class PushSession {
 
   // Returns true if a response is due and the receiving thread should send it.
   bool may_answer() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return answer_due_ && !answering_ && unanswered_bytes_ < kSyncAsideBytes;
   }
   // Syncs and responds, unless the other thread is already doing so.
   Status answer() {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (!answer_due_ || answering_) return {};
     return answer(lock);
   }
-  Status answer(std::unique_lock<std::mutex>& lock) {
+  Status answer(MutexLock& lock) {
     answering_ = true;
     answer_due_ = false;
     unanswered_bytes_ = 0;
@@ -145,7 +144,7 @@ class PushSession {
   }
   // Runs in the sync thread. It also responds to appends that arrived while it was busy.
   void answer_aside() {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     bool busy = false;
     while (true) {
       wake_.wait(lock, [&] {
@@ -180,7 +179,7 @@ class PushSession {
     return fail(ErrorCode::kClosed, "refused");
   }
   Status send(const wire::AcceptorMessage& message) {
-    const std::lock_guard lock(send_mutex_);
+    const MutexLock lock(send_mutex_);
     return socket_->send_copy_data({wire::encode(message)});
   }
 
@@ -195,15 +194,15 @@ class PushSession {
   std::atomic<uint64_t> term_ = 0;        // The proposer's term. The listener also reads this and generation_.
   std::atomic<uint32_t> generation_ = 0;  // The membership generation that the proposer uses.
 
-  std::mutex mutex_;  // Guards the fields below.
-  std::condition_variable wake_;
+  Mutex mutex_;  // Guards the fields below.
+  CondVar wake_;
   bool answer_due_ = false;
   size_t unanswered_bytes_ = 0;
   bool answering_ = false;
   bool ending_ = false;
   std::thread answerer_;  // The sync thread, started for the first large batch.
 
-  std::mutex send_mutex_;
+  Mutex send_mutex_;
 };
 
 }  // namespace

@@ -6,12 +6,12 @@
 #include <chrono>
 #include <cstdio>
 #include <fstream>
-#include <mutex>
 #include <random>
 #include <thread>
 
 #include "common/base/testing/check_handler.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "safekeeper/sim/planted.h"
 
 namespace helium::sim {
@@ -49,7 +49,7 @@ class Campaign {
     for (uint64_t seed = next_++; !is_over(seed); seed = next_++) {
       if (bug_ != nullptr && profile_of(seed) != bug_->profile) continue;
       const Outcome outcome = helium::sim::run(seed, bug_ != nullptr ? bug_->bug : Bug::kNone);
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       sum_.add(outcome.figures);
       if (outcome.violation) {
         ++failed_;
@@ -75,7 +75,7 @@ class Campaign {
   const Planted* const bug_ = planted_by_name(arguments_.bug);
   const Clock::time_point begin_ = Clock::now();
   std::atomic<uint64_t> next_;
-  std::mutex mutex_;
+  Mutex mutex_;
   Clock::time_point told_ = Clock::now();
   Figures sum_;
   uint64_t failed_ = 0;

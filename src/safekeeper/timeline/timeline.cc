@@ -6,6 +6,7 @@
 
 #include "common/base/log.h"
 #include "common/base/testing/planted_bugs.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 
 namespace helium::safekeeper {
@@ -85,12 +86,12 @@ Timeline::~Timeline() {
 }
 
 AcceptorState Timeline::state_now() const {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   return acceptor_.state();
 }
 
 Timeline::View Timeline::view() const {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   const AcceptorState& state = acceptor_.state();
   return {.membership = state.membership,
           .filling = state.filling,
@@ -123,7 +124,7 @@ Result<wire::GreetingReply> Timeline::greet(const wire::Greeting& greeting) {
     return fail(ErrorCode::kInvalid, fmt::format("the compute's system identifier is {}, timeline {} has {}",
                                                  greeting.system_id, to_string(id()), control_.system_id));
   }
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   // Reply with our membership, whatever generation the proposer has.
   return wire::GreetingReply{.version = wire::kWalCommitVersion,
                              .generation = acceptor_.state().membership.generation,
@@ -139,13 +140,13 @@ Result<wire::GreetingReply> Timeline::greet(const wire::Greeting& greeting) {
 Result<wire::VoteReply> Timeline::vote(const wire::VoteRequest& request) {
   Result<Acceptor::VoteDecision> decision = fail(ErrorCode::kInternal, "");
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
     if (!planted(Bug::kVoteBeforeFlush)) flush_locked();
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       decision = acceptor_.on_vote_request(request);
     }
     if (!decision) return fail(decision.error());
@@ -154,7 +155,7 @@ Result<wire::VoteReply> Timeline::vote(const wire::VoteRequest& request) {
     if (!planted(Bug::kVoteNotPersisted)) {
       HELIUM_TRY(write_control(*decision->persist, acceptor_.flush_lsn(), storage_->verify_lsn()));
     }
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     acceptor_.install(std::move(*decision->persist));
     current_term_ = acceptor_.state().term;
   }
@@ -170,13 +171,13 @@ Result<wire::VoteReply> Timeline::vote(const wire::VoteRequest& request) {
 Result<wire::AppendReply> Timeline::elected(const wire::Elected& message) {
   Result<wire::AppendReply> reply = fail(ErrorCode::kInternal, "");
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
     flush_locked();
     Result<Acceptor::ElectedDecision> decision = fail(ErrorCode::kInternal, "");
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       decision = acceptor_.on_elected(message);
     }
     if (!decision) return fail(decision.error());
@@ -187,7 +188,7 @@ Result<wire::AppendReply> Timeline::elected(const wire::Elected& message) {
 }
 
 Result<wire::AppendReply> Timeline::adopt(const Acceptor::ElectedDecision& decision) {
-  const std::lock_guard control_lock(control_mutex_);
+  const MutexLock control_lock(control_mutex_);
   // Only the holder of write_mutex_ changes these, and we hold it.
   const AcceptorState before = acceptor_.state();
   const Lsn flush_before = acceptor_.flush_lsn();
@@ -200,13 +201,13 @@ Result<wire::AppendReply> Timeline::adopt(const Acceptor::ElectedDecision& decis
   }
   if (Status truncated = storage_->truncate(to); !truncated) {
     // Some WAL after `to` may already be gone, so stop reporting it.
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     acceptor_.install(before, to);
     return fail(std::move(truncated).error());
   }
   const Status written =
       decision.persist == control_.acceptor ? Status() : write_control(decision.persist, to, verify);
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   if (!written) {
     acceptor_.install(before, to);
     return fail(written.error());
@@ -231,7 +232,7 @@ Status Timeline::write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn 
   next.flushed_lsn = flushed_lsn;
   next.verify_lsn = verify_lsn;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     next.backup_lsn = keeping_.backup_lsn;
     next.remote_consistent_lsn = keeping_.remote_consistent_lsn;
   }
@@ -248,7 +249,7 @@ Status Timeline::write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn 
   control_.partial_object = next.partial_object;
   control_.clean_close = next.clean_close;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     keeping_.local_start_lsn = next.local_start_lsn;
     keeping_.verify_lsn = verify_lsn;
   }
@@ -258,12 +259,12 @@ Status Timeline::write_control(const AcceptorState& state, Lsn flushed_lsn, Lsn 
 
 Status Timeline::write(const wire::Append& append) {
   const auto begin = now();
-  const std::lock_guard write_lock(write_mutex_);
+  const MutexLock write_lock(write_mutex_);
   HELIUM_TRY(check_running());
   HELIUM_TRY(open_locked());
   size_t skip = 0;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     const auto decision = acceptor_.on_append(append, storage_->end_of_bytes());
     if (!decision) return fail(decision.error());
     skip = decision->skip;
@@ -280,7 +281,7 @@ Status Timeline::write(const wire::Append& append) {
     const Status written = storage_->write(fresh);
     {
       // Complete records written before an error are valid.
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       acceptor_.on_written(storage_->record_end());
     }
     if (!written) {
@@ -291,7 +292,7 @@ Status Timeline::write(const wire::Append& append) {
     if (storage_->wants_next_segment() && hooks_.wants_housekeeping) hooks_.wants_housekeeping();
   }
   if (storage_->unsynced_bytes() == 0) {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     if (acceptor_.on_commit(told_commit_term_, told_commit_lsn_)) {
       measure_commit();
       rose = true;
@@ -305,7 +306,7 @@ wire::AppendReply Timeline::flush() {
   std::shared_ptr<WalStorage> storage;
   WalStorage::PendingSync pending;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     storage = storage_;
     if (storage) pending = storage->begin_sync();
   }
@@ -314,10 +315,10 @@ wire::AppendReply Timeline::flush() {
   wire::AppendReply reply;
   bool rose = false, progressed = false;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     std::optional<Lsn> durable;
     if (storage && storage == storage_) durable = storage->finish_sync(pending);  // A close does its own sync.
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     const Lsn flush_before = acceptor_.flush_lsn();
     rose = note_durable(durable.value_or(flush_before));
     reply = acceptor_.progress();
@@ -332,7 +333,7 @@ bool Timeline::flush_locked() {
   const WalStorage::PendingSync pending = storage_->begin_sync();
   sync(*storage_, pending);
   const std::optional<Lsn> durable = storage_->finish_sync(pending);
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   return note_durable(*durable);
 }
 
@@ -366,13 +367,13 @@ Status Timeline::catch_up(const HostPort& peer, uint32_t generation, uint64_t lo
   const Writer writer(*this);
   Lsn from;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
     flush_locked();
     Result<Acceptor::ElectedDecision> decision = fail(ErrorCode::kInternal, "");
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       if (acceptor_.log_term() == log_term && acceptor_.flush_lsn() >= upto_lsn) return {};
       decision = acceptor_.on_catch_up(generation, log_term, history);
     }
@@ -407,7 +408,7 @@ std::vector<MemberProgress> Timeline::heard_of_peers() const {
 }
 
 std::optional<MemberProgress> Timeline::donor(const std::set<uint64_t>& without) const {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   std::vector<MemberProgress> peers = heard_of_peers();
   std::erase_if(peers, [&](const MemberProgress& peer) { return without.contains(peer.safekeeper_id); });
   return acceptor_.donor(peers);
@@ -417,7 +418,7 @@ Status Timeline::follow(const MemberProgress& donor, const HostPort& peer) {
   TermHistory history;
   bool same_log = false;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     history = acceptor_.state().history;
     same_log = donor.log_term == acceptor_.log_term();
   }
@@ -436,7 +437,7 @@ Status Timeline::follow(const MemberProgress& donor, const HostPort& peer) {
 void Timeline::on_peer(const MemberProgress& progress) {
   bool rose = false;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     const bool member = wire::is_member(acceptor_.state().membership, progress.safekeeper_id);
     if (!member || progress.safekeeper_id == control_.safekeeper_id) return;
     Heard& heard = peers_[progress.safekeeper_id] = {progress, now(), {}};
@@ -453,19 +454,19 @@ template <typename Decide>
 Result<wire::MembershipReply> Timeline::change_membership(Decide decide) {
   std::optional<Acceptor::MembershipDecision> decision;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
     flush_locked();  // The reply must cover all written WAL.
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       decision = decide(acceptor_);
     }
     if (!decision->persist) return decision->reply;
     if (decision->persist->term > acceptor_.state().term) HELIUM_TRY(storage_->erase_tail());
     HELIUM_TRY(write_control(*decision->persist, acceptor_.flush_lsn(), storage_->verify_lsn()));
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     acceptor_.install(std::move(*decision->persist));
     current_term_ = acceptor_.state().term;
     current_generation_ = acceptor_.state().membership.generation;
@@ -501,12 +502,12 @@ Result<wire::MembershipReply> Timeline::fill(const wire::FillRequest& request) {
 }
 
 wire::MembershipReply Timeline::membership() const {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   return acceptor_.membership_reply();
 }
 
 std::vector<Timeline::Peer> Timeline::peers() const {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   std::vector<Peer> all;
   for (const auto& [id, heard] : peers_) all.push_back({heard.progress, age_of(heard.at)});
   return all;
@@ -514,7 +515,7 @@ std::vector<Timeline::Peer> Timeline::peers() const {
 
 Status Timeline::check_uncommitted_read(uint64_t term, Lsn end) const {
   HELIUM_TRY(check_running());
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   if (term != acceptor_.state().term && term != acceptor_.log_term()) {
     return fail(ErrorCode::kFenced, fmt::format("term {} is over: this safekeeper is in term {}, its log in term {}",
                                                 term, acceptor_.state().term, acceptor_.log_term()));
@@ -527,24 +528,24 @@ Status Timeline::check_uncommitted_read(uint64_t term, Lsn end) const {
 }
 
 uint64_t Timeline::add_listener(std::function<void()> changed) {
-  const std::lock_guard lock(listeners_mutex_);
+  const MutexLock lock(listeners_mutex_);
   listeners_.emplace(next_listener_, std::move(changed));
   return next_listener_++;
 }
 
 void Timeline::remove_listener(uint64_t number) {
-  const std::lock_guard lock(listeners_mutex_);
+  const MutexLock lock(listeners_mutex_);
   listeners_.erase(number);
   readers_.erase(number);
 }
 
 void Timeline::note_reader(uint64_t number, Reader reader) {
-  const std::lock_guard lock(listeners_mutex_);
+  const MutexLock lock(listeners_mutex_);
   readers_[number] = std::move(reader);
 }
 
 std::vector<Timeline::Reader> Timeline::readers() const {
-  const std::lock_guard lock(listeners_mutex_);
+  const MutexLock lock(listeners_mutex_);
   std::vector<Reader> all;
   for (const auto& [number, reader] : readers_) all.push_back(reader);
   return all;
@@ -552,7 +553,7 @@ std::vector<Timeline::Reader> Timeline::readers() const {
 
 void Timeline::notify() {
   if (hooks_.progressed) hooks_.progressed();
-  const std::lock_guard lock(listeners_mutex_);
+  const MutexLock lock(listeners_mutex_);
   for (const auto& [number, changed] : listeners_) changed();
 }
 
@@ -561,7 +562,7 @@ void Timeline::housekeep() {
   std::shared_ptr<WalStorage> storage;
   uint64_t opening = 0;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     storage = storage_;
     opening = openings_;
   }
@@ -572,13 +573,13 @@ void Timeline::housekeep() {
     }
   }
   // Only elections wait for this lock. Appends do not.
-  const std::lock_guard control_lock(control_mutex_);
+  const MutexLock control_lock(control_mutex_);
   if (now() - control_written_ < kControlInterval || openings_ != opening) return;
   AcceptorState state;
   Lsn flushed;
   bool moved = false;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     state = acceptor_.forget_history(heard_of_peers(), keeping_.remote_consistent_lsn).value_or(acceptor_.state());
     flushed = acceptor_.flush_lsn();
     moved = flushed != control_.flushed_lsn || state != control_.acceptor ||
@@ -594,13 +595,13 @@ void Timeline::housekeep() {
     control_written_ = now();
     return;
   }
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   acceptor_.install(std::move(state));  // Only commit_lsn can have changed meanwhile.
 }
 
 Status Timeline::stop_unless_later_than(uint64_t generation) {
   {
-    const std::lock_guard write_lock(write_mutex_);  // Excludes a concurrent accept().
+    const MutexLock write_lock(write_mutex_);  // Excludes a concurrent accept().
     if (const uint32_t own = current_generation_; own > generation)
       return fail(ErrorCode::kFenced, fmt::format("timeline {} is at generation {}, later than {}", to_string(id()), own, generation));
     stopping_ = true;

@@ -16,17 +16,16 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <deque>
 #include <filesystem>
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <set>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "safekeeper/consensus/acceptor.h"
 #include "safekeeper/consensus/control_file.h"
 #include "safekeeper/environment.h"
@@ -264,14 +263,14 @@ class Timeline {
   std::atomic<uint64_t> openings_ = 0;  // Changed under write_mutex_ and control_mutex_.
   std::atomic<uint64_t> closings_ = 0;
 
-  std::mutex write_mutex_;
+  Mutex write_mutex_;
   std::shared_ptr<WalStorage> storage_;  // Null while closed. Changed under write_mutex_.
 
-  std::mutex control_mutex_;
+  Mutex control_mutex_;
   ControlFile control_;  // The content of the file on disk. Ids and versions are constant.
   TimePoint control_written_;
 
-  mutable std::mutex state_mutex_;
+  mutable Mutex state_mutex_;
   Acceptor acceptor_;
   // The term and value of the latest commit_lsn received from a proposer, which may be after our flush_lsn.
   uint64_t told_commit_term_ = 0;
@@ -293,7 +292,7 @@ class Timeline {
     Lsn backup_lsn, remote_consistent_lsn;
   } keeping_;
 
-  mutable std::mutex listeners_mutex_;
+  mutable Mutex listeners_mutex_;
   uint64_t next_listener_ = 1;
   std::map<uint64_t, std::function<void()>> listeners_;
   std::map<uint64_t, Reader> readers_;

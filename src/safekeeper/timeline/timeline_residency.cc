@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 #include "common/pg/wal/wal_segment.h"
 #include "common/pg/wal/wal_stream.h"
@@ -80,7 +81,7 @@ std::string_view Timeline::name_of(Residency residency) {
 Timeline::Retention Timeline::retention() const {
   Retention now_known;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     now_known = {.residency = keeping_.residency,
                  .start_lsn = acceptor_.state().start_lsn,
                  .local_start_lsn = keeping_.local_start_lsn,
@@ -106,13 +107,13 @@ Timeline::Retention Timeline::retention() const {
 
 bool Timeline::is_local(Lsn lsn) const {
   if (planted(Bug::kServesSkippedFiles)) return true;
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   return keeping_.residency != Residency::kEvicted && lsn >= segment_begin(keeping_.local_start_lsn);
 }
 
 bool Timeline::note_backup(Lsn backup_lsn) {
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     // Cap the value at our commit_lsn. A peer that reports more is ahead of us, or wrong.
     backup_lsn = std::min(backup_lsn, segment_begin(acceptor_.commit_lsn()));
     if (backup_lsn <= keeping_.backup_lsn) return false;
@@ -124,7 +125,7 @@ bool Timeline::note_backup(Lsn backup_lsn) {
 
 void Timeline::note_remote_consistent(Lsn lsn) {
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     lsn = std::min(lsn, acceptor_.commit_lsn());
     if (lsn <= keeping_.remote_consistent_lsn) return;
     keeping_.remote_consistent_lsn = lsn;
@@ -135,7 +136,7 @@ void Timeline::note_remote_consistent(Lsn lsn) {
 // -- opening ----------------------------------------------------------------------------------------------------------
 
 Status Timeline::wake() {
-  const std::lock_guard write_lock(write_mutex_);
+  const MutexLock write_lock(write_mutex_);
   HELIUM_TRY(check_running());
   touch();
   return open_locked();
@@ -150,7 +151,7 @@ Status Timeline::open_locked() {
   if (storage_) return {};
   ControlFile control;
   {
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     control = control_;
   }
   // Step 1: put the last segment on the disk, durably.
@@ -177,10 +178,10 @@ Status Timeline::open_locked() {
   }
   // Step 2: mark the timeline as open in the control file. Writing WAL before that would invalidate the recorded exact
   // end.
-  const std::lock_guard control_lock(control_mutex_);
+  const MutexLock control_lock(control_mutex_);
   AcceptorState state;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     if (!recovered_) acceptor_ = Acceptor(control_.safekeeper_id, control_.acceptor, storage->record_end(), environment_.term_step);
     state = acceptor_.state();
   }
@@ -195,7 +196,7 @@ Status Timeline::open_locked() {
       next.clean_close = false;
     }));
   }
-  if (const std::lock_guard lock(state_mutex_); flush_lsn > acceptor_.flush_lsn())
+  if (const MutexLock lock(state_mutex_); flush_lsn > acceptor_.flush_lsn())
     acceptor_ = Acceptor(control_.safekeeper_id, acceptor_.state(), flush_lsn, environment_.term_step);
   storage_ = std::move(storage);
   ++openings_;
@@ -269,14 +270,14 @@ Status Timeline::close_locked() {
   flush_locked();
   storage_->drop_tail();
   {
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     HELIUM_TRY(write_control(state_now(), acceptor_.flush_lsn(), storage_->verify_lsn(),
                              [](ControlFile& next) { next.clean_close = true; }));
   }
   storage_.reset();
   ++closings_;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     waiting_for_commit_.clear();
     waiting_for_commit_.shrink_to_fit();
   }
@@ -285,7 +286,7 @@ Status Timeline::close_locked() {
 }
 
 Status Timeline::unload() {
-  const std::lock_guard write_lock(write_mutex_);
+  const MutexLock write_lock(write_mutex_);
   HELIUM_TRY(check_running());
   if (writers_ > 0) return {};
   return close_locked();
@@ -296,11 +297,11 @@ Status Timeline::evict() {
   Lsn flush, start, local_start;
   PartialName name;
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     if (writers_ > 0 || !recovered_) return {};
     HELIUM_TRY(close_locked());
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     if (keeping_.residency != Residency::kClosed) return {};  // Already evicted.
     flush = acceptor_.flush_lsn();
     start = acceptor_.state().start_lsn;
@@ -319,7 +320,7 @@ Status Timeline::evict() {
     HELIUM_ASSIGN(object, archive_->put_partial(name, content));
   }
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     // A closed timeline does not change. If its position is the same, the uploaded object matches its WAL.
     if (!storage_ && acceptor_.flush_lsn() == flush && acceptor_.log_term() == name.log_term) {
@@ -335,7 +336,7 @@ Status Timeline::leave_disk(const std::string& partial_object) {
   const Lsn flush = acceptor_.flush_lsn();
   // Step 2: record in the control file where the WAL is. Any later recovery starts in the last segment.
   {
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     const Lsn verify = control_.verify_lsn < segment_begin(flush) ? flush : std::min(control_.verify_lsn, flush);
     HELIUM_TRY(write_control(state_now(), flush, verify, [&](ControlFile& next) {
       next.evicted = true;
@@ -374,7 +375,7 @@ Status Timeline::trim(Lsn to) {
   CHECK(archive_);
   Lsn from;
   {
-    const std::lock_guard lock(state_mutex_);
+    const MutexLock lock(state_mutex_);
     from = keeping_.local_start_lsn;
   }
   if (segment_begin(to) <= segment_begin(from)) return {};
@@ -382,11 +383,11 @@ Status Timeline::trim(Lsn to) {
   HELIUM_TRY(check_in_store(from, to));
   {
     // Step 2: record in the control file that WAL before `to` is no longer local.
-    const std::lock_guard control_lock(control_mutex_);
+    const MutexLock control_lock(control_mutex_);
     Lsn flushed;
     AcceptorState state;
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       if (keeping_.residency == Residency::kEvicted || keeping_.residency == Residency::kRecovering) return {};
       state = acceptor_.state();
       flushed = acceptor_.flush_lsn();
@@ -407,7 +408,7 @@ Status Timeline::trim(Lsn to) {
 }
 
 void Timeline::set_residency(Residency residency) {
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   keeping_.residency = residency;
 }
 

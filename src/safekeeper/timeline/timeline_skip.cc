@@ -6,6 +6,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 #include "safekeeper/timeline/timeline.h"
 
@@ -19,12 +20,12 @@ Result<bool> Timeline::skip_expired() {
   Bytes head(pg::wal_segment_offset(horizon.lsn));
   HELIUM_TRY(archive_->read(horizon.kept_from_lsn(), head));
   {
-    const std::lock_guard write_lock(write_mutex_);
+    const MutexLock write_lock(write_mutex_);
     HELIUM_TRY(check_running());
     HELIUM_TRY(open_locked());
     flush_locked();
     {
-      const std::lock_guard lock(state_mutex_);
+      const MutexLock lock(state_mutex_);
       if (acceptor_.flush_lsn() >= horizon.kept_from_lsn() || !acceptor_.may_skip_to(horizon.lsn, horizon.term)) return false;
     }
     // This also cancels the preparation of the next segment, which could overwrite the horizon's segment.
@@ -38,7 +39,7 @@ Result<bool> Timeline::skip_expired() {
 }
 
 Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
-  const std::lock_guard control_lock(control_mutex_);
+  const MutexLock control_lock(control_mutex_);
   AcceptorState state = state_now();
   state.commit_lsn = horizon.lsn;
   const Acceptor skipped(control_.safekeeper_id, state, horizon.lsn, environment_.term_step);
@@ -56,7 +57,7 @@ Status Timeline::fall_asleep_at(const WalHorizon& horizon, ByteView head) {
   ++files_epoch_;
   log::info("WAL that this member lacks has expired: it goes on behind it",
             {{"timeline", to_string(id())}, {"flush_lsn", acceptor_.flush_lsn()}, {"horizon_lsn", horizon.lsn}});
-  const std::lock_guard lock(state_mutex_);
+  const MutexLock lock(state_mutex_);
   keeping_.residency = Residency::kEvicted;
   keeping_.backup_lsn = horizon.kept_from_lsn();
   acceptor_ = skipped;

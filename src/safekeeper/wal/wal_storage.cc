@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 #include "common/pg/wal/wal_build.h"
 #include "safekeeper/wal/wal_archive.h"
@@ -164,7 +165,7 @@ Status WalStorage::open_segment(uint64_t segno) {
   const std::filesystem::path path = segment_path(folder_, segno);
   auto file = disk_->open_file(path, Disk::Access::kReadWrite);
   if (!file && file.error().code == ErrorCode::kNotFound) {
-    const std::lock_guard lock(create_mutex_);
+    const MutexLock lock(create_mutex_);
     if (!disk_->exists(path)) HELIUM_TRY(create_segment(*disk_, folder_, segno, {}, kLeastRoom));
     file = disk_->open_file(path, Disk::Access::kReadWrite);
   }
@@ -252,7 +253,7 @@ WalStorage::PendingSync WalStorage::begin_sync() const {
 
 void WalStorage::run_sync(const PendingSync& pending) {
   if (!pending.segment || planted(Bug::kAckBeforeFsync)) return;
-  const std::lock_guard lock(sync_mutex_);
+  const MutexLock lock(sync_mutex_);
   pending.segment->sync();
 }
 
@@ -293,7 +294,7 @@ Status WalStorage::erase_tail() {
 // Durably removes all segments after `segno`, before anything can be appended again. It lists the directory, because an
 // earlier attempt may have left a gap in the numbers.
 Status WalStorage::remove_segments_behind(uint64_t segno) {
-  const std::lock_guard lock(create_mutex_);
+  const MutexLock lock(create_mutex_);
   HELIUM_ASSIGN(const auto files, disk_->list_folder(folder_));
   bool removed = false;
   for (const Disk::Entry& file : files) {
@@ -321,7 +322,7 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
   } else {
     // Sync before scanning. Zeros written by a killed process may not be on disk yet, and some file systems have
     // reported unsynced data as a hole.
-    const std::lock_guard lock(sync_mutex_);
+    const MutexLock lock(sync_mutex_);
     segment_->sync();
     HELIUM_ASSIGN(end, last_nonzero(*segment_, from, pg::kWalSegmentSize));
   }
@@ -330,7 +331,7 @@ Status WalStorage::zero_behind(Lsn to, std::optional<Lsn> dirty_end) {
     const uint64_t part = std::min<uint64_t>(kChunk, end - from);
     end -= part;
     HELIUM_TRY(segment_->write_at(end, ByteView(zero_chunk()).first(part)));
-    const std::lock_guard lock(sync_mutex_);
+    const MutexLock lock(sync_mutex_);
     segment_->sync();
   }
   return {};
@@ -345,7 +346,7 @@ bool WalStorage::wants_next_segment() {
 Status WalStorage::prepare_next_segment() {
   const uint64_t next = wanted_segment_;
   if (next == 0 || prepared_segment_ == next) return {};
-  const std::lock_guard lock(create_mutex_);
+  const MutexLock lock(create_mutex_);
   if (wanted_segment_ != next) return {};
   const bool exists = disk_->exists(segment_path(folder_, next));
   // If there is no space for the whole segment, it is created when WAL reaches it.

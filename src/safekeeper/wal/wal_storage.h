@@ -20,7 +20,6 @@
 #include <atomic>
 #include <filesystem>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <span>
 
@@ -28,6 +27,7 @@
 #include "common/base/lsn.h"
 #include "common/base/testing/planted_bugs.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/disk.h"
 #include "common/pg/wal/wal_stream.h"
 
@@ -127,9 +127,9 @@ class WalStorage {
   uint64_t room_end_ = 0;  // Offset in segment_ up to which disk space is known to be allocated.
 
   // Serializes fsyncs, because only one of two concurrent calls would report a failed write.
-  std::mutex sync_mutex_;
+  Mutex sync_mutex_;
 
-  std::mutex create_mutex_;           // Held while segment files are created or removed.
+  Mutex create_mutex_;           // Held while segment files are created or removed.
   std::atomic<uint64_t> wanted_segment_{0};    // The segment to prepare next.
   std::atomic<uint64_t> prepared_segment_{0};
 };

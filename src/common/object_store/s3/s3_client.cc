@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/ids.h"
+#include "common/base/threads/mutex.h"
 #include "common/object_store/s3/s3_answers.h"
 #include "common/object_store/s3/s3_signature.h"
 
@@ -44,7 +45,7 @@ Result<Answer> Client::send(Request request, const Accept& accept, std::optional
     if (answer || answer.error().code != ErrorCode::kUnavailable) return answer;
     const Clock::time_point next = Clock::now() + pause - pause * random_id_bytes()[0] / 512;
     if (attempts >= limits_.attempts || next >= end) return answer;
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     if (changed_.wait_until(lock, next, [&] { return canceled_.load(); })) return canceled();
   }
 }
@@ -73,7 +74,7 @@ Result<Answer> Client::attempt(Request request, const Keys& keys, Clock::time_po
 }
 
 Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::time_point deadline) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const bool is_free = changed_.wait_until(lock, deadline, [&] {
     return canceled_ || (busy_ < limits_.connections && (!is_large || 2 * busy_large_ < limits_.connections));
   });
@@ -92,7 +93,7 @@ Result<std::unique_ptr<HttpConnection>> Client::borrow(bool is_large, Clock::tim
 }
 
 void Client::give_back(std::unique_ptr<HttpConnection> connection, bool is_large) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   idle_.push_back(std::move(connection));
   --busy_;
   busy_large_ -= is_large;
@@ -100,7 +101,7 @@ void Client::give_back(std::unique_ptr<HttpConnection> connection, bool is_large
 }
 
 void Client::cancel() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   canceled_ = true;
   changed_.notify_all();
 }

@@ -15,10 +15,9 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
-#include <mutex>
 #include <optional>
 
+#include "common/base/threads/mutex.h"
 #include "common/object_store/s3/http_connection.h"
 #include "common/object_store/s3/s3_config.h"
 
@@ -72,8 +71,8 @@ class Client {
   const S3Access access_;
   const Limits limits_;
   std::atomic<bool> canceled_ = false;
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   std::vector<std::unique_ptr<HttpConnection>> idle_;
   size_t busy_ = 0;
   size_t busy_large_ = 0;

@@ -8,6 +8,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::compute {
 namespace {
@@ -54,7 +55,7 @@ PageClient::~PageClient() { stop(); }
 
 void PageClient::stop() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopping_ = true;
     if (socket_) shutdown_socket(*socket_);
     changed_.notify_all();
@@ -65,12 +66,12 @@ void PageClient::stop() {
 }
 
 PageClient::Metrics PageClient::metrics() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return Metrics{next_id_.load() - 1, answers_.load(), connects_.load(), retries_.load(), pending_.size()};
 }
 
 std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (pending_.empty()) return std::nullopt;
   const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
   if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "it does not answer" : oldest.why};
@@ -78,7 +79,7 @@ std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
 }
 
 void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
   leave_if_unwanted();
 }
@@ -88,12 +89,12 @@ void PageClient::leave_if_unwanted() {
 }
 
 HostPort PageClient::pageserver() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return socket_ ? connected_to_ : pageservers_.front();
 }
 
 wire::ProgressReply PageClient::progress() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return socket_ && Clock::now() - progress_at_ < kProgressLife ? progress_ : wire::ProgressReply();
 }
 
@@ -101,14 +102,14 @@ wire::ProgressReply PageClient::progress() const {
 
 void PageClient::ask_progress(wire::ProgressRequest request) {
   request.request_id = kProgressRequestId;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (socket_ && std::exchange(may_ask_progress_, false)) send_now_or_later(wire::encode(request));
 }
 
 void PageClient::post(uint64_t id, Bytes frame, Done done, const PageRetry& retry) {
   std::optional<Error> refused;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (final_error_) {
       refused = final_error_;
     } else {
@@ -155,7 +156,7 @@ void PageClient::queue_due_retries() {
 }
 
 void PageClient::run_sender() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (!stopping_) {
     std::optional<Clock::time_point> next_retry;
     if (socket_) {
@@ -186,7 +187,7 @@ void PageClient::run_sender() {
 
 // Tries each pageserver in turn. The returned error is a definite refusal only if every pageserver refused.
 Result<PageClient::Link> PageClient::connect_any() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const std::vector<HostPort> pageservers = pageservers_;
   lock.unlock();
   std::optional<Error> why;
@@ -230,7 +231,7 @@ Status PageClient::greet(const Fd& socket, uint16_t version) {
 }
 
 void PageClient::adopt(const Link& link) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   socket_ = link.socket;
   connected_to_ = link.pageserver;
   may_ask_progress_ = link.version > kVersionWithoutProgress;
@@ -246,7 +247,7 @@ void PageClient::adopt(const Link& link) {
 }
 
 bool PageClient::wait_unless_stopping(milliseconds time) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   return !changed_.wait_for(lock, time, [&] { return stopping_; });
 }
 
@@ -268,7 +269,7 @@ void PageClient::run_reader() {
         // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
         // not closed.
         shutdown_socket(*socket);
-        std::unique_lock lock(mutex_);
+        MutexLock lock(mutex_);
         socket_.reset();
         why_not_connected_ = ended.error().message;
         changed_.notify_all();
@@ -280,7 +281,7 @@ void PageClient::run_reader() {
       if (is_final(error)) return report_fenced(error);
       bool first = false;
       {
-        const std::lock_guard lock(mutex_);
+        const MutexLock lock(mutex_);
         first = !was_connected_;
         why_not_connected_ = error.message;
       }
@@ -341,7 +342,7 @@ void PageClient::dispatch(const wire::ServerMessage& message) {
   Done done;
   const auto* error = std::get_if<wire::ErrorReply>(&message);
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (wire::request_id_of(message) == kProgressRequestId) {
       const auto* progress = std::get_if<wire::ProgressReply>(&message);
       progress_ = progress != nullptr ? *progress : wire::ProgressReply();
@@ -372,7 +373,7 @@ bool PageClient::is_final(const Error& error) const {
 
 void PageClient::report_fenced(const Error& error) {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     final_error_ = error;
   }
   if (error.code == ErrorCode::kFenced && options_.on_fenced) options_.on_fenced();
@@ -383,7 +384,7 @@ void PageClient::report_fenced(const Error& error) {
 void PageClient::fail_all(const Error& error) {
   std::map<uint64_t, Pending> failed;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (stopping_ && !final_error_) final_error_ = error;
     failed.swap(pending_);
   }

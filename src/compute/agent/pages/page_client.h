@@ -21,12 +21,10 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <thread>
@@ -34,6 +32,7 @@
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
 #include "common/io/net.h"
 #include "common/wire/page_service.h"
@@ -177,8 +176,8 @@ class PageClient {
   std::atomic<uint64_t> connects_{0};
   std::atomic<uint64_t> retries_{0};
 
-  mutable std::mutex mutex_;
-  std::condition_variable changed_;
+  mutable Mutex mutex_;
+  CondVar changed_;
   // Guarded by mutex_.
   bool stopping_ = false;
   std::optional<Error> final_error_;  // Set once fenced or stopped. Later requests fail at once.
@@ -201,17 +200,17 @@ class PageClient {
 template <typename Reply, typename Send>
 Result<Reply> PageClient::wait_for(Send send) {
   struct Answer {
-    std::mutex mutex;
-    std::condition_variable there;
+    Mutex mutex;
+    CondVar there;
     std::optional<Result<Reply>> value;
   };
   auto answer = std::make_shared<Answer>();
   send([answer](Result<const wire::ServerMessage*> message) {
-    const std::lock_guard lock(answer->mutex);
+    const MutexLock lock(answer->mutex);
     answer->value = reply_of<Reply>(message);
     answer->there.notify_all();
   });
-  std::unique_lock lock(answer->mutex);
+  MutexLock lock(answer->mutex);
   answer->there.wait(lock, [&] { return answer->value.has_value(); });
   return std::move(*answer->value);
 }

@@ -10,6 +10,7 @@
 #include <functional>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/pages/pageserver_source.h"
 
 namespace helium::compute {
@@ -31,7 +32,7 @@ class FakePageserver {
     stopping_ = true;
     shutdown_socket(listener_);
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (present_) shutdown_socket(*present_);
     }
     thread_.join();
@@ -61,7 +62,7 @@ class FakePageserver {
       if (!accepted) return;
       auto socket = std::make_shared<Fd>(std::move(*accepted));
       {
-        const std::lock_guard lock(mutex_);
+        const MutexLock lock(mutex_);
         present_ = socket;
       }
       const auto hello = receive(*socket);
@@ -76,7 +77,7 @@ class FakePageserver {
   const uint16_t version_;
   Fd listener_;
   std::atomic<bool> stopping_{false};
-  std::mutex mutex_;
+  Mutex mutex_;
   std::shared_ptr<Fd> present_;
   std::thread thread_;
 };
@@ -273,7 +274,7 @@ TEST(PageClient, StoppingAnswersWhatIsLeft) {
 // ---- PageserverSource
 
 struct Asked {
-  std::mutex mutex;
+  Mutex mutex;
   std::vector<wire::GetPagesRequest> pages;
 };
 
@@ -283,7 +284,7 @@ FakePageserver::Serve page_server(Asked& asked) {
     while (auto message = FakePageserver::receive(socket)) {
       if (const auto* request = std::get_if<wire::GetPagesRequest>(&*message)) {
         {
-          const std::lock_guard lock(asked.mutex);
+          const MutexLock lock(asked.mutex);
           asked.pages.push_back(*request);
         }
         answer_pages(socket, *request);
@@ -295,16 +296,16 @@ FakePageserver::Serve page_server(Asked& asked) {
 }
 
 std::map<uint32_t, std::byte> fetch(PageserverSource& source, const pg::RelTag& rel, std::vector<uint32_t> blknos, Lsn since) {
-  std::mutex mutex;
-  std::condition_variable changed;
+  Mutex mutex;
+  CondVar changed;
   std::map<uint32_t, std::byte> pages;
   const size_t wanted = blknos.size();
   source.get_pages(rel, std::move(blknos), since, [&](uint32_t blkno, Result<ByteView> page) {
-    const std::lock_guard lock(mutex);
+    const MutexLock lock(mutex);
     pages[blkno] = page ? (*page)[100] : std::byte{0xFF};
     changed.notify_all();
   });
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   changed.wait_for(lock, std::chrono::seconds(5), [&] { return pages.size() == wanted; });
   return pages;
 }

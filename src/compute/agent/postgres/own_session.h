@@ -6,9 +6,9 @@
 #pragma once
 
 #include <chrono>
-#include <mutex>
 #include <optional>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/server/activity.h"
 #include "compute/agent/server/catalog.h"
 
@@ -21,7 +21,7 @@ class OwnSession {
   // `work` takes the connection and returns a Result.
   template <typename Work>
   std::invoke_result_t<Work, PgConnection&> run(Work work) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!connection_) {
       HELIUM_ASSIGN(connection_, connect_quietly(postgres_));
       opened_at_ = std::chrono::steady_clock::now();
@@ -35,13 +35,13 @@ class OwnSession {
     return run([this](PgConnection& connection) { return look_at_activity(connection, opened_); });
   }
   void close_if_older(std::chrono::milliseconds age) {
-    const std::unique_lock lock(mutex_, std::try_to_lock);
-    if (lock && std::chrono::steady_clock::now() - opened_at_ >= age) connection_.reset();
+    const MutexLock lock(mutex_, std::try_to_lock);
+    if (lock.owns_lock() && std::chrono::steady_clock::now() - opened_at_ >= age) connection_.reset();
   }
 
  private:
   const HostPort postgres_;
-  std::mutex mutex_;
+  Mutex mutex_;
   std::optional<PgConnection> connection_;
   std::chrono::steady_clock::time_point opened_at_;
   uint64_t opened_ = 0;

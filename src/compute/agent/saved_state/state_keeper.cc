@@ -7,6 +7,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/admin_password.h"
 #include "compute/agent/saved_state/subscriptions.h"
 #include "common/io/durable_file.h"
@@ -81,9 +82,9 @@ void StateKeeper::run(const std::stop_token& stop) {
     if (!detached) log::warn("no subscription runs until a start can disable the inherited ones", {{"error", detached.error()}});
   }
   int password_tries = 30;
-  std::mutex mutex;
+  Mutex mutex;
   std::condition_variable_any pause;
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
     if (password_tries > 0 && may_lack_password()) {

@@ -9,6 +9,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/server/catalog.h"
 #include "common/io/accept_backoff.h"
 #include "common/io/durable_file.h"
@@ -52,13 +53,13 @@ void Doorman::set_suspend_timeout(double seconds) {
 }
 
 IdleClock Doorman::activity() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return idle_;
 }
 
 void Doorman::try_to_sleep() {
   if (compute_.state().status != ComputeStatus::kRunning) return;
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   sleep_asked_ = true;
   ring();
   tried_.wait_for(lock, 2 * kVotePatience, [this] { return !sleep_asked_; });
@@ -86,7 +87,7 @@ void Doorman::run(const std::stop_token& stop) {
         look();
         sleeps = fall_asleep();
       }
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       sleep_asked_ = false;
       tried_.notify_all();
     } else if (const Clock::duration rest = until_next_look(); rest > Clock::duration::zero()) {
@@ -156,7 +157,7 @@ bool Doorman::look() {
   Result<Activity> seen = session_.look();
   if (!seen) seen = Activity{{"activity cannot be read: " + seen.error().message}};
   looked_at_ = Clock::now();
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return idle_.observe(looked_at_, std::move(*seen));
 }
 
@@ -202,7 +203,7 @@ bool Doorman::fall_asleep() {
       if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
     }
   } else {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     idle_.observe(Clock::now(), {{"client of the proxy"}});
   }
   quiesce_.end();

@@ -10,11 +10,10 @@
 
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
 #include <map>
-#include <mutex>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/compute.h"
 #include "compute/agent/postgres/own_session.h"
 #include "common/wire/quiesce.h"
@@ -67,8 +66,8 @@ class Doorman {
   wire::Quiesce quiesce_;
   Clock::time_point looked_at_ = Clock::now();
 
-  mutable std::mutex mutex_;
-  std::condition_variable tried_;
+  mutable Mutex mutex_;
+  CondVar tried_;
   IdleClock idle_;                        // Guarded by mutex_.
   std::atomic<bool> sleep_asked_{false};  // Changed only while mutex_ is held.
 

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"
 
@@ -45,9 +46,9 @@ void beat_while_healthy(const std::stop_token& stop, const Compute& compute) {
   const Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
   if (!file) return log::info("the agent has no heartbeat, and is not replaced if it hangs", {{"error", file.error()}});
   ProgressCheck progress(compute);
-  std::mutex mutex;
+  Mutex mutex;
   std::condition_variable_any stopped;
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   while (!stopped.wait_for(lock, stop, kHeartbeatInterval, [&] { return stop.stop_requested(); })) {
     if (progress.has_advanced()) ::futimens(file->get(), nullptr);
   }

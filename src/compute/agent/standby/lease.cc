@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/chore.h"
 #include "common/http/client.h"
 
@@ -37,10 +38,10 @@ Result<Lsn> Lease::ask(Lsn lsn) {
     if (const json& end = answer["last_record_lsn"]; end.is_string())
       peers_.note_history(answer["term_history"], parse_lsn(end.get<std::string>()).value_or(Lsn()), "the pageserver");
     due_ = std::chrono::steady_clock::now() + (follows ? kStandbyRenewal : kStaticRenewal);
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     valid_until_ = answer["valid_until"].get<std::string>();
   }
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   trouble_ = granted ? "" : granted.error().message;
   return granted;
 }
@@ -63,12 +64,12 @@ Status Lease::renew(Lsn lsn) {
 }
 
 std::string Lease::valid_until() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return valid_until_;
 }
 
 std::vector<StorageWait> Lease::waits() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (trouble_.empty()) return {};
   return {{"a lease", trouble_, 0}};
 }

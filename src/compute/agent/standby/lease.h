@@ -8,10 +8,10 @@
 
 #pragma once
 
-#include <mutex>
 #include <stop_token>
 #include <string>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/peers.h"
 #include "compute/agent/storage_watch.h"
 
@@ -38,7 +38,7 @@ class Lease {
   Peers& peers_;
   std::chrono::steady_clock::time_point due_;
 
-  mutable std::mutex mutex_;  // Guards the following fields.
+  mutable Mutex mutex_;  // Guards the following fields.
   std::string valid_until_;
   std::string trouble_;
 };

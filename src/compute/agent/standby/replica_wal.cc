@@ -4,6 +4,7 @@
 #include <poll.h>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/chore.h"
 #include "compute/agent/standby/primary_link.h"
 #include "common/io/durable_file.h"
@@ -51,7 +52,7 @@ uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
 // ---- Start
 
 void ReplicaWal::set_step(std::optional<StorageWait> step) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   step_ = std::move(step);
 }
 
@@ -249,7 +250,7 @@ void ReplicaWal::renew_lease() {
 
 void ReplicaWal::feed_back() {
   const auto say = [this](std::string text) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (text != feedback_) log::info("hot standby feedback", {{"state", text}});
     feedback_ = std::move(text);
     has_tried_feedback_ = true;
@@ -292,7 +293,7 @@ ReplicaWal::Progress ReplicaWal::progress() const {
   progress.safekeeper_id = relay.safekeeper_id;
   progress.feedback_xmin = feedback_xmin(relay.feedback);
   progress.feedback_term = feedback_term_;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto now = LsnTrail::Clock::now();
   commit_trail_.note(now, progress.commit_lsn);
   progress.lag = commit_trail_.time_beyond(progress.replayed_lsn, now);
@@ -303,7 +304,7 @@ ReplicaWal::Progress ReplicaWal::progress() const {
 std::vector<StorageWait> ReplicaWal::waits() const {
   std::vector<StorageWait> waits = lease_.waits();
   if (!is_started_) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (step_) waits.push_back(*step_);
     return waits;
   }

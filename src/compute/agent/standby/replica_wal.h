@@ -13,6 +13,7 @@
 #include <memory>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/standby/lease.h"
 #include "compute/agent/wal/lsn_trail.h"
 #include "compute/agent/standby/wal_relay.h"
@@ -93,7 +94,7 @@ class ReplicaWal final : public WalRole {
   pg::DecodedRecord decoded_;
   LsnTrail read_trail_;        // Used only by the lease thread.
 
-  mutable std::mutex mutex_;  // Guards the next three fields.
+  mutable Mutex mutex_;  // Guards the next three fields.
   mutable LsnTrail commit_trail_;
   std::optional<StorageWait> step_;  // What the start is currently waiting for.
   std::string feedback_ = "off";

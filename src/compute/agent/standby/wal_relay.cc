@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <cstring>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/chore.h"
 #include "compute/agent/postgres/settings.h"
 
@@ -51,7 +52,7 @@ Status WalRelay::run(const std::stop_token& stop) {
     }
     walclient::PgSocket receiver(std::move(accepted));
     if (const Result<Lsn> asked_lsn = greet(receiver)) going = stream(receiver, *asked_lsn, stop);
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     state_.safekeeper_id = 0;
     state_.trouble = State().trouble;
   }
@@ -129,7 +130,7 @@ Status WalRelay::hear(walclient::PgSocket& receiver) {
     if (!message) return {};
     if (message->type != 'd') return fail(ErrorCode::kClosed, "the walreceiver ends the stream");
     HELIUM_ASSIGN(const auto status, wire::parse_standby_message(message->payload));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (status) {
       state_.received_lsn = std::max(state_.received_lsn, status->written);
       state_.replayed_lsn = std::max(state_.replayed_lsn, status->applied);
@@ -142,7 +143,7 @@ Status WalRelay::hear(walclient::PgSocket& receiver) {
 Status WalRelay::ask_and_tell(walclient::PgSocket& receiver, CommittedWal& source) {
   wire::StandbyStatus status;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     state_.safekeeper_id = source.safekeeper_id();
     if (state_.safekeeper_id == 0) state_.trouble = source.trouble();
     status = {state_.received_lsn, state_.received_lsn, state_.replayed_lsn};
@@ -161,12 +162,12 @@ Status WalRelay::look_at(Lsn start, ByteView wal) {
 }
 
 WalRelay::State WalRelay::state() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return state_;
 }
 
 Lsn WalRelay::replayed_lsn() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return state_.replayed_lsn;
 }
 

@@ -10,9 +10,9 @@
 
 #pragma once
 
-#include <mutex>
 #include <stop_token>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/wal/committed_wal.h"
 #include "compute/agent/standby/replay_prologue.h"
 
@@ -62,7 +62,7 @@ class WalRelay {
   pg::WalStreamDecoder decoder_;
   std::chrono::steady_clock::time_point asked_at_;
 
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   State state_;  // Guarded by mutex_.
 };
 

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "common/io/durable_file.h"
 #include "common/pg/constants.h"
@@ -85,12 +86,12 @@ bool OldWal::lacks(uint64_t segno) const {
 }
 
 Status OldWal::bring(uint64_t segno) {
-  if (const std::lock_guard lock(mutex_); !lacks(segno)) return {};
+  if (const MutexLock lock(mutex_); !lacks(segno)) return {};
   if (segno < start_segno_) return add_segment(segno);
   if (!has_first_page_ && options_.commit_lsn() <= first_page_lsn_ + pg::kWalPageSize)
     return fail(ErrorCode::kUnavailable, "PostgreSQL still writes to its first page of WAL: SELECT pg_switch_wal() ends that");
   HELIUM_TRY(fill_start_segment(pg::wal_segment_start(segno)));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   has_start_segment_ = true;
   return {};
 }
@@ -99,13 +100,13 @@ Status OldWal::bring(uint64_t segno) {
 
 Status OldWal::resume_archive(uint64_t from, uint64_t upto) {
   for (uint64_t segno = from; segno < upto; ++segno) HELIUM_TRY(open_file(status_path(segno, ".ready"), O_CREAT | O_WRONLY, 0600));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   archive_from_ = from;
   return {};
 }
 
 uint64_t OldWal::archive_segno() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!with_archiver_) return archive_from_;
   return *with_archiver_ + (is_there(status_path(*with_archiver_, ".ready")) ? 0 : 1);
 }
@@ -116,7 +117,7 @@ void OldWal::ask(vfs::WalRequest request) {
   // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
   // and the next compute would write different WAL there.
   if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1)) return request.answer(EAGAIN);
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (request.to_archive) with_archiver_ = request.segno;
   if (!lacks(request.segno)) return request.answer(0);
   requests_.push_back(std::move(request));
@@ -124,7 +125,7 @@ void OldWal::ask(vfs::WalRequest request) {
 }
 
 void OldWal::run(const std::stop_token& stop) {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (asked_.wait(lock, stop, [&] { return !requests_.empty(); }) && !stop.stop_requested()) {
     const vfs::WalRequest request = std::move(requests_.front());
     requests_.pop_front();

@@ -14,13 +14,13 @@
 #include <deque>
 #include <filesystem>
 #include <functional>
-#include <mutex>
 #include <optional>
 #include <thread>
 
 #include "common/base/bytes.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/wal_request.h"
 
 namespace helium::compute {
@@ -65,7 +65,7 @@ class OldWal {
   std::deque<uint64_t> fetched_;  // Fetched segments, oldest first.
   std::optional<uint64_t> complained_of_;
 
-  mutable std::mutex mutex_;  // Guards the following fields.
+  mutable Mutex mutex_;  // Guards the following fields.
   std::condition_variable_any asked_;
   std::deque<vfs::WalRequest> requests_;
   bool has_start_segment_ = false;

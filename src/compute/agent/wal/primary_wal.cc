@@ -6,6 +6,7 @@
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/saved_state/auxiliary_files.h"
 #include "compute/agent/saved_state/sequences.h"
 #include "compute/agent/wal/wal_fetch.h"
@@ -59,7 +60,7 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
     auto proposer = std::make_shared<walclient::WalProposer>(std::move(options));
     std::shared_ptr<walclient::WalProposer> earlier;  // Destroyed after the lock is released.
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
       heritage_ = known;
       earlier = std::exchange(proposer_, proposer);
@@ -199,12 +200,12 @@ Lsn PrimaryWal::shipped_lsn() const {
 }
 
 Lsn PrimaryWal::commit_lsn() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return proposer_ ? std::max(proposer_->commit_lsn(), start_lsn()) : start_lsn();
 }
 
 std::vector<walclient::WalProposer::SafekeeperState> PrimaryWal::safekeepers() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!proposer_) return {};
   return proposer_->safekeepers();
 }
@@ -230,7 +231,7 @@ std::vector<StorageWait> PrimaryWal::waits() const {
 }
 
 Heritage PrimaryWal::heritage() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!proposer_) return heritage_;
   Heritage present{.wal_service = {}, .terms = proposer_->terms()};
   present.commit_lsn = std::max(heritage_.commit_lsn, proposer_->commit_lsn());
@@ -281,7 +282,7 @@ void PrimaryWal::cancel() {
   canceled_ = true;
   std::shared_ptr<walclient::WalProposer> proposer;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     proposer = proposer_;
   }
   if (proposer) proposer->stop();  // Called without the lock, because stop() joins the proposer's threads.

@@ -9,11 +9,11 @@
 
 #include <atomic>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "compute/agent/endpoint_spec.h"
 #include "compute/agent/standby/feedback_handover.h"
 #include "compute/agent/pages/spin_policy.h"
@@ -101,7 +101,7 @@ class PrimaryWal final : public WalRole {
   Lsn abandoned_at_;  // The commit LSN when the term was found abandoned.
   std::chrono::steady_clock::time_point abandoned_since_;
 
-  mutable std::mutex mutex_;  // Guards the next two fields until the election is won.
+  mutable Mutex mutex_;  // Guards the next two fields until the election is won.
   Heritage heritage_;         // The state from before the current proposer was created.
   std::shared_ptr<walclient::WalProposer> proposer_;
 

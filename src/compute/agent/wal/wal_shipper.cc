@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
 #include "common/pg/wal/wal_position.h"
 
@@ -154,7 +155,7 @@ Status WalShipper::wait_for_clarity(uint64_t seq, Stop stop) {
 
 void WalShipper::remember(uint64_t seq, Lsn position) {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!waiting_.empty() && waiting_.back().position == position) {
       waiting_.back().seq = seq;
     } else {
@@ -167,7 +168,7 @@ void WalShipper::remember(uint64_t seq, Lsn position) {
 void WalShipper::on_commit(Lsn commit_lsn) { release(commit_lsn); }
 
 void WalShipper::release(Lsn commit_lsn) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   uint64_t flushed = 0;
   while (!waiting_.empty() && waiting_.front().position <= commit_lsn) {
     flushed = waiting_.front().seq;

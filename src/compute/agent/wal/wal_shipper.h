@@ -28,12 +28,12 @@
 #include <deque>
 #include <filesystem>
 #include <functional>
-#include <mutex>
 #include <optional>
 
 #include "common/base/bytes.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/agent/wal/local_wal.h"
 #include "common/pg/wal/wal_stream.h"
 
@@ -121,7 +121,7 @@ class WalShipper {
     uint64_t seq;
     Lsn position;
   };
-  std::mutex mutex_;
+  Mutex mutex_;
   std::deque<Waiting> waiting_;  // Guarded by mutex_. Ascending in both seq and position.
 };
 

@@ -6,6 +6,7 @@
 
 #include "common/base/check.h"
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/file_names.h"
 
 namespace helium::vfs {
@@ -80,7 +81,7 @@ void BlockFetcher::board_window(Flights& flights, const Arena::Named& file, Bloc
 void BlockFetcher::fetch(const Waiter& waiter, const Arena::Named& file, BlockRange read) {
   const BlockId id = block_id(file.ref.index, read.first);
   Flights flights;
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const bool was_asked_for = flights_.contains(id) && arena_.look(arena_.entry(file.ref.index), read.first).plan() != ReadPlan::kRead;
   read.count = std::max(1u, std::min({read.count, kFlightBlocks, ahead_max() / 2}));
   if (board(flights, file, read.first, Priority::kAwaited)) {
@@ -102,7 +103,7 @@ void BlockFetcher::take_hints(const Arena::Named& file, std::vector<BlockRange> 
   std::ranges::sort(hints, {}, &BlockRange::first);
   Flights flights;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (const BlockRange hint : hints)
       if (hint.count == 0) board_window(flights, file, streams_of(file).on_reached(hint.first, window_max()));
     uint32_t room = room_ahead();
@@ -114,7 +115,7 @@ void BlockFetcher::take_hints(const Arena::Named& file, std::vector<BlockRange> 
 }
 
 void BlockFetcher::release_overdue() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::erase_if(waiters_, [this](const auto& waiting) {
     const bool is_overdue = flights_.at(waiting.first)->is_overdue();
     if (is_overdue) mail_.reply(waiting.second, EAGAIN);
@@ -146,7 +147,7 @@ std::vector<Fill> BlockFetcher::fills_of(const Flight& flight, std::span<const F
   const uint32_t base = first_blkno(flight.tickets.front().file.key);
   std::vector<Fill> fills;
   fills.reserve(pages.size());
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (const auto& [blkno, page] : pages) {
     const auto ticket = std::ranges::find(flight.tickets, blkno - base, &FillTicket::blkno);
     CHECK(ticket != flight.tickets.end());
@@ -167,7 +168,7 @@ void BlockFetcher::land(const Flight& flight, std::span<const FetchedPage> pages
   files_.fill_all(fills);
   Replies replies;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (const Fill& fill : fills) settle(flight, fill, replies);
   }
   for (const auto& [waiter, error] : replies) mail_.reply(waiter, error);
@@ -209,7 +210,7 @@ void BlockFetcher::settle(const Flight& flight, const Fill& fill, Replies& repli
 }
 
 void BlockFetcher::add_metrics(CacheMetrics& metrics) const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   metrics.blocks_wanted = wanted_;
   metrics.blocks_readahead = ahead_;
   metrics.blocks_filled = filled_;

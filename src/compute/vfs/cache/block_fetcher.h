@@ -14,11 +14,11 @@
 #include <atomic>
 #include <chrono>
 #include <memory>
-#include <mutex>
 #include <span>
 #include <unordered_map>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/cache_files.h"
 #include "compute/vfs/cache/mailboxes.h"
 #include "compute/vfs/cache/read_streams.h"
@@ -86,7 +86,7 @@ class BlockFetcher {
   PageSource* source_ = nullptr;
   std::atomic<size_t> owed_ = 0;  // Requested blocks that the source has not returned yet.
 
-  mutable std::mutex mutex_;                            // Guards the members below.
+  mutable Mutex mutex_;                            // Guards the members below.
   std::unordered_map<BlockId, const Flight*> flights_;  // The latest request for each block.
   std::unordered_multimap<BlockId, Waiter> waiters_;    // Processes that wait for blocks in flights_.
   std::unordered_map<uint32_t, ReadStreams> streams_;   // Keyed by entry index.

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "common/base/check.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/file_names.h"
 #include "compute/vfs/shared/tablespace_files.h"
 #include "compute/vfs/shared/wal_reserve.h"
@@ -99,7 +100,7 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
 }
 
 void CacheFiles::finish_database(const EntryKey& database) {
-  const std::lock_guard lock(known_mutex_);
+  const MutexLock lock(known_mutex_);
   const EntryRef entry = arena_.find(database);
   if (!entry) return;
   kept_.drop_rest_of_database(database.spcnode, database.dbnode);
@@ -118,7 +119,7 @@ void CacheFiles::forget_relation(EntryRef relation) {
 }
 
 Status CacheFiles::make_relation_known(const Arena::Named& named, const ForkSizes& sizes, ByteView init_pages) {
-  const std::lock_guard lock(known_mutex_);
+  const MutexLock lock(known_mutex_);
   if (!arena_.is_alive(named.ref)) return {};
   if (arena_.is_database_known(named.key)) {  // The relation may have been dropped since storage responded.
     forget_relation(named.ref);

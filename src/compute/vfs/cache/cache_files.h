@@ -8,13 +8,13 @@
 #pragma once
 
 #include <cstdint>
-#include <mutex>
 #include <optional>
 #include <span>
 #include <string>
 
 #include "common/base/bytes.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/rel.h"
 #include "compute/vfs/eviction/disk_room.h"
 #include "compute/vfs/page_source.h"
@@ -92,7 +92,7 @@ class CacheFiles {
   const Evictor& evictor_;
   DiskRoom& room_;
   KeptCache& kept_;
-  std::mutex known_mutex_;  // Serializes making relations known and forgetting them.
+  Mutex known_mutex_;  // Serializes making relations known and forgetting them.
 };
 
 }  // namespace helium::vfs

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/file_names.h"
 
 namespace helium::vfs {
@@ -48,7 +49,7 @@ std::optional<MailRequest> Mailboxes::take() {
 }
 
 void Mailboxes::note_taken(const MailRequest& request) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const Clock::time_point now = Clock::now();
   ++requests_;
   if (waits_.size() <= request.from.slot) waits_.resize(request.from.slot + 1);
@@ -75,7 +76,7 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
   uint32_t taken = MailWord::make(waiter.ticket, MailState::kTaken).raw;
   const uint32_t done = MailWord::make(waiter.ticket, MailState::kDone, static_cast<uint8_t>(error)).raw;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (!slot.mail.compare_exchange_strong(taken, done)) return;
     Wait& wait = waits_[waiter.slot];
     if (error == EAGAIN) wait.goes_on_until = Clock::now() + kAsksAgainWithin;
@@ -122,7 +123,7 @@ void Mailboxes::add_metrics(CacheMetrics& metrics) const {
     metrics.hits += arena_.slot(i).hits.load(std::memory_order_relaxed);
     metrics.misses += arena_.slot(i).misses.load(std::memory_order_relaxed);
   }
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const Clock::time_point now = Clock::now();
   metrics.requests = requests_;
   metrics.fetches = fetches_;

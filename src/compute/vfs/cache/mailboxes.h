@@ -13,11 +13,11 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <vector>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/arena.h"
 #include "compute/vfs/cache/cache_metrics.h"
 
@@ -62,7 +62,7 @@ class Mailboxes {
 
   const Arena arena_;
 
-  mutable std::mutex mutex_;  // Guards the members below.
+  mutable Mutex mutex_;  // Guards the members below.
   std::vector<Wait> waits_;   // The latest wait of each process slot.
   uint64_t requests_ = 0;
   LatencyHistogram fetches_;

@@ -3,6 +3,7 @@
 #include <numeric>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::vfs {
 namespace {
@@ -25,7 +26,7 @@ std::function<void(Answer)> NameResolver::then(std::function<void(Answer)> next)
 
 void NameResolver::make_known(const Waiter& waiter, const Arena::Named& what) {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     const auto [place, is_first] = waiters_.try_emplace(what.ref);
     place->second.push_back(waiter);
     if (!is_first) return;
@@ -41,7 +42,7 @@ void NameResolver::answer_all(const Arena::Named& what, const Status& outcome) {
     log::warn("cannot ask storage for relations",
               {{"database", what.key.dbnode}, {"relation", what.key.relnode}, {"error", outcome.error()}});
   }
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   const auto waiting = waiters_.extract(what.ref);
   lock.unlock();
   for (const Waiter& waiter : waiting.mapped()) mail_.reply(waiter, outcome ? 0 : Mailboxes::errno_of(outcome.error()));
@@ -67,7 +68,7 @@ void NameResolver::resolve(const Arena::Named& relation, const Done& done) {
 
 std::optional<ForkSizes> NameResolver::learnt_sizes(const EntryKey& relation) {
   if (is_known(relation)) return ForkSizes{};  // The sizes are not needed.
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   Learnt& learnt = learnt_[database_id(relation)];
   ++learnt.questions;
   if (!learnt.listing) return std::nullopt;
@@ -127,7 +128,7 @@ void NameResolver::learn_database(const EntryKey& relation) {
   const uint64_t id = database_id(relation);
   Listing known;
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     Learnt& learnt = learnt_[id];
     if (learnt.questions < learnt.next_at) return;
     learnt.next_at = learnt.questions * 2;  // If this step fails, lookups continue one by one until then.
@@ -135,13 +136,13 @@ void NameResolver::learn_database(const EntryKey& relation) {
   }
   if (known) {
     return make_rest_known(database, known, known->begin(), [this, id](const Status& outcome) {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       if (outcome) learnt_.erase(id);
     });
   }
   ask_for_listing(database, [this, id](const Result<Listing>& listing) {
     if (!listing) return;
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     learnt_[id].next_at = (*listing)->size() + 1;
     learnt_[id].listing = *listing;
   });

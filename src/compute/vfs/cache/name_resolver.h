@@ -14,10 +14,10 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <unordered_map>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/cache_files.h"
 #include "compute/vfs/cache/mailboxes.h"
 
@@ -72,7 +72,7 @@ class NameResolver {
     size_t next_at = 8;
     Listing listing;
   };
-  std::mutex mutex_;  // Guards the members below.
+  Mutex mutex_;  // Guards the members below.
   std::map<EntryRef, std::vector<Waiter>> waiters_;
   std::unordered_map<uint64_t, Learnt> learnt_;  // Keyed by spcnode << 32 | dbnode.
 };

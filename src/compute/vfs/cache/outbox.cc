@@ -6,6 +6,7 @@
 #include <chrono>
 #include <thread>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "compute/vfs/shared/futex.h"
 #include "compute/vfs/shared/process_identity.h"
@@ -43,7 +44,7 @@ Status Outbox::write(std::span<const Bytes> messages) {
 }
 
 Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const std::stop_token& stop) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   HELIUM_TRY(wait_done(stop));
   HELIUM_TRY(write(messages));
   header_.outbox.task.store(task);

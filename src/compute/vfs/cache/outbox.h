@@ -9,13 +9,13 @@
 
 #pragma once
 
-#include <mutex>
 #include <span>
 #include <stop_token>
 
 #include "common/base/bytes.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/arena.h"
 
 namespace helium::vfs {
@@ -39,7 +39,7 @@ class Outbox {
 
   ArenaHeader& header_;
   const int cache_dir_fd_;
-  std::mutex mutex_;
+  Mutex mutex_;
 };
 
 }  // namespace helium::vfs

@@ -4,6 +4,7 @@
 #include <condition_variable>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "common/pg/page/page_message.h"
 #include "compute/vfs/shared/file_names.h"
 
@@ -30,9 +31,9 @@ void PageCarrier::start(PageSource* source) {
 
 void PageCarrier::run(const std::stop_token& stop) {
   using namespace std::chrono_literals;
-  std::mutex mutex;
+  Mutex mutex;
   std::condition_variable_any bell;
-  std::unique_lock lock(mutex);
+  MutexLock lock(mutex);
   for (auto pause = 0ms; !bell.wait_for(lock, stop, pause, [&] { return stop.stop_requested(); });) {
     const bool has_wal_writer = arena_.header().errand_pids[0].load() != 0;
     evictor_.expect_carrier(has_wal_writer);

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <chrono>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::vfs {
 namespace {
 
@@ -67,14 +69,14 @@ void RequestServer::take_hints() {
 
 void RequestServer::post(NameResolver::Job job) {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     jobs_.push_back(std::move(job));
   }
   arena_.ring_doorbell();
 }
 
 bool RequestServer::run_job() {
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   if (jobs_.empty()) return false;
   const NameResolver::Job job = std::move(jobs_.front());
   jobs_.pop_front();

@@ -11,10 +11,10 @@
 
 #include <atomic>
 #include <deque>
-#include <mutex>
 #include <thread>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/block_fetcher.h"
 #include "compute/vfs/eviction/disk_room.h"
 #include "compute/vfs/cache/mailboxes.h"
@@ -55,7 +55,7 @@ class RequestServer {
   std::atomic<bool> stopping_ = false;
   std::atomic<uint64_t> turns_ = 0;
 
-  std::mutex mutex_;
+  Mutex mutex_;
   std::deque<NameResolver::Job> jobs_;  // Guarded by mutex_. It has at most one job for each pending lookup.
 };
 

@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/read_streams.h"
 #include "compute/vfs/testing/preload_fixture.h"
 
@@ -73,7 +74,7 @@ class ColdReads : public Preload {
     Preload::SetUp();
     put_remote("base/5/400", 1000, 'a');
     source_->schedule = [this](Question question, const DirectorySource::Answer& answer) {
-      std::unique_lock lock(mutex_);
+      MutexLock lock(mutex_);
       if (stalled_.contains(question)) return held_.push_back(answer);
       lock.unlock();
       answer();
@@ -86,11 +87,11 @@ class ColdReads : public Preload {
     Preload::TearDown();
   }
   void stall(std::set<Question> questions) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stalled_ = std::move(questions);
   }
   size_t held() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return held_.size();
   }
   void release() {
@@ -107,7 +108,7 @@ class ColdReads : public Preload {
   }
 
  private:
-  std::mutex mutex_;
+  Mutex mutex_;
   std::set<Question> stalled_;
   std::vector<DirectorySource::Answer> held_;
 };

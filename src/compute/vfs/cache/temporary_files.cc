@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/temporary_path.h"
 
 namespace helium::vfs {
@@ -38,7 +39,7 @@ uint64_t TemporaryFiles::measure() const {
 }
 
 Room TemporaryFiles::grant(uint64_t bytes) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes))
     return Room::kThere;  // The credit was renewed meanwhile.

@@ -13,9 +13,9 @@
 #include <chrono>
 #include <cstdint>
 #include <filesystem>
-#include <mutex>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/eviction/disk_room.h"
 
 namespace helium::vfs {
@@ -40,7 +40,7 @@ class TemporaryFiles {
   DiskRoom& room_;
   const uint64_t limit_bytes_;
   const std::vector<std::filesystem::path> directories_;
-  std::mutex mutex_;
+  Mutex mutex_;
   std::chrono::steady_clock::time_point next_log_{};  // Guarded by mutex_.
 };
 

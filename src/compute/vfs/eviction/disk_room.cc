@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::vfs {
 namespace {
@@ -35,12 +36,12 @@ uint64_t DiskRoom::free_for_blocks() const {
 }
 
 uint64_t DiskRoom::cache_bytes() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return uint64_t{file_.size()} * kBlockSize;
 }
 
 Status DiskRoom::start(uint64_t budget_bytes) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // Count an adopted cache as free space.
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
@@ -127,13 +128,13 @@ Room DiskRoom::note_wait() {
 
 void DiskRoom::keep_slots_free() {
   if (slots_.free() >= kLowMargins * margin_for(budget_)) return;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   refill();
   if (slots_.free() > slots_.left_by(Need::kPassing)) slots_.wake_waiters();
 }
 
 Room DiskRoom::make_slot(Need need) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const uint64_t evicted = evictor_.evicted(), size = file_.size();
   // Other processes take freed slots immediately, so a retry is worthwhile as long as any slot was freed or added.
   const auto is_there = [&] { return slots_.free() > slots_.left_by(need) || evictor_.evicted() > evicted || file_.size() > size; };
@@ -161,7 +162,7 @@ Room DiskRoom::make_slot(Need need) {
 }
 
 Room DiskRoom::make_room_to_grow(uint64_t bytes) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto lacks = [&] {
     // An incomplete reserve means that no space is left, even if a disk with quotas reports some.
     const uint64_t missing_now = missing();
@@ -178,7 +179,7 @@ Room DiskRoom::make_room_to_grow(uint64_t bytes) {
 }
 
 void DiskRoom::look() {
-  const std::unique_lock lock(mutex_, std::try_to_lock);
+  const MutexLock lock(mutex_, std::try_to_lock);
   if (!lock.owns_lock()) return;
   // Other programs may have filled the disk since the credit was granted.
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;

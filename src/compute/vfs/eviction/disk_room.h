@@ -28,10 +28,10 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <mutex>
 #include <utility>
 
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/eviction/evictor.h"
 #include "compute/vfs/shared/wal_reserve.h"
 
@@ -140,7 +140,7 @@ class DiskRoom {
   uint64_t spared_bytes_ = 0;  // See spared_for_others().
   std::atomic<int64_t> horizon_deadline_ = INT64_MAX;
   std::atomic<uint64_t> waits_ = 0;
-  std::mutex mutex_;
+  Mutex mutex_;
   bool was_full_ = false;  // Whether the log last reported the disk as full. Guarded by mutex_.
 };
 

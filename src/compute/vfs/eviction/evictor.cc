@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/eviction/chunk_folding.h"
 
 namespace helium::vfs {
@@ -82,14 +83,14 @@ void Evictor::finish_eviction(const Resident& block, BlockWord evicting, uint32_
 }
 
 bool Evictor::take_to_carry(const Resident& block) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (verdict_on(block) != Verdict::kOnceCarried) return false;
   arena_.block_slots().heat(block.seen.slot).fetch_or(kTriedMark);
   return true;
 }
 
 void Evictor::evict_if_equal(const Resident& block, ByteView stored, Lsn lsn) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const std::optional<BlockWord> evicting = begin_evict(block.seen.word);
   if (!evicting || !block.seen.swap_in(*evicting)) return;
   std::byte page[kBlockSize];
@@ -157,7 +158,7 @@ void Evictor::fold() {
 
 uint32_t Evictor::evict(uint32_t slots, Take take) {
   if (arena_.percent_used() >= 70) fold_if_due();
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const Clock::time_point began = Clock::now();
   if (take == Take::kCold && began < rests_until_) return 0;
   has_changed_ |= hand_ != 0;  // Slots that the sweep has passed may have changed since the last call.
@@ -175,17 +176,17 @@ uint32_t Evictor::evict(uint32_t slots, Take take) {
 }
 
 bool Evictor::may_leave(const Resident& block) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return verdict_on(block) > Verdict::kSoon;
 }
 
 bool Evictor::evict(const Resident& block) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return try_to_evict(block) == Verdict::kNow;
 }
 
 Census Evictor::census() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return census_;
 }
 
@@ -193,12 +194,12 @@ void Evictor::count() {
   constexpr uint32_t kSlotsPerLock = 4096;
   Census census;
   for (uint32_t slot = 0; slot < file_.end();) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (const uint32_t end = std::min(file_.end(), slot + kSlotsPerLock); slot < end; ++slot)
       if (const auto block = resident_of(arena_, slot))
         tally(census, verdict_on(*block), arena_.block_slots().heat(slot).load() & kHeatMask);
   }
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   census_ = census;
   census_.stay[static_cast<size_t>(Verdict::kUnlogged)] += kept_.unlogged_slots();
   for (size_t i = 0; i < census.stay.size(); ++i)
@@ -207,7 +208,7 @@ void Evictor::count() {
 }
 
 void Evictor::advance(const Horizon& horizon) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   // Must be published before any block is evicted under this horizon.
   horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));
   if (horizon.settled_below != horizon_.settled_below) {
@@ -222,7 +223,7 @@ void Evictor::advance(const Horizon& horizon) {
 }
 
 std::vector<Arena::Named> Evictor::files_in_doubt() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<Arena::Named> files;
   for (const auto& [ref, doubt] : doubts_)
     if (const Arena::Named file = arena_.named(ref.index);
@@ -232,7 +233,7 @@ std::vector<Arena::Named> Evictor::files_in_doubt() const {
 }
 
 void Evictor::note_stored(EntryRef file, bool is_stored) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   rests_until_ = {};
   if (!is_stored) {
     doubts_[file] = Doubt::kDenied;

@@ -10,10 +10,10 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache/blocks_file.h"
 #include "compute/vfs/eviction/eviction.h"
 #include "compute/vfs/warm_start/kept_cache.h"
@@ -91,7 +91,7 @@ class Evictor {
   std::atomic<bool> wants_horizon_ = false, has_carrier_ = false;
   std::atomic<uint64_t> chunks_folded_ = 0, folded_at_evicted_ = 0;
 
-  mutable std::mutex mutex_;  // Guards the members below.
+  mutable Mutex mutex_;  // Guards the members below.
   Horizon horizon_;
   enum class Doubt : uint8_t { kUnasked, kDenied, kDeniedEarlier, kAskAgain };
   std::map<EntryRef, Doubt> doubts_;

@@ -1,5 +1,7 @@
 #include "compute/vfs/eviction/residues.h"
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::vfs {
 namespace {
 
@@ -12,7 +14,7 @@ uint64_t memory_of(const pg::PageResidue& residue) {
 
 std::optional<uint32_t> Residues::add(pg::PageResidue residue, uint32_t stamp) {
   if (residue.empty()) return 0;
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   auto use = uses_.find(residue);
   if (use == uses_.end()) {
     if (bytes_ + memory_of(residue) > bytes_max_ || last_number_ == UINT32_MAX) return {};
@@ -26,13 +28,13 @@ std::optional<uint32_t> Residues::add(pg::PageResidue residue, uint32_t stamp) {
 
 std::optional<pg::PageResidue> Residues::find(uint32_t number) const {
   if (number == 0) return {};
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const auto found = by_number_.find(number);
   return found == by_number_.end() ? std::nullopt : std::optional(*found->second);
 }
 
 void Residues::drop_settled(const Horizon& horizon) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::erase_if(uses_, [&](const auto& use) {
     if (!horizon.is_settled(use.second.last_stamp)) return false;
     by_number_.erase(use.second.number);
@@ -42,7 +44,7 @@ void Residues::drop_settled(const Horizon& horizon) {
 }
 
 uint64_t Residues::bytes() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   return bytes_;
 }
 

@@ -10,10 +10,10 @@
 
 #include <cstdint>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <unordered_map>
 
+#include "common/base/threads/mutex.h"
 #include "common/pg/page/page_residue.h"
 #include "compute/vfs/eviction/write_clock.h"
 
@@ -37,7 +37,7 @@ class Residues {
     uint32_t last_stamp;
   };
   const uint64_t bytes_max_;
-  mutable std::mutex mutex_;  // Guards the members below.
+  mutable Mutex mutex_;  // Guards the members below.
   std::map<pg::PageResidue, Use> uses_;
   std::unordered_map<uint32_t, const pg::PageResidue*> by_number_;
   uint32_t last_number_ = 0;

@@ -10,12 +10,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <condition_variable>
 #include <filesystem>
 #include <fstream>
-#include <mutex>
 
 #include "common/base/testing/source_dir.h"
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/cache_server.h"
 #include "compute/vfs/testing/directory_source.h"
 
@@ -30,29 +29,29 @@ inline std::string errno_answer(int error) { return std::to_string(-error); }
 class Gate {
  public:
   void close() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     open_ = false;
   }
   void open() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     open_ = true;
     changed_.notify_all();
   }
   void pass() {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     ++waiting_;
     changed_.notify_all();
     changed_.wait(lock, [&] { return open_; });
     --waiting_;
   }
   void wait_for_somebody() {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     changed_.wait(lock, [&] { return waiting_ > 0; });
   }
 
  private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
+  Mutex mutex_;
+  CondVar changed_;
   bool open_ = true;
   int waiting_ = 0;
 };

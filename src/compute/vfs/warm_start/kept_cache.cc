@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "compute/vfs/shared/arena.h"
 
@@ -57,7 +58,7 @@ Status KeptFolder::move_to(int cache_dir_fd) {
 }
 
 void KeptCache::adopt(KeptFolder folder) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   folder_ = std::move(folder);
   hand_ = folder_.manifest().head().relations;
   is_gone_.assign(hand_, false);
@@ -73,7 +74,7 @@ Result<KeptRelation> KeptCache::relation(uint32_t index) const {
 }
 
 Status KeptCache::hand_over(const RelationId& id, const std::function<Status(const KeptRelation&)>& take) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   HELIUM_ASSIGN(const std::optional<uint32_t> index, folder_.manifest().find(id));
   if (!index || is_gone_[*index]) return {};
   HELIUM_ASSIGN(const KeptRelation kept, relation(*index));
@@ -89,7 +90,7 @@ void KeptCache::mark_gone(uint32_t index, const KeptRelation& kept) {
 }
 
 void KeptCache::drop_rest_of_database(uint32_t spcnode, uint32_t dbnode) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (uint32_t index = 0; index < is_gone_.size(); ++index) {
     if (is_gone_[index]) continue;
     const Result<KeptRelation> kept = relation(index);
@@ -102,7 +103,7 @@ void KeptCache::drop_rest_of_database(uint32_t spcnode, uint32_t dbnode) {
 }
 
 uint32_t KeptCache::give_up(uint32_t slots) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   uint32_t freed = 0;
   while (freed < slots && (under_hand_ || hand_ > 0)) {
     if (!under_hand_) {
@@ -124,7 +125,7 @@ uint32_t KeptCache::give_up(uint32_t slots) {
 Result<std::vector<KeptRelation>> KeptCache::rest() const {
   std::vector<KeptRelation> relations;
   for (uint32_t index = 0;; ++index) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (index == is_gone_.size()) return relations;
     if (is_gone_[index]) continue;
     HELIUM_ASSIGN(relations.emplace_back(), relation(index));

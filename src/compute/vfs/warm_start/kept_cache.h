@@ -13,8 +13,8 @@
 #include <filesystem>
 #include <functional>
 #include <memory>
-#include <mutex>
 
+#include "common/base/threads/mutex.h"
 #include "compute/vfs/shared/block_slots.h"
 #include "compute/vfs/warm_start/cache_manifest.h"
 
@@ -67,7 +67,7 @@ class KeptCache {
 
   const BlockSlots slots_;
   std::atomic<uint32_t> unlogged_slots_ = 0;
-  mutable std::mutex mutex_;  // Guards the members below.
+  mutable Mutex mutex_;  // Guards the members below.
   KeptFolder folder_;
   std::vector<bool> is_gone_;              // Indexed like the manifest's relations.
   uint32_t hand_ = 0;  // The position of give_up(). It moves backward from the end, so catalogs are freed last.

@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <mutex>
 #include <nlohmann/json.hpp>
 #include <set>
 #include <thread>
 #include <tuple>
 
+#include "common/base/threads/mutex.h"
 #include "control/node/disk_reserve.h"
 #include "common/base/failpoint.h"
 #include "control/state/names.h"
@@ -67,9 +67,9 @@ std::vector<std::string> endpoint_names(const Cluster& cluster) {
 // and reread only if they may have changed.
 std::vector<Endpoint> read_registrations(const Cluster& cluster, const std::function<bool(const Endpoint&)>& wanted) {
   using Stamp = std::tuple<ino_t, time_t, long>;
-  static std::mutex mutex;
+  static Mutex mutex;
   static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> known;
-  const std::lock_guard lock(mutex);
+  const MutexLock lock(mutex);
   auto before = std::exchange(known, {});
   std::vector<Endpoint> found;
   std::error_code error;

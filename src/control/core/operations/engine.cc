@@ -1,6 +1,7 @@
 #include "control/core/operations/engine.h"
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "control/core/documents.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/routes.h"
@@ -26,7 +27,7 @@ Status advance_running_time(const Cluster& cluster, Timeout by) {
 
 Result<std::shared_ptr<Cluster>> Engine::borrow_cluster() {
   std::unique_ptr<Cluster> cluster;
-  if (const std::lock_guard lock(mutex_); !idle_clusters_.empty()) {
+  if (const MutexLock lock(mutex_); !idle_clusters_.empty()) {
     cluster = std::move(idle_clusters_.back());
     idle_clusters_.pop_back();
   }
@@ -37,7 +38,7 @@ Result<std::shared_ptr<Cluster>> Engine::borrow_cluster() {
   HELIUM_TRY(cluster->refresh());
   return std::shared_ptr<Cluster>(cluster.release(), [this](Cluster* used) {
     std::unique_ptr<Cluster> back(used);
-    if (const std::lock_guard lock(mutex_); idle_clusters_.size() < kIdleClustersMax) idle_clusters_.push_back(std::move(back));
+    if (const MutexLock lock(mutex_); idle_clusters_.size() < kIdleClustersMax) idle_clusters_.push_back(std::move(back));
   });
 }
 
@@ -72,7 +73,7 @@ Result<Operation> Engine::submit(Cluster& cluster, Operation operation, const Or
 Result<Operation> Engine::await(const Cluster& cluster, const Operation& operation, Timeout patience) {
   if (!operation.is_open()) return operation;
   std::shared_future<Operation> ended;
-  if (const std::lock_guard lock(mutex_); jobs_.contains(operation.id)) ended = jobs_[operation.id].ended;
+  if (const MutexLock lock(mutex_); jobs_.contains(operation.id)) ended = jobs_[operation.id].ended;
   if (ended.valid() && ended.wait_for(patience) == std::future_status::ready) return ended.get();
   return load_operation(cluster, operation.id);
 }
@@ -90,13 +91,13 @@ Status Engine::resume(const Cluster& cluster) {
 }
 
 void Engine::begin(const Operation& operation) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   jobs_[operation.id];
   workers_.add([this, operation] { run(operation); });
 }
 
 void Engine::retry_due() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   while (!paused_.empty() && paused_.begin()->first <= std::chrono::steady_clock::now()) {
     ++counts_.retries;
     workers_.add([this, operation = paused_.extract(paused_.begin()).mapped()] { run(operation); });
@@ -108,7 +109,7 @@ Status Engine::take_step(Operation& operation) {
   HELIUM_ASSIGN(const std::shared_ptr<Cluster> cluster, borrow_cluster());
   const size_t step = operation.next_step;
   Conclusion mine{operation, perform_step(*cluster, operation)};
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   unstored_.push_back(&mine);
   commit_ended_.wait(lock, [&] { return mine.stored || !is_storing_; });
   const bool leads = !mine.stored;
@@ -129,7 +130,7 @@ Status Engine::take_step(Operation& operation) {
 void Engine::store_conclusions(Cluster& cluster) {
   std::vector<Conclusion*> batch;
   const auto take_batch = [&] {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     batch.swap(unstored_);
   };
   const auto conclude = [&](ClusterConfig& config) -> Status {
@@ -153,7 +154,7 @@ void Engine::store_conclusions(Cluster& cluster) {
     }
   });
   if (batch.empty()) take_batch();  // The update failed before `conclude` ran.
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   for (Conclusion* each : batch) each->stored = stored;
   is_storing_ = false;
   commit_ended_.notify_all();
@@ -167,7 +168,7 @@ void Engine::run(Operation operation) {
     operation.error = taken.error();
     if (before != operation.error.message)
       log::warn("operation will be tried again", {{"operation", operation.id}, {"error", taken.error()}});
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     paused_.emplace(std::chrono::steady_clock::now() + retry_pause(operation), operation);
     return;
   }
@@ -176,7 +177,7 @@ void Engine::run(Operation operation) {
                                                                                {"tenant", operation.tenant},
                                                                                {"branch", operation.branch_id},
                                                                                {"error", operation.error}});
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   ++(operation.has_failed ? counts_.failed : counts_.finished);
   jobs_.extract(operation.id).mapped().end.set_value(operation);
 }
@@ -192,7 +193,7 @@ void Engine::start_soon(const std::string& endpoint) {
 }
 
 Engine::Counts Engine::counts() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   counts_.open = jobs_.size();
   return counts_;
 }

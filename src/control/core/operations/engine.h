@@ -5,9 +5,9 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <future>
 
+#include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
 #include "common/http/request_workers.h"
 
@@ -61,8 +61,8 @@ class Engine {
   Status take_step(Operation& operation);
   void store_conclusions(Cluster& cluster);
 
-  std::mutex mutex_;
-  std::condition_variable commit_ended_;
+  Mutex mutex_;
+  CondVar commit_ended_;
   std::vector<Conclusion*> unstored_;
   bool is_storing_ = false;
   std::vector<std::unique_ptr<Cluster>> idle_clusters_;

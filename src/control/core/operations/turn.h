@@ -1,11 +1,10 @@
 // Turn is a process-wide lock identified by a name. It serializes threads that perform the same action on one object.
 #pragma once
 
-#include <condition_variable>
-#include <mutex>
 #include <set>
 #include <string>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 
 namespace helium::control {
@@ -14,20 +13,20 @@ namespace helium::control {
 class Turn {
  public:
   Turn(std::string name, Timeout patience) : name_(std::move(name)) {
-    std::unique_lock lock(mutex_);
+    MutexLock lock(mutex_);
     is_ours_ = ended_.wait_for(lock, patience, [this] { return taken_.insert(name_).second; });
   }
   Turn(const Turn&) = delete;
   ~Turn() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     if (is_ours_) taken_.erase(name_);
     ended_.notify_all();
   }
   explicit operator bool() const { return is_ours_; }
 
  private:
-  static inline std::mutex mutex_;
-  static inline std::condition_variable ended_;
+  static inline Mutex mutex_;
+  static inline CondVar ended_;
   static inline std::set<std::string> taken_;
   const std::string name_;
   bool is_ours_;

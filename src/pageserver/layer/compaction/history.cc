@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <set>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::layer {
 
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn) {
@@ -12,33 +14,33 @@ Status check_retained(const TimelineIndex& index, const Retention& retention, co
 }
 
 Status History::hold(const TimelineId& branch, Lsn lsn) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   HELIUM_TRY(check_retained(state_.map()->index, granted_, KeyRange::all(), lsn));
   branch_points_[branch] = lsn;
   return {};
 }
 
 void History::release(const TimelineId& branch) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   branch_points_.erase(branch);
 }
 
 std::vector<Lsn> History::branch_points() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<Lsn> points;
   for (const auto& [branch, lsn] : branch_points_) points.push_back(lsn);
   return points;
 }
 
 Status History::lease(LsnAndTime lease) {
-  const std::lock_guard change_lock(change_mutex_);
+  const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (lease.lsn < map->index.first_lsn()) {
     return fail(ErrorCode::kLsnTooOld,
                 to_string(lease.lsn) + " lies before the timeline began, at " + to_string(map->index.first_lsn()));
   }
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(check_retained(map->index, granted_, KeyRange::all(), lease.lsn));
   }
   return state_.publish([&](TimelineIndex& index) {
@@ -49,7 +51,7 @@ Status History::lease(LsnAndTime lease) {
 }
 
 Retention History::narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::set<Lsn> needed;
   for (const auto& [branch, lsn] : branch_points_) needed.insert(lsn);
   for (const LsnAndTime& lease : leases) needed.insert(lease.lsn);
@@ -84,12 +86,12 @@ Status History::add_points_read_from(Retention& retention, const TimelineIndex& 
 }
 
 Status History::complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
-  const std::lock_guard change_lock(change_mutex_);
+  const MutexLock change_lock(change_mutex_);
   return add_points_read_from(retention, index, interpreter);
 }
 
 Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
-  const std::lock_guard change_lock(change_mutex_);
+  const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   const TimelineIndex& before = map->index;
   std::vector<LsnAndTime> leases = before.leases;

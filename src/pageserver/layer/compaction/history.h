@@ -8,6 +8,7 @@
 
 #include <map>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/interpreter.h"
 #include "pageserver/layer/store_state.h"
 
@@ -36,11 +37,11 @@ class History {
   Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
   StoreState& state_;
-  std::mutex change_mutex_;  // serializes changes of the index; lock it before mutex_
+  Mutex change_mutex_;  // serializes changes of the index; lock it before mutex_
   // Cached results of Interpreter::points_read_from(), which never change.
   std::map<RetainedPoint, std::vector<RetainedPoint>> read_from_;
 
-  std::mutex mutex_;   // guards the members below; never held during disk I/O
+  Mutex mutex_;   // guards the members below; never held during disk I/O
   Retention granted_;  // the index retains at least these LSNs
   std::map<TimelineId, Lsn> branch_points_;
 };

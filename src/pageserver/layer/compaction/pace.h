@@ -6,8 +6,9 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
-#include <mutex>
 #include <thread>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::layer {
 
@@ -19,7 +20,7 @@ class Pace {
   // Accounts for `bytes` and returns the time until which the caller must wait.
   Clock::time_point book(uint64_t bytes, Clock::time_point now) {
     const std::chrono::duration<double> cost(static_cast<double>(bytes) / static_cast<double>(bytes_per_second_));
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return paid_at_ = std::max(paid_at_, now - std::chrono::seconds(1)) + std::chrono::duration_cast<Clock::duration>(cost);
   }
 
@@ -30,7 +31,7 @@ class Pace {
 
  private:
   const uint64_t bytes_per_second_;
-  std::mutex mutex_;
+  Mutex mutex_;
   Clock::time_point paid_at_;
 };
 

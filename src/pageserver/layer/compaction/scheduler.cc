@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/background.h"
 
 namespace helium::layer {
@@ -16,7 +17,7 @@ Lane::Lane(std::string what, size_t threads) : what_(std::move(what)) {
 
 Lane::~Lane() {
   {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     stopping_ = true;
     due_changed_.notify_all();
   }
@@ -25,7 +26,7 @@ Lane::~Lane() {
 
 void Lane::work() {
   work_in_background();
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   while (!stopping_) {
     if (due_.empty()) {
       due_changed_.wait(lock);
@@ -72,14 +73,14 @@ void Lane::enqueue_locked(Task& task, std::chrono::milliseconds delay) {
 
 void Task::wake() {
   if (lane_ == nullptr) return;
-  const std::lock_guard lock(lane_->mutex_);
+  const MutexLock lock(lane_->mutex_);
   if (std::exchange(is_woken_, true) || is_running_ || has_ended_ || retry_delay_ != kNoDelay) return;
   lane_->enqueue_locked(*this, kNoDelay);
 }
 
 void Task::end() {
   if (lane_ == nullptr) return;
-  std::unique_lock lock(lane_->mutex_);
+  MutexLock lock(lane_->mutex_);
   has_ended_ = true;
   lane_->due_.erase({due_, this});
   lane_->step_ended_.wait(lock, [this] { return !is_running_; });

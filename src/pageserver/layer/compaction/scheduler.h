@@ -7,16 +7,15 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <thread>
 #include <vector>
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::layer {
 
@@ -38,8 +37,8 @@ class Lane {
   void after_step_locked(Task& task, const Result<NextStep>& next);
 
   const std::string what_;
-  std::mutex mutex_;  // also guards the state of the tasks
-  std::condition_variable due_changed_, step_ended_;
+  Mutex mutex_;  // also guards the state of the tasks
+  CondVar due_changed_, step_ended_;
   std::set<std::pair<TimePoint, Task*>> due_;
   bool stopping_ = false;
   std::vector<std::thread> threads_;

@@ -3,23 +3,23 @@
 #include <sys/mman.h>
 
 #include <cstdlib>
-#include <mutex>
 #include <utility>
 
 #include "common/base/check.h"
 #include "common/base/testing/sanitized.h"
+#include "common/base/threads/mutex.h"
 
 namespace helium::layer {
 namespace {
 
 // The huge pages of a flushed layer are reused for the next open layer, because the kernel would have to zero new ones.
 // The spare pages form a linked list: each page starts with the address of the next.
-std::mutex spare_huge_pages_mutex;
+Mutex spare_huge_pages_mutex;
 void* spare_huge_pages = nullptr;
 uint64_t spare_bytes = 0;
 
 void* take_spare_huge_page(uint64_t leave_bytes = 0) {
-  const std::lock_guard lock(spare_huge_pages_mutex);
+  const MutexLock lock(spare_huge_pages_mutex);
   if (spare_bytes <= leave_bytes) return nullptr;
   spare_bytes -= Arena::kHugePageBytes;
   return std::exchange(spare_huge_pages, load<void*>(spare_huge_pages));
@@ -41,7 +41,7 @@ void* take_huge_page() {
 
 void Arena::Free::operator()(void* chunk) const {
   if (!is_huge_page(size)) return std::free(chunk);
-  const std::lock_guard lock(spare_huge_pages_mutex);
+  const MutexLock lock(spare_huge_pages_mutex);
   store(chunk, std::exchange(spare_huge_pages, chunk));
   spare_bytes += size;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/reach.h"
 
@@ -18,7 +19,7 @@ void DiskBudget::give_back(uint64_t bytes) {
 }
 
 void DiskBudget::shrink_to(uint64_t bytes) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   std::vector<std::pair<uint64_t, LayerBytes*>> by_use;
   for (LayerBytes* layer : layers_) {
     if (layer->local_bytes_ > 0) by_use.emplace_back(layer->last_use_, layer);
@@ -33,13 +34,13 @@ void DiskBudget::shrink_to(uint64_t bytes) {
 LayerBytes::LayerBytes(std::shared_ptr<const LayerHome> home, std::string name, uint64_t size, bool is_whole)
     : home_(std::move(home)), name_(std::move(name)), size_(size), last_use_(++home_->budget->uses_), is_whole_(is_whole) {
   if (is_whole) home_->budget->used_bytes_ += local_bytes_ = size;
-  const std::lock_guard lock(home_->budget->mutex_);
+  const MutexLock lock(home_->budget->mutex_);
   home_->budget->layers_.insert(this);
 }
 
 LayerBytes::~LayerBytes() {
   {
-    const std::lock_guard lock(home_->budget->mutex_);
+    const MutexLock lock(home_->budget->mutex_);
     home_->budget->layers_.erase(this);
   }
   if (is_retired_ || !is_whole_) drop_locked();
@@ -67,7 +68,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   HELIUM_TRY(ReachLimit::allows(Reach::kDisk));
 
   const Extents extents = extents_of(offset, size);
-  std::unique_lock lock(mutex_);
+  MutexLock lock(mutex_);
   if (coming_.contains(extents.first)) HELIUM_TRY(ReachLimit::allows(Reach::kObjectStore));
   fetched_.wait(lock, [&] { return !coming_.contains(extents.first) || home_->budget->store_is_away_; });
   bool is_in_part = !have_.empty();
@@ -103,7 +104,7 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   // While the object store is unresponsive, only one thread at a time waits for it. The others fail at once and stay
   // free for local reads.
   DiskBudget& shared = *home_->budget;
-  std::unique_lock probe(shared.probe_mutex_, std::defer_lock);
+  MutexLock probe(shared.probe_mutex_, std::defer_lock);
   if (shared.store_is_away_ && !probe.try_lock())
     return fail(ErrorCode::kUnavailable, home_->store->describe() + " does not answer");
   Bytes bytes(size);
@@ -120,7 +121,7 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
 }
 
 // Returns with `lock` released.
-Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, std::unique_lock<std::mutex>& lock) {
+Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) {
   const Extents extents = extents_of(offset, size);
   const uint64_t begin = extents.first * home_->extent_bytes;
   coming_.insert(extents.first);
@@ -171,7 +172,7 @@ void LayerBytes::drop_locked() {
 }
 
 void LayerBytes::evict() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (local_bytes_ == 0 || (is_whole_ && !is_stored_)) return;
   drop_locked();
   ++home_->budget->evictions_;

@@ -12,14 +12,13 @@
 #pragma once
 
 #include <atomic>
-#include <condition_variable>
 #include <functional>
 #include <memory>
-#include <mutex>
 #include <set>
 #include <string>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/disk.h"
 #include "common/object_store/object_store.h"
 
@@ -50,8 +49,8 @@ class DiskBudget {
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, uses_{0};
   std::atomic<bool> store_is_away_{false};  // the last fetch found the object store unavailable
-  std::mutex probe_mutex_;
-  std::mutex mutex_;  // lock it before the mutex of a layer
+  Mutex probe_mutex_;
+  Mutex mutex_;  // lock it before the mutex of a layer
   std::set<LayerBytes*> layers_;
 };
 
@@ -106,7 +105,7 @@ class LayerBytes {
   std::string part_path() const;
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
-  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, std::unique_lock<std::mutex>& lock);
+  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock);
   Status keep_locked(Extents extents, ByteView bytes);
   void drop_locked();
 
@@ -117,8 +116,8 @@ class LayerBytes {
   std::atomic<uint64_t> last_use_, local_bytes_{0};
 
   // Guards the members below. It is held while extents are written, but never during an object store request.
-  std::mutex mutex_;
-  std::condition_variable fetched_;
+  Mutex mutex_;
+  CondVar fetched_;
   bool is_whole_;
   uint64_t copy_ = 0;       // changes whenever the local file is removed or renamed
   std::vector<bool> have_;  // one flag per extent; empty if there is no partial file

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/check.h"
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/background.h"
 #include "pageserver/layer/format/key_filter.h"
 #include "pageserver/layer/files/layer_reader.h"
@@ -59,7 +60,7 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
     if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
     return fail(ErrorCode::kCorrupt, "the timeline's index describes another file");
   }));
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (!header_loaded_.load(std::memory_order_relaxed)) header_ = header;
   header_loaded_.store(true, std::memory_order_release);
   return &header_;

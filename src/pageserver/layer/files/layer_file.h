@@ -15,9 +15,9 @@
 #include <atomic>
 #include <filesystem>
 #include <memory>
-#include <mutex>
 #include <vector>
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/format/data_block.h"
 #include "common/io/disk.h"
@@ -87,7 +87,7 @@ class LayerFile {
   const LayerDesc desc_;
   mutable LayerBytes bytes_;
   const uint64_t file_id_;
-  mutable std::mutex mutex_;                        // guards the assignment of header_
+  mutable Mutex mutex_;                        // guards the assignment of header_
   mutable std::atomic<bool> header_loaded_{false};  // once true, header_ no longer changes
   mutable LayerHeader header_;
 };

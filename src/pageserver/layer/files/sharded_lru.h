@@ -9,9 +9,10 @@
 #include <array>
 #include <cstdint>
 #include <list>
-#include <mutex>
 #include <optional>
 #include <unordered_map>
+
+#include "common/base/threads/mutex.h"
 
 namespace helium::layer {
 
@@ -34,7 +35,7 @@ class ShardedLru {
 
   std::optional<Value> find(const Id& id, Use use = Use::kNormal) {
     Shard& shard = shard_of(id);
-    const std::lock_guard lock(shard.mutex);
+    const MutexLock lock(shard.mutex);
     const auto found = shard.by_id.find(id);
     ++(found == shard.by_id.end() ? shard.misses : shard.hits);
     if (found == shard.by_id.end()) return std::nullopt;
@@ -52,7 +53,7 @@ class ShardedLru {
       shard.bytes -= item->bytes;
       evicted.splice(evicted.end(), shard.items, item);
     };
-    const std::lock_guard lock(shard.mutex);
+    const MutexLock lock(shard.mutex);
     const auto [slot, is_new] = shard.by_id.try_emplace(id);
     if (!is_new) evict(slot->second);
     while (shard.bytes + bytes > shard_capacity_) {
@@ -66,7 +67,7 @@ class ShardedLru {
   CacheStats stats() const {
     CacheStats sum{.capacity_bytes = shard_capacity_ * kShards};
     for (const Shard& shard : shards_) {
-      const std::lock_guard lock(shard.mutex);
+      const MutexLock lock(shard.mutex);
       sum.hits += shard.hits;
       sum.misses += shard.misses;
       sum.bytes += shard.bytes;
@@ -88,7 +89,7 @@ class ShardedLru {
     size_t operator()(const Id& id) const { return id.hash(); }
   };
   struct Shard {
-    mutable std::mutex mutex;
+    mutable Mutex mutex;
     Items items;  // most recently used first
     std::unordered_map<Id, typename Items::iterator, Hash> by_id;
     uint64_t bytes = 0, hits = 0, misses = 0;

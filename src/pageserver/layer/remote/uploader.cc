@@ -2,13 +2,15 @@
 
 #include <algorithm>
 
+#include "common/base/threads/mutex.h"
+
 namespace helium::layer {
 namespace {
 constexpr size_t kIndexesKept = 3;
 }
 
 void Uploader::begin(const RemoteObjects& there, UnixSeconds remove_from) {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (std::exchange(has_begun_, true)) return;
   state_.begin_generation(options_.remote->generation());
   const std::shared_ptr<const LayerMap> map = state_.map();
@@ -29,7 +31,7 @@ void Uploader::begin(const RemoteObjects& there, UnixSeconds remove_from) {
 }
 
 bool Uploader::has_work() const {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   return has_begun_ && !options_.remote->is_lost() && (uploaded_ != map->index.version || layers_.size() > map->files.size());
 }
@@ -71,7 +73,7 @@ Status Uploader::take_own_version() {
 }
 
 Status Uploader::upload() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   RemoteTenant& remote = *options_.remote;
   if (canceled_) return fail(ErrorCode::kCanceled, "upload: stopped");
   if (remote.is_lost()) return fail(remote.lose());
@@ -92,7 +94,7 @@ Status Uploader::upload() {
 // This needs no further check of the claim, because any later owner starts from the confirmed index or a newer one, and
 // layer names are never reused.
 Status Uploader::remove_unnamed() {
-  const std::lock_guard lock(mutex_);
+  const MutexLock lock(mutex_);
   if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_from_) return {};
   const TimelineId timeline = state_.map()->index.timeline_id;
   std::vector<std::string> names, keys;

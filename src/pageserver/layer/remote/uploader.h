@@ -8,6 +8,7 @@
 
 #pragma once
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/remote/remote_tenant.h"
 #include "pageserver/layer/store_state.h"
 
@@ -28,7 +29,7 @@ class Uploader {
   // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
   // are left for a later call.
   Status remove_unnamed();
-  void wait() const { const std::lock_guard lock(mutex_); }
+  void wait() const { const MutexLock lock(mutex_); }
 
   Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
   Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // the latest upload by this run; 0 before the first
@@ -48,7 +49,7 @@ class Uploader {
   std::atomic<uint64_t> uploaded_lsn_{0}, confirmed_lsn_{0};
 
   // Guards the members below. It is held during uploads, and nothing but uploading needs it.
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   bool has_begun_ = false;
   UnixSeconds remove_from_ = 0;
   // The local index version at begin(). The object store may have different content under that version.

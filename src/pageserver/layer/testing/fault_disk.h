@@ -16,11 +16,11 @@
 #include <fstream>
 #include <functional>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <random>
 #include <set>
 
+#include "common/base/threads/mutex.h"
 #include "common/io/disk.h"
 
 namespace helium::layer {
@@ -30,34 +30,34 @@ class FaultDisk : public Disk {
   explicit FaultDisk(uint64_t seed) : random_(seed) {}
 
   void cut_before(uint64_t operation) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     cut_before_ = operation;
   }
   void fail_once(uint64_t operation) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     fail_once_ = operation;
   }
   uint64_t operations() const {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return operations_;
   }
   bool is_cut() const {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     return operations_ > cut_before_;
   }
   void set_full(bool full) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     full_ = full;
   }
   void before_read(std::function<Status()> hook) {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     before_read_ = std::move(hook);
   }
 
   Status read(const std::filesystem::path& path, uint64_t offset, MutableByteView to) override {
     std::function<Status()> hook;
     {
-      const std::lock_guard lock(mutex_);
+      const MutexLock lock(mutex_);
       hook = before_read_;
     }
     if (hook) HELIUM_TRY(hook());
@@ -65,7 +65,7 @@ class FaultDisk : public Disk {
   }
 
   Result<std::unique_ptr<WritableFile>> create_file(const std::filesystem::path& path) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     const bool is_new = !std::filesystem::exists(path);
     HELIUM_ASSIGN(auto file, real_disk()->create_file(path));
@@ -74,7 +74,7 @@ class FaultDisk : public Disk {
     return std::unique_ptr<WritableFile>(std::make_unique<File>(*this, path, std::move(file)));
   }
   Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     Result<Bytes> before = real_disk()->read_all(to);
     HELIUM_TRY(real_disk()->rename(from, to));
@@ -85,19 +85,19 @@ class FaultDisk : public Disk {
     return {};
   }
   Status remove_file(const std::filesystem::path& path) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     unsynced_.erase(path);
     new_names_.erase(path);
     return real_disk()->remove_file(path);
   }
   Status make_folder(const std::filesystem::path& path) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     return real_disk()->make_folder(path);
   }
   Status sync_folder(const std::filesystem::path& path) override {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     HELIUM_TRY(step());
     std::erase_if(new_names_, [&](const auto& name) { return name.parent_path() == path; });
     std::erase_if(replaced_, [&](const auto& item) { return item.first.parent_path() == path; });
@@ -106,7 +106,7 @@ class FaultDisk : public Disk {
 
   // Call this only after all users of the disk have stopped.
   void crash() {
-    const std::lock_guard lock(mutex_);
+    const MutexLock lock(mutex_);
     for (const auto& [path, content] : replaced_) {
       if (random_() % 2 == 0) continue;
       unsynced_.erase(path);
@@ -133,7 +133,7 @@ class FaultDisk : public Disk {
     File(FaultDisk& disk, std::filesystem::path path, std::unique_ptr<WritableFile> real)
         : disk_(disk), path_(std::move(path)), real_(std::move(real)) {}
     Status append(ByteView bytes) override {
-      const std::lock_guard lock(disk_.mutex_);
+      const MutexLock lock(disk_.mutex_);
       if (Status allowed = disk_.step(); !allowed) {
         (void)real_->append(bytes.first(disk_.random_() % (bytes.size() + 1)));
         return allowed;
@@ -145,12 +145,12 @@ class FaultDisk : public Disk {
       return real_->append(bytes);
     }
     Status write_at(uint64_t offset, ByteView bytes) override {
-      const std::lock_guard lock(disk_.mutex_);
+      const MutexLock lock(disk_.mutex_);
       HELIUM_TRY(disk_.step());
       return real_->write_at(offset, bytes);
     }
     Status sync() override {
-      const std::lock_guard lock(disk_.mutex_);
+      const MutexLock lock(disk_.mutex_);
       HELIUM_TRY(disk_.step());
       disk_.unsynced_.erase(path_);
       return {};
@@ -173,7 +173,7 @@ class FaultDisk : public Disk {
     out.write(reinterpret_cast<const char*>(content.data()), static_cast<std::streamsize>(content.size()));
   }
 
-  mutable std::mutex mutex_;
+  mutable Mutex mutex_;
   std::mt19937_64 random_;
   uint64_t operations_ = 0;
   uint64_t cut_before_ = UINT64_MAX;
