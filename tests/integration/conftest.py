@@ -119,7 +119,7 @@ def _print_logs(cluster):
         lines = path.read_text(errors="replace").splitlines()
         print(f"--- {path.relative_to(cluster.repo)}, last lines")
         print("\n".join(lines[-25:]))
-        for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL died', line)][-4:]:
+        for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL crashed, restarting', line)][-4:]:
             print(f"complaint: {path.relative_to(cluster.repo)}: {line[:400]}")
 
 

@@ -51,7 +51,7 @@ std::string describe_exit(int wait_status) {
 // Returns the last FATAL line in `tail`, which is the end of PostgreSQL's log.
 std::string reason_of(const std::string& tail) {
   const size_t fatal = tail.rfind("FATAL:  ");
-  if (fatal == std::string::npos) return "the reason is in postgres.log";
+  if (fatal == std::string::npos) return "see postgres.log for the reason";
   return tail.substr(fatal, tail.find('\n', fatal) - fatal);
 }
 
@@ -95,7 +95,7 @@ void Compute::stop_cleaner() {
 
 void Compute::wake() {
   const uint64_t one = 1;
-  if (::write(bell_.get(), &one, sizeof(one)) < 0 && errno != EAGAIN) log::error("cannot wake the main thread");
+  if (::write(bell_.get(), &one, sizeof(one)) < 0 && errno != EAGAIN) log::error("could not wake the main thread");
 }
 
 void Compute::request_stop(StopMode mode) {
@@ -106,7 +106,7 @@ void Compute::request_stop(StopMode mode) {
 }
 
 void Compute::set_pageservers(std::vector<HostPort> pageservers) {
-  log::info("told of pageservers", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
+  log::info("received new pageserver addresses", {{"first", to_string(pageservers.front())}, {"last", to_string(pageservers.back())}});
   const MutexLock lock(mutex_);
   pageservers_ = std::move(pageservers);
   if (life_) life_->set_pageservers(pageservers_);
@@ -114,7 +114,7 @@ void Compute::set_pageservers(std::vector<HostPort> pageservers) {
 
 bool Compute::wait_ended(milliseconds timeout) {
   MutexLock lock(mutex_);
-  return ended_changed_.wait_for(lock, timeout, [&] { return ended_; });
+  return ended_changed_.wait_for(lock, timeout, [&]() REQUIRES(mutex_) { return ended_; });
 }
 
 Compute::State Compute::state() const {
@@ -155,7 +155,7 @@ bool Compute::wait_for_event(milliseconds timeout) {
     if (signal.ssi_signo == SIGINT || signal.ssi_signo == SIGQUIT) request_stop(StopMode::kImmediate);
   }
   uint64_t rings = 0;
-  if (::read(bell_.get(), &rings, sizeof(rings)) < 0 && errno != EAGAIN) log::error("cannot read the bell");
+  if (::read(bell_.get(), &rings, sizeof(rings)) < 0 && errno != EAGAIN) log::error("could not read the wakeup eventfd");
   return true;
 }
 
@@ -165,7 +165,7 @@ void Compute::watch_storage() {
   if (now - storage_looked_at_ < kStorageLook) return;
   storage_looked_at_ = now;
   for (const StorageWatch::News& news : storage_watch_.observe(now, life()->waits())) {
-    log::info(news.is_over ? "storage is back, going on" : "waiting for storage",
+    log::info(news.is_over ? "storage is available again" : "waiting for storage",
               {{"for", news.wait.what}, {"whom", news.wait.whom}, {"ms", static_cast<uint64_t>(news.lasted.count())}});
   }
   life()->look_after(now);
@@ -257,13 +257,13 @@ bool Compute::try_kept_settings_otherwise() {
     return true;
   }
   if (Status aside = set_kept_aside("."); !aside) {
-    log::error("cannot set ALTER SYSTEM's settings aside", {{"error", aside.error()}});
+    log::error("could not disable the ALTER SYSTEM settings", {{"error", aside.error()}});
     return false;
   }
   set_aside_ = true;
   const MutexLock lock(mutex_);
-  state_.notices = {fmt::format("PostgreSQL did not start with what ALTER SYSTEM had set ({}): it runs without; the settings are in "
-                                "{}, set anew what is right",
+  state_.notices = {fmt::format("PostgreSQL could not start with the ALTER SYSTEM settings ({}) and now runs without "
+                                "them. They are saved in {}. Use ALTER SYSTEM to set the valid ones again.",
                                 reason_of(last_lines("postgres.log", kLogLinesShown)), kRefusedFile)};
   state_.error.clear();
   return true;
@@ -272,7 +272,7 @@ bool Compute::try_kept_settings_otherwise() {
 void Compute::bring_settings_back() {
   set_aside_ = false;
   blameless_ = true;
-  if (Status back = bring_kept_back("."); !back) log::error("cannot bring ALTER SYSTEM's settings back", {{"error", back.error()}});
+  if (Status back = bring_kept_back("."); !back) log::error("could not restore the ALTER SYSTEM settings", {{"error", back.error()}});
   const MutexLock lock(mutex_);
   state_.notices.clear();
 }
@@ -322,7 +322,7 @@ Compute::Outcome Compute::run_life() {
       }
       outcome = supervise(*pid);
     } else {
-      set_error(pid.error().message);
+      set_error(pid.error().full_text());
       outcome = was_ready_ ? Outcome::kCrashed : Outcome::kFailed;
     }
   }
@@ -353,14 +353,14 @@ Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& pr
   }
   preparing.join();
   if (prepared || stop_.load() != StopMode::kNone) return Outcome::kStopped;
-  set_error(prepared.error().message);
+  set_error(prepared.error().full_text());
   if (prepared.error().code == ErrorCode::kFenced) {
     log::info("fenced while starting", {{"error", prepared.error()}});
     return Outcome::kFenced;
   }
   const bool is_gone = options_.spec.mode == EndpointMode::kStatic && prepared.error().code == ErrorCode::kLsnTooOld;
   if (was_ready_ && !is_gone) {
-    log::error("cannot start anew", {{"error", prepared.error()}});
+    log::error("could not restart PostgreSQL", {{"error", prepared.error()}});
     return Outcome::kCrashed;
   }
   return Outcome::kFailed;
@@ -379,8 +379,9 @@ void Compute::look_for_readiness() {
   const Result<std::string> lock_file = read_text_file(std::filesystem::path(kPgdata) / "postmaster.pid");
   if (!lock_file || postmaster_status(*lock_file) != "ready") return;
   if (!life()->interception_proven()) {
-    log::error("PostgreSQL runs without the file layer: is it a static binary?", {{"pg_bin_dir", options_.spec.pg_bin_dir}});
-    set_error("PostgreSQL runs without the file layer (libhelium_vfs.so): is it a static binary?");
+    log::error("PostgreSQL did not load the file layer", {{"pg_bin_dir", options_.spec.pg_bin_dir}});
+    set_error("PostgreSQL did not load the file layer (libhelium_vfs.so). Make sure that postgres is not a static "
+              "binary.");
     life()->kill_postgres();
     kill_children();
     return;
@@ -394,7 +395,8 @@ void Compute::look_for_readiness() {
   blameless_ = false;
   const bool started_without = std::exchange(set_aside_, false);
   if (started_without) {
-    if (Status refused = refuse_kept("."); !refused) log::error("cannot rename ALTER SYSTEM's settings", {{"error", refused.error()}});
+    if (Status refused = refuse_kept("."); !refused) log::error("could not rename the file with the rejected ALTER "
+                                                                "SYSTEM settings", {{"error", refused.error()}});
   }
   const std::vector<std::string> left_out = life()->kept_settings().dropped;
   const double took = milliseconds_since(life_started_);
@@ -406,7 +408,7 @@ void Compute::look_for_readiness() {
     if (!started_without) state_.notices = left_out;
   }
   announce_ready();
-  for (const std::string& notice : state().notices) log::warn("started with less than ALTER SYSTEM had set", {{"why", notice}});
+  for (const std::string& notice : state().notices) log::warn("PostgreSQL started without some ALTER SYSTEM settings", {{"why", notice}});
   log::info("PostgreSQL accepts connections", {{"port", options_.spec.pg_address.port},
                                                {"pid", state().postgres_pid},
                                                {"term", life()->role().term()},
@@ -427,7 +429,7 @@ void Compute::drive_stop(pid_t pid) {
   if (wanted > stop_sent_) {
     note_stop_progress(Clock::now());
     set_status(ComputeStatus::kStopping);
-    if (life()->primary() != nullptr) write_unclean_stop_file("its agent ended before the stop was complete");
+    if (life()->primary() != nullptr) write_unclean_stop_file("compute_ctl exited before the stop was complete");
     stop_sent_ = wanted;
     life()->role().on_stop_asked();
     stop_deadline_ = Clock::now() + kImmediateStopPatience;
@@ -443,7 +445,7 @@ void Compute::drive_stop(pid_t pid) {
     const std::vector<StorageWait> waits = life()->waits();
     stall_reason_ = "PostgreSQL's shutdown made no progress";
     if (!waits.empty()) stall_reason_ += " while it waited for " + waits.front().what;
-    log::info("a fast stop takes too long, and becomes an immediate one", {{"why", stall_reason_}});
+    log::info("the fast shutdown has stalled, switching to immediate shutdown", {{"why", stall_reason_}});
     request_stop(StopMode::kImmediate);
   } else if (stop_sent_ == StopMode::kImmediate && Clock::now() >= stop_deadline_) {
     life()->kill_postgres();
@@ -462,18 +464,18 @@ Compute::Outcome Compute::supervise(pid_t pid) {
       if (present->fenced()) return Outcome::kFenced;
       if (stop_sent_ != StopMode::kNone || (was_ready && *status == 0)) {
         note_stop_progress(Clock::now());
-        log::info("PostgreSQL ended", {{"how", describe_exit(*status)}});
+        log::info("PostgreSQL exited", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }
       // The WAL role has logged the reason.
       if (present->damaged() && present->primary() == nullptr) return Outcome::kCrashed;
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;
-      if (error.empty()) error = fmt::format("PostgreSQL ended ({}); the end of its log:\n{}", describe_exit(*status), tail);
+      if (error.empty()) error = fmt::format("PostgreSQL exited ({}); last lines of its log:\n{}", describe_exit(*status), tail);
       set_error(error);
       refused_ = !was_ready;
       if (!was_ready_) return Outcome::kFailed;
-      log::info("PostgreSQL died, starting anew from the WAL service", {{"how", describe_exit(*status)}});
+      log::info("PostgreSQL crashed, restarting from the safekeepers' WAL", {{"how", describe_exit(*status)}});
       return Outcome::kCrashed;
     }
     if (!ready_ && stop_sent_ == StopMode::kNone) look_for_readiness();

@@ -56,6 +56,7 @@ class Compute {
   // Runs until the compute ends; returns the exit status.
   int run();
 
+  // Requests a stop and returns at once. An immediate stop overrides a fast one, but not the reverse.
   void request_stop(StopMode mode);
   // Replaces the pageserver addresses of the spec, for the current run and later ones.
   void set_pageservers(std::vector<HostPort> pageservers);
@@ -75,6 +76,7 @@ class Compute {
   State state() const;
   // Returns true if any run has won a majority of votes. From that moment, another compute may learn of this one's WAL.
   bool was_elected() const;
+  // Returns the current run, or null before the first one and after the last one.
   std::shared_ptr<ComputeLife> life() const;
   // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
   uint64_t main_loop_turns() const { return main_loop_turns_.load(); }
@@ -136,11 +138,10 @@ class Compute {
 
   mutable Mutex mutex_;
   CondVar ended_changed_;
-  // Guarded by mutex_.
-  State state_;
-  std::vector<HostPort> pageservers_ = options_.spec.pageservers;
-  std::shared_ptr<ComputeLife> life_;
-  bool ended_ = false;
+  State state_ GUARDED_BY(mutex_);
+  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.spec.pageservers;
+  std::shared_ptr<ComputeLife> life_ GUARDED_BY(mutex_);
+  bool ended_ GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace helium::compute

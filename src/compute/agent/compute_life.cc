@@ -48,7 +48,7 @@ void ComputeLife::on_damaged() {
 // Stops PostgreSQL, because every further commit would go into a history that the pageserver rejects. The next start
 // fails with the same error.
 void ComputeLife::on_history_conflict(const Error& error) {
-  if (prepared_) log::error("the pageserver has another history: PostgreSQL is stopped", {{"error", error}});
+  if (prepared_) log::error("stopping PostgreSQL because the pageserver has a conflicting WAL history", {{"error", error}});
   on_damaged();
 }
 
@@ -93,7 +93,7 @@ void ComputeLife::cancel() {
 std::vector<StorageWait> ComputeLife::waits() const {
   std::vector<StorageWait> waits = role_->waits();
   if (bootstrapping_ && waits.empty())
-    return {{"the start of the timeline", fmt::format("the pageserver at {}", to_string(pageserver())), 0}};
+    return {{"the timeline's initial state", fmt::format("the pageserver at {}", to_string(pageserver())), 0}};
   if (!prepared_) return waits;
   for (StorageWait& wait : services_.waits()) waits.push_back(std::move(wait));
   return waits;
@@ -115,7 +115,7 @@ void ComputeLife::end() {
   if (std::exchange(ended_, true)) return;
   kill_postgres();
   cancel();
-  if (!end_descendants(kEndSeconds)) log::error("some PostgreSQL processes cannot be killed");
+  if (!end_descendants(kEndSeconds)) log::error("could not kill all PostgreSQL processes");
   primary_lock_.release();
   role_->stop();
   services_.stop();

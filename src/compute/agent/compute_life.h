@@ -60,6 +60,7 @@ class ComputeLife {
   }
   // Returns the final postgres command. Call it after prepare().
   PostgresCommand command(const PostgresCommand& bare) const { return files_.command(bare, services_.cache()); }
+  // Returns true if PostgreSQL has loaded the file layer.
   bool interception_proven() const { return services_.cache().interception_proven(); }
   const KeptSettings& kept_settings() const { return files_.kept_settings(); }
   const std::string& why_cold() const { return warm_.why_cold(); }
@@ -78,6 +79,7 @@ class ComputeLife {
   std::vector<StorageWait> waits() const;
   // After prepare(): a number that grows whenever storage commits WAL or returns a page.
   uint64_t storage_progress() const;
+  // Returns the state to pass to the next run.
   Heritage heritage() const { return primary() != nullptr ? primary()->heritage() : Heritage(); }
 
   // The main thread calls look_after() about once a second, and on_stopped() after PostgreSQL has exited on request.

@@ -34,9 +34,9 @@ std::string text_field_or(const json& object, const char* field, std::string fal
 Result<uint64_t> number_field(const json& object, const char* field, uint64_t min, uint64_t max) {
   const auto it = object.find(field);
   if (it == object.end()) return bad(field, "is missing");
-  if (!it->is_number_unsigned()) return bad(field, "must be a number that is not negative");
+  if (!it->is_number_unsigned()) return bad(field, "must be a non-negative number");
   const uint64_t value = it->get<uint64_t>();
-  if (value < min || value > max) return bad(field, fmt::format("must lie between {} and {}", min, max));
+  if (value < min || value > max) return bad(field, fmt::format("must be between {} and {}", min, max));
   return value;
 }
 
@@ -47,7 +47,7 @@ Result<uint16_t> port_field(const json& object, const char* field) {
 
 Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
   const auto it = object.find("safekeepers");
-  if (it == object.end() || !it->is_array() || it->empty()) return bad("safekeepers", "must be a list of at least one");
+  if (it == object.end() || !it->is_array() || it->empty()) return bad("safekeepers", "must be a non-empty list");
   std::vector<SafekeeperAddress> list;
   std::set<uint64_t> ids;
   for (const json& member : *it) {
@@ -61,7 +61,7 @@ Result<std::vector<SafekeeperAddress>> parse_safekeepers(const json& object) {
       HELIUM_ASSIGN(const uint16_t http_port, port_field(member, "http_port"));
       one.http = HostPort{host, http_port};
     }
-    if (!ids.insert(one.id).second) return bad("safekeepers", fmt::format("names safekeeper {} twice", one.id));
+    if (!ids.insert(one.id).second) return bad("safekeepers", fmt::format("lists safekeeper {} twice", one.id));
     list.push_back(std::move(one));
   }
   return list;
@@ -83,7 +83,7 @@ Result<std::map<std::string, std::string>> parse_settings(const json& object) {
     } else if (value.is_number()) {
       settings[lower] = value.dump();
     } else {
-      return bad("settings", fmt::format("has a value for {} that is neither text, number nor boolean", name));
+      return bad("settings", fmt::format("has a value for {} that is not a string, number or boolean", name));
     }
   }
   return settings;
@@ -127,7 +127,7 @@ Status read_mode(const json& object, EndpointSpec& spec) {
 
 Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
   const json given = object.value("backpressure", json::object());
-  if (!given.is_object()) return bad("backpressure", "must be an object of lags and their limits");
+  if (!given.is_object()) return bad("backpressure", "must be an object that maps lag names to limits");
   for (const auto& [name, value] : given.items())
     HELIUM_TRY(set_lag_limit(limits, name, value.is_string() ? value.get<std::string>() : value.dump()));
   return {};
@@ -135,7 +135,7 @@ Status read_lag_limits(const json& object, ByLag<LagLimit>& limits) {
 
 Result<double> seconds_field(const json& object, const char* field) {
   const auto it = object.find(field);
-  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return bad(field, "must be a number that is not negative");
+  if (it == object.end() || !it->is_number() || it->get<double>() < 0) return bad(field, "must be a non-negative number");
   return it->get<double>();
 }
 

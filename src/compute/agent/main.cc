@@ -49,7 +49,7 @@ constexpr size_t kSpecBytesMax = 1 << 20;
 Result<fs::path> own_folder() {
   std::error_code error;
   const fs::path self = fs::read_symlink("/proc/self/exe", error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("find our own program: {}", error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of compute_ctl: {}", error.message()));
   return self.parent_path();
 }
 
@@ -59,11 +59,13 @@ Result<Fd> open_library() {
   HELIUM_ASSIGN(const fs::path folder, own_folder());
   const fs::path path = folder / "libhelium_vfs.so";
   Result<Fd> library = open_file(path, O_RDONLY);
-  if (!library) return fail(std::move(library).error().context("the file layer must lie beside compute_ctl"));
+  if (!library) return fail(std::move(library).error().context("could not open the file layer library in the "
+                                                               "directory of compute_ctl"));
   struct stat status {};
-  if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (::geteuid() == 0 && (status.st_mode & S_IROTH) == 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{0}' must be readable for PostgreSQL's user: chmod a+r {0}", path.string()));
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not readable by PostgreSQL's user", path.string()),
+                fmt::format("Run 'chmod a+r {}'.", path.string()));
   }
   return library;
 }
@@ -72,7 +74,8 @@ Result<Fd> open_library() {
 Result<Fd> lock_folder() {
   HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
-    return fail(ErrorCode::kExists, "another compute_ctl runs in this folder: stop the endpoint first");
+    return fail(ErrorCode::kExists, "another compute_ctl is running in this directory",
+                "Stop the endpoint first.");
   }
   return lock;
 }
@@ -85,7 +88,7 @@ constexpr const char* kElectedFile = "elected";
 void leave_word(const char* name, std::string_view text) {
   const Result<Fd> file = open_file(name, O_CREAT | O_TRUNC | O_WRONLY, 0600);
   const Status written = file ? pwrite_all(*file, as_bytes(text), 0) : Status(fail(file.error()));
-  if (!written) log::warn("cannot leave word", {{"file", name}, {"error", written.error()}});
+  if (!written) log::warn("could not write a marker file", {{"file", name}, {"error", written.error()}});
 }
 
 Result<EndpointSpec> read_spec(const std::string& text) {
@@ -105,8 +108,9 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   const std::string program = spec.pg_bin_dir + "/postgres";
   if (::access(program.c_str(), X_OK) != 0) return fail_errno(fmt::format("run '{}'", program), errno);
   if (Result<Fd> listener = tcp_listen(spec.pg_address); !listener) {
-    return fail(std::move(listener).error().context(
-        fmt::format("PostgreSQL's port {} (choose another at 'endpoint create')", spec.pg_address.port)));
+    Error error = std::move(listener).error().context(fmt::format("PostgreSQL's port {}", spec.pg_address.port));
+    error.hint = "Choose another port with 'helium endpoint create'.";
+    return fail(std::move(error));
   }
   if (!takes_over) return {};  // A failed start stops no other compute, and a trial takes as long as the start itself.
   HELIUM_TRY(make_empty_folders("."));  // If an earlier run filled the disk, there is no space for a trial either.
@@ -114,7 +118,11 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   // with a notice.
   HELIUM_ASSIGN(KeptSettings kept, load_kept_settings("."));
   if (!kept.settings.empty() && try_settings(program, trial_input(spec, std::move(kept.settings)))) return {};
-  return try_settings(program, trial_input(spec, {}));
+  Status tried = try_settings(program, trial_input(spec, {}));
+  if (!tried && tried.error().code == ErrorCode::kInvalid && tried.error().hint.empty()) {
+    tried.error().hint = "Change them with 'helium endpoint set NAME -c name=value' or '--unset name'.";
+  }
+  return tried;
 }
 
 // Stops the compute if its directory is deleted, because its files would be lost and it could no longer be stopped in
@@ -123,7 +131,7 @@ void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, 
   constexpr std::chrono::milliseconds kInterval{1000}, kPatience{10'000};
   while (!stop.stop_requested()) {
     if (folder.is_gone()) {
-      log::error("the endpoint's folder was deleted or replaced: the endpoint ends", {{"folder", folder.folder()}});
+      log::error("stopping because the endpoint's directory was deleted or replaced", {{"folder", folder.folder()}});
       compute.request_stop(StopMode::kImmediate);
       if (!compute.wait_ended(kPatience)) std::_Exit(kExitFailed);
       return;
@@ -133,7 +141,7 @@ void end_without_folder(const std::stop_token& stop, const FolderWatch& folder, 
 }
 
 // Cancels a take-over if the process that requested it has exited or given up, so that it does not happen unexpectedly
-// later. Once this compute is elected, the other one is fenced, so this one keeps running. `leash` is a pipe that
+// later. Once this compute is elected, the other one is fenced, so this one keeps running. The argument is a pipe that
 // carries no data. The requester closes it to cancel.
 void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute) {
   constexpr int kInterval = 100;
@@ -142,7 +150,7 @@ void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute
   while (!stop.stop_requested() && !compute.was_elected()) {
     if (::poll(&end, 1, kInterval) <= 0) continue;
     if (compute.was_elected()) break;
-    log::info("the take-over is given up: whoever ordered it does not wait any more, and no election was won");
+    log::info("canceling the take-over because the requesting process stopped waiting before the election was won");
     compute.request_stop(StopMode::kImmediate);
     compute.wait_ended(kEndPatience);  // The election may still succeed.
     break;
@@ -153,7 +161,7 @@ void give_up_with(const std::stop_token& stop, const Fd& leash, Compute& compute
 // Moves the pipe on stdin to a close-on-exec descriptor, so that no child inherits it.
 Result<Fd> take_leash() {
   Fd leash(::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
-  if (!leash) return fail_errno("keep stdin", errno);
+  if (!leash) return fail_errno("duplicate stdin", errno);
   HELIUM_ASSIGN(const Fd nothing, open_file("/dev/null", O_RDONLY));
   if (::dup2(nothing.get(), STDIN_FILENO) < 0) return fail_errno("close stdin", errno);
   return leash;
@@ -165,7 +173,7 @@ Result<int> check_spec() {
   const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
   HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
   std::string folder = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
-  if (::mkdtemp(folder.data()) == nullptr || ::chdir(folder.c_str()) != 0) return fail_errno(fmt::format("make '{}'", folder), errno);
+  if (::mkdtemp(folder.data()) == nullptr || ::chdir(folder.c_str()) != 0) return fail_errno(fmt::format("create directory '{}'", folder), errno);
   become_subreaper();
   const Status tried = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
   std::error_code ignored;
@@ -190,7 +198,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   }
   HELIUM_TRY(auth::adopt_credentials(credentials));
   HELIUM_ASSIGN(Fd library, open_library());
-  if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("enter the endpoint's folder '{}'", endpoint_dir), errno);
+  if (::chdir(endpoint_dir.c_str()) != 0) return fail_errno(fmt::format("change to the endpoint's directory '{}'", endpoint_dir), errno);
   const FolderWatch folder(endpoint_dir);
   HELIUM_ASSIGN(const std::string text, read_untrusted_file("endpoint.json", kSpecBytesMax));
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
@@ -239,7 +247,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   if (status == kExitFailed) {
     return fail(ErrorCode::kInternal, fmt::format("endpoint {} cannot start: {}", spec.name, state.error));
   }
-  log::info("compute_ctl ended", {{"status", status}});
+  log::info("compute_ctl exiting", {{"status", status}});
   return status;
 }
 
@@ -254,23 +262,26 @@ int main(int argc, char** argv) {
   CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
   std::string endpoint_dir, credentials, primary_lock;
   bool only_check = false, takes_over = false;
-  CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "the endpoint's folder; endpoint.json in it says what to run");
+  CLI::Option* folder = app.add_option("--endpoint-dir", endpoint_dir, "Directory of the endpoint. It must contain "
+                                                                       "endpoint.json.");
   app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
   app.add_option("--primary-lock", primary_lock,
-                 "absolute path of an empty file that all primaries of the timeline on this machine share; a new primary "
-                 "kills the PostgreSQL of older ones");
-  app.add_flag("--check-spec", only_check, "only say whether PostgreSQL takes the settings of the endpoint.json on stdin")
+                 "Absolute path of an empty file that all primaries of the timeline on this machine share. A new "
+                 "primary uses it to find and kill the PostgreSQL of older ones.");
+  app.add_flag("--check-spec", only_check, "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
+                                           "settings, and exit.")
       ->excludes(folder);
-  app.add_flag("--take-over", takes_over, "another compute serves the timeline now: try PostgreSQL out before it is ended, and give up if stdin "
-                                          "ends before an election is won");
+  app.add_flag("--take-over", takes_over, "Take the timeline over from a running primary. Tests the settings first, "
+                                          "and cancels the take-over if stdin is closed before the election is won.");
   helium::compute::Warmth warmth;
-  app.add_flag("--cold", warmth.starts_cold, "drop what the last stop has kept, and prewarm only if asked");
-  app.add_flag("--prewarm", warmth.prewarms, "fetch the timeline's hot blocks in the background");
+  app.add_flag("--cold", warmth.starts_cold, "Discard the cache saved at the last stop. Prewarm only if --prewarm is "
+                                             "given.");
+  app.add_flag("--prewarm", warmth.prewarms, "Fetch the timeline's hot blocks in the background.");
   helium::compute::DiskLimits disk_limits;
   app.add_option("--temp-limit-bytes", disk_limits.temporary_limit_bytes,
-                 "for all temporary files together; 0: by the disk");
+                 "Maximum total size of temporary files, in bytes. 0 derives the limit from the disk.");
   app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
-                 "the cache and temporary files leave this much free");
+                 "Disk space that the cache and temporary files must leave free, in bytes.");
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !only_check) throw CLI::RequiredError("--endpoint-dir");

@@ -135,8 +135,9 @@ void Peers::note_history(const json& entries, Lsn commit_lsn, const std::string&
     history_conflict_ =
         fail(ErrorCode::kExists,
              fmt::format("parts of storage were put back to an earlier state: {} has the term history {}, but this "
-                         "replica has seen {}. Stop the endpoint, run 'helium doctor', and start it again",
-                         source, to_string(history), to_string(history_)));
+                         "replica has seen {}",
+                         source, to_string(history), to_string(history_)),
+             "Stop the endpoint, run 'helium doctor', and start it again.");
   } else if (commit_lsn > history_end_lsn_) {
     history_ = std::move(history);
     history_end_lsn_ = commit_lsn;

@@ -55,7 +55,9 @@ class Peers {
     Lsn start_lsn;                      // where the timeline's own WAL begins
     Lsn commit_lsn;                     // The highest value reported so far.
   };
+  // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses.
   void ask_safekeepers();
+  // Records that WAL is committed at least up to `commit_lsn`.
   void note_commit(Lsn commit_lsn);
   WalService wal_service() const;
 
@@ -68,14 +70,16 @@ class Peers {
  private:
   const TenantTimelineId timeline_;
 
-  mutable Mutex mutex_;  // Guards the following fields. It is never held during a request.
-  std::vector<HostPort> pageserver_apis_, primary_apis_, standby_apis_;
-  std::vector<SafekeeperAddress> members_;
-  uint32_t generation_;
-  WalService wal_service_;
-  TermHistory history_;  // committed up to history_end_lsn_
-  Lsn history_end_lsn_;
-  Status history_conflict_;
+  mutable Mutex mutex_;  // Never held during a request.
+  std::vector<HostPort> pageserver_apis_ GUARDED_BY(mutex_);
+  std::vector<HostPort> primary_apis_ GUARDED_BY(mutex_);
+  std::vector<HostPort> standby_apis_ GUARDED_BY(mutex_);
+  std::vector<SafekeeperAddress> members_ GUARDED_BY(mutex_);
+  uint32_t generation_ GUARDED_BY(mutex_);
+  WalService wal_service_ GUARDED_BY(mutex_);
+  TermHistory history_ GUARDED_BY(mutex_);  // committed up to history_end_lsn_
+  Lsn history_end_lsn_ GUARDED_BY(mutex_);
+  Status history_conflict_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::compute

@@ -32,7 +32,7 @@ std::string who_waits(const std::vector<vfs::ProcessWait>& waits, vfs::WaitKind 
   if (oldest == waits.end()) return "";
   const auto others = std::ranges::count(waits, kind, &vfs::ProcessWait::kind) - 1;
   return fmt::format(", process {} needs {}{}", oldest->pid, oldest->what,
-                     others == 0 ? "" : fmt::format(", {} more wait", others));
+                     others == 0 ? "" : fmt::format(", {} more are waiting", others));
 }
 
 }  // namespace
@@ -76,29 +76,29 @@ Status Services::connect(const WalRole& role, std::function<void()> on_fenced,
 
 Status Services::start(const wire::BootstrapReply& bootstrap, const WalRole& role) {
   source_ = std::make_unique<PageserverSource>(PageserverSource::Options{
-      .client = client_.get(),
+      .client = &client(),
       .start_lsn = bootstrap.lsn,
       .shipped_lsn = [&role] { return role.read_lsn(); },
       .in_storage = [&role](Lsn lsn) { return role.in_storage(lsn); },
       .writes_are_stored = [&role] { return role.writes_are_stored(); },
-      .ahead_client = ahead_client_.get(),
+      .ahead_client = &prefetch_client(),
   });
-  HELIUM_TRY(cache_->start(source_.get()));
-  if (prewarm_wanted()) cache_->fetch_whole(first_catalogs(bootstrap));
+  HELIUM_TRY(cache().start(source_.get()));
+  if (prewarm_wanted()) cache().fetch_whole(first_catalogs(bootstrap));
   return {};
 }
 
 std::vector<StorageWait> Services::waits() const {
-  const vfs::CacheMetrics cache = cache_->metrics();
+  const vfs::CacheMetrics cache = this->cache().metrics();
   std::vector<StorageWait> waits;
-  if (const auto oldest = client_->oldest_unanswered()) {
+  if (const auto oldest = client().oldest_unanswered()) {
     const std::string who = who_waits(cache.waits, vfs::WaitKind::kPage);
     waits.push_back({"a page", fmt::format("the pageserver at {}: {}{}", to_string(pageserver()), oldest->why, who), oldest->id});
   }
   if (const auto oldest = std::ranges::find(cache.waits, vfs::WaitKind::kRoom, &vfs::ProcessWait::kind);
       oldest != cache.waits.end()) {
-    waits.push_back({"room",
-                     fmt::format("the pageserver at {} is not known to have {} of written blocks{}", to_string(pageserver()),
+    waits.push_back({"free space in the cache",
+                     fmt::format("the pageserver at {} has not yet confirmed {} of written blocks{}", to_string(pageserver()),
                                  format_size(cache.unstored_bytes), who_waits(cache.waits, vfs::WaitKind::kRoom)),
                      static_cast<uint64_t>(oldest->since.time_since_epoch().count())});
   }
@@ -138,7 +138,7 @@ void Services::cancel() {
 }
 
 void Services::stop() {
-  if (cache_) cache_->stop();
+  if (has_cache()) cache().stop();
 }
 
 }  // namespace helium::compute

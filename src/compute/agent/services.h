@@ -32,8 +32,9 @@ class Services {
   // `role` must stay valid until after stop().
   Status start(const wire::BootstrapReply& bootstrap, const WalRole& role);
 
-  vfs::CacheServer& cache() const { return *cache_; }
-  PageClient& client() const { return *client_; }
+  // cache() and client() need no lock, because each pointer is set once, before these methods may be called.
+  vfs::CacheServer& cache() const NO_THREAD_SAFETY_ANALYSIS { return *cache_; }
+  PageClient& client() const NO_THREAD_SAFETY_ANALYSIS { return *client_; }
   PageserverSource& source() const { return *source_; }
   std::vector<StorageWait> waits() const;  // Call it after start().
 
@@ -46,13 +47,18 @@ class Services {
   void stop();           // Call it after cancel().
 
  private:
+  // These methods need no lock, because they are called only after the step that sets the pointer has returned.
+  PageClient& prefetch_client() const NO_THREAD_SAFETY_ANALYSIS { return *ahead_client_; }
+  bool has_cache() const NO_THREAD_SAFETY_ANALYSIS { return cache_ != nullptr; }
+
   const EndpointSpec& spec_;
 
-  mutable Mutex mutex_;  // Guards the following fields while they are being created.
-  bool canceled_ = false;
-  std::vector<HostPort> pageservers_ = spec_.pageservers;
-  std::unique_ptr<vfs::CacheServer> cache_;
-  std::shared_ptr<PageClient> client_, ahead_client_;
+  mutable Mutex mutex_;
+  bool canceled_ GUARDED_BY(mutex_) = false;
+  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = spec_.pageservers;
+  std::unique_ptr<vfs::CacheServer> cache_ GUARDED_BY(mutex_);
+  std::shared_ptr<PageClient> client_ GUARDED_BY(mutex_);
+  std::shared_ptr<PageClient> ahead_client_ GUARDED_BY(mutex_);
   std::unique_ptr<PageserverSource> source_;
 };
 

@@ -56,7 +56,8 @@ Result<std::string> member_path(std::string_view name) {
   if (compute::is_safe_relative_path(path)) return std::string(path);
   std::string shown(name.substr(0, 200));
   std::ranges::replace_if(shown, [](unsigned char c) { return c < ' '; }, '?');
-  return fail(ErrorCode::kInvalid, "its member '" + shown + "' is no path inside a data directory: use a tar that pg_basebackup made");
+  return fail(ErrorCode::kInvalid, "tar member '" + shown + "' is not a path inside a data directory",
+              "Use a tar file created by pg_basebackup.");
 }
 
 std::optional<std::string> place_of_tar(std::string_view file_name) {
@@ -70,15 +71,18 @@ std::optional<std::string> place_of_tar(std::string_view file_name) {
 
 Result<Lsn> parse_backup_label(std::string_view text) {
   if (text.contains("\nINCREMENTAL FROM LSN: "))
-    return fail(ErrorCode::kInvalid, "this is an incremental backup: import what pg_combinebackup makes of it");
+    return fail(ErrorCode::kInvalid, "cannot import an incremental backup",
+                "Run pg_combinebackup and import its output.");
   const Result<Lsn> start = parse_lsn(text_behind(text, "START WAL LOCATION: ", " \n"));
-  if (!start) return fail(ErrorCode::kInvalid, "backup_label does not say where the backup starts: take the backup again");
+  if (!start) return fail(ErrorCode::kInvalid, "backup_label has no start WAL location",
+                          "Take the backup again.");
   return *start;
 }
 
 // Each line is "OID LOCATION". A backslash escapes the next character.
 Result<Locations> parse_tablespace_map(std::string_view text) {
-  const auto damaged = [] { return fail(ErrorCode::kInvalid, "tablespace_map is damaged: take the backup again"); };
+  const auto damaged = [] { return fail(ErrorCode::kInvalid, "tablespace_map is damaged",
+                                        "Take the backup again."); };
   Locations locations;
   std::string line;
   for (size_t at = 0; at < text.size(); ++at) {

@@ -59,7 +59,7 @@ struct DirectoryWriter {
     HELIUM_ASSIGN(const auto tablespaces, compute::tablespaces_of(bootstrap));
     std::error_code error;
     const fs::path locations = fs::current_path(error) / "tablespaces";
-    if (error) return fail_errno("find the folder's path", error.value());
+    if (error) return fail_errno("get the path of the export directory", error.value());
     for (const compute::Tablespace& tablespace : tablespaces) {
       const std::string oid = std::to_string(tablespace.oid);
       HELIUM_TRY(make_folders(pgdata / "tablespaces" / oid));
@@ -67,7 +67,7 @@ struct DirectoryWriter {
         return fail_errno("link tablespace " + oid, errno);
     }
     for (const std::string& folder : bootstrap.folders) {
-      if (!compute::is_safe_relative_path(folder)) return fail(ErrorCode::kInvalid, "the pageserver names a folder '" + folder + "'");
+      if (!compute::is_safe_relative_path(folder)) return fail(ErrorCode::kInvalid, "the pageserver sent an invalid directory path '" + folder + "'");
       HELIUM_TRY(make_folders(pgdata / folder));
     }
     return {};
@@ -139,7 +139,9 @@ struct DirectoryWriter {
     HELIUM_ASSIGN(compute::PgSettings settings, compute::make_settings(input));
     std::string& text = settings.postgresql_conf;
     text.replace(0, text.find("\n\n"), "# Written by 'helium timeline export', as of " + to_string(bootstrap.lsn));
-    text += "\n# Subscriptions would go on here, with the branch's slots at the publishers\nmax_logical_replication_workers = 0\n";
+    text += "\n"
+            "# Keeps subscriptions from running here, where they would use the branch's slots at the publishers\n"
+            "max_logical_replication_workers = 0\n";
     return settings;
   }
 
@@ -157,7 +159,7 @@ struct DirectoryWriter {
     // PostgreSQL assumes that the segment in which it continues writing is fully allocated.
     const std::string name = pg::wal_segment_name(1, pg::wal_segment_number(Lsn(checkpoint.end_lsn.bytes() - 1)));
     HELIUM_ASSIGN(const Fd segment, open_file(pgdata / "pg_wal" / name, O_RDWR));
-    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("make room for " + name, error);
+    if (const int error = ::posix_fallocate(segment.get(), 0, pg::kWalSegmentSize)) return fail_errno("allocate WAL segment " + name, error);
     return {};
   }
 };
@@ -180,7 +182,7 @@ Result<RunAs> owner_for(const struct stat& status) {
 Status fill_and_publish(const ExportSource& source, const std::string& owner, const Fd& version_file,
                         const std::atomic<bool>& interrupted) {
   const fs::path pgdata = ".";
-  if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("close '{}' to others", pgdata.string()), errno);
+  if (::chmod(pgdata.c_str(), 0700) != 0) return fail_errno(fmt::format("set the permissions of '{}'", pgdata.string()), errno);
   ExportReader reader(source, interrupted);
   HELIUM_ASSIGN(wire::BootstrapReply bootstrap, reader.bootstrap());
   HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(bootstrap.control_file, source.pg_version));
@@ -193,7 +195,7 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   fmt::print(stderr, "Syncing ...\n");
   // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
-  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("publish PG_VERSION", errno);
+  if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0) return fail_errno("rename PG_VERSION.unfinished to PG_VERSION", errno);
   return sync_folder(pgdata);
 }
 
@@ -213,14 +215,14 @@ Status export_here(const ExportSource& source, const std::string& owner, const s
 // meanwhile.
 Result<std::string> export_as_owner(const ExportSource& source, const std::atomic<bool>& interrupted) {
   struct stat before {};
-  if (::stat(".", &before) != 0) return fail_errno("look at the folder", errno);
+  if (::stat(".", &before) != 0) return fail_errno("stat the export directory", errno);
   HELIUM_ASSIGN(const RunAs owner, owner_for(before));
   const bool is_root = ::geteuid() == 0;
   if (is_root && (::chown(".", owner.uid, owner.gid) != 0 || ::setgroups(0, nullptr) != 0 || ::setegid(owner.gid) != 0 ||
                   ::seteuid(owner.uid) != 0))
-    return fail_errno(fmt::format("act as user '{}'", owner.name), errno);
+    return fail_errno(fmt::format("switch to user '{}'", owner.name), errno);
   const Status done = export_here(source, owner.name, interrupted);
-  if (is_root && (::seteuid(0) != 0 || ::setegid(::getgid()) != 0)) return fail_errno("act as root again", errno);
+  if (is_root && (::seteuid(0) != 0 || ::setegid(::getgid()) != 0)) return fail_errno("switch back to root", errno);
   if (done) return owner.name;
   if (is_root) std::ignore = ::chown(".", before.st_uid, before.st_gid);
   return fail(done.error());
@@ -233,10 +235,16 @@ Status enter_empty_folder(const fs::path& folder) {
   const Result<Fd> opened = open_file(folder, O_RDONLY | O_DIRECTORY | no_link);
   std::error_code error;
   if (opened && ::fchdir(opened->get()) == 0 && fs::is_empty(".", error)) return {};
-  const char* why = "is no empty folder: name a new one";
-  if (no_link && fs::is_symlink(folder, error)) why = "is a link: name the folder itself";
-  else if (fs::exists(folder / kUnfinishedVersion, error)) why = "holds an export that has not ended: remove it, or name another folder";
-  return fail(ErrorCode::kExists, fmt::format("'{}' {}", folder.string(), why));
+  if (no_link && fs::is_symlink(folder, error)) {
+    return fail(ErrorCode::kExists, fmt::format("'{}' is a symbolic link", folder.string()),
+                "Specify the directory itself.");
+  }
+  if (fs::exists(folder / kUnfinishedVersion, error)) {
+    return fail(ErrorCode::kExists, fmt::format("'{}' contains an unfinished export", folder.string()),
+                "Remove it, or specify another directory.");
+  }
+  return fail(ErrorCode::kExists, fmt::format("'{}' is not an empty directory", folder.string()),
+              "Specify a new directory.");
 }
 
 }  // namespace
@@ -246,7 +254,7 @@ Result<std::string> export_timeline(const ExportSource& source, const fs::path& 
   fs::path folder = fs::absolute(named, error);
   while (folder.has_relative_path() && (!folder.has_filename() || folder.filename() == ".")) folder = folder.parent_path();
   const bool is_new = ::mkdir(folder.c_str(), 0700) == 0;
-  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create folder '{}'", named.string()), errno);
+  if (!is_new && errno != EEXIST) return fail_errno(fmt::format("create directory '{}'", named.string()), errno);
   HELIUM_TRY(enter_empty_folder(folder));
   Result<std::string> owner = export_as_owner(source, interrupted);
   if (owner) return owner;

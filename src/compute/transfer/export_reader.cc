@@ -23,7 +23,7 @@ std::future<Result<Value>> ask(compute::PageClient& client, Request request, Kee
   client.send(std::move(request), [answer, keep](Result<const wire::ServerMessage*> message) {
     if (!message) answer->set_value(fail(std::move(message).error()));
     else if (const Reply* reply = std::get_if<Reply>(*message)) answer->set_value(keep(*reply));
-    else answer->set_value(fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type"));
+    else answer->set_value(fail(ErrorCode::kCorrupt, "the pageserver sent a response of an unexpected type"));
   });
   return future;
 }
@@ -35,7 +35,7 @@ Result<Bytes> join_pages(const wire::GetPagesReply& reply, size_t count) {
     if (answer.error) return fail(*answer.error);
     pages.insert(pages.end(), answer.page.begin(), answer.page.end());
   }
-  if (pages.size() != count * pg::kBlockSize) return fail(ErrorCode::kCorrupt, "the pageserver's answer does not fit the request");
+  if (pages.size() != count * pg::kBlockSize) return fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages");
   return pages;
 }
 
@@ -62,7 +62,8 @@ Result<Value> ExportReader::await(std::future<Result<Value>> answer) {
     if (answer.wait_for(kLook) == std::future_status::ready) return answer.get();
     if (waited == std::chrono::seconds(5)) fmt::print(stderr, "Waiting for the pageserver ...\n");
   }
-  return fail(ErrorCode::kTimeout, "the pageserver gave no answer for two minutes: see that it and its object store run, and export again");
+  return fail(ErrorCode::kTimeout, "the pageserver did not respond for two minutes",
+              "Check that the pageserver and its object store are running, then export again.");
 }
 
 void ExportReader::renew_lease_if_due() {
@@ -71,7 +72,7 @@ void ExportReader::renew_lease_if_due() {
       fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(source_.timeline.tenant), to_string(source_.timeline.timeline));
   const std::string body = fmt::format(R"({{"lsn":"{}"}})", to_string(source_.renewal_lsn));
   const auto renewed = http::expect_ok(http::request(source_.http, "POST", path, body));
-  if (!renewed) fmt::print(stderr, "The lease was not renewed ({}); again in a minute ...\n", renewed.error().message);
+  if (!renewed) fmt::print(stderr, "Could not renew the lease ({}). Retrying in a minute ...\n", renewed.error().message);
   renewed_at_ = Clock::now();
 }
 

@@ -49,14 +49,16 @@ constexpr std::pair<const char*, const char*> kFindingNotes[] = {
     {"md5", "These roles have MD5 passwords and cannot log in until their passwords are set again"},
     {"no_password", "These roles have no password and cannot log in until they get one"},
     {"reserved", "These roles have names that Helium reserves, and the proxy refuses them"},
-    {"superuser", "These roles are superusers or members of one, and so can reach all projects of this installation. "
-                  "The proxy refuses them unless proxy.allow_superusers is set; the endpoint's own port does not"},
-    {"like_superuser", "These roles can use the server's files or programs, or grant that with CREATEROLE. That is as "
-                       "dangerous as a superuser, and the proxy lets them in"},
+    {"superuser", "These roles are superusers or members of one, so they can access all projects of this "
+                  "installation. The proxy refuses them unless proxy.allow_superusers is set, but the endpoint's own "
+                  "port accepts them"},
+    {"like_superuser", "These roles can use the server's files or programs, or can grant that right with CREATEROLE. "
+                       "They are as dangerous as superusers, and the proxy accepts them"},
     {"replication", "These roles have REPLICATION, and can copy the whole branch through the proxy"},
     {"preload", "Roles or databases have these settings, and logins fail unless the libraries are installed here"},
-    {"extension", "These extensions are not installed on this machine, and their objects fail until they are"},
-    {"foreign_server", "These foreign servers still lead to the systems that the source used"},
+    {"extension", "These extensions are not installed on this machine, and their objects will not work until you "
+                  "install them"},
+    {"foreign_server", "These foreign servers still point to the systems that the source used"},
     {"unlogged", "These unlogged tables have lost their rows"},
     {"unexamined", "These databases were not examined for extensions, foreign servers and unlogged tables"}};
 

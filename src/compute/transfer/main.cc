@@ -33,14 +33,14 @@ std::atomic<bool> interrupted{false};
 
 Status copy_path(const fs::path& source, const CheckVersion& check_version, ScratchCopy& copy) {
   if (::access(source.c_str(), R_OK) != 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("read '{}': {}: name a data directory or backup that this user can read, or use "
-                                                 "--from-server", source.string(), std::strerror(errno)));
+    return fail(ErrorCode::kInvalid, fmt::format("could not read '{}': {}", source.string(), std::strerror(errno)),
+                "Specify a data directory or backup that this user can read, or use --from-server.");
   }
   return is_there(source / "PG_VERSION") ? copy_folder(source, check_version, copy) : copy_tars(source, copy);
 }
 
 Status enter_as_postgres_user(const fs::path& pgdata) {
-  if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("enter '{}'", pgdata.string()), errno);
+  if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("change to directory '{}'", pgdata.string()), errno);
   HELIUM_ASSIGN(const auto user, choose_user());
   if (!user) return {};
   HELIUM_TRY(give_folder(".", *user));

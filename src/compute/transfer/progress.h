@@ -41,8 +41,10 @@ inline Status check_room_for(const std::filesystem::path& folder, uint64_t bytes
   const uint64_t needed = bytes + (uint64_t{128} << 20);
   HELIUM_ASSIGN(const uint64_t free, compute::free_disk_bytes(folder));
   if (free >= needed) return {};
-  return fail(ErrorCode::kNoSpace, fmt::format("'{}' needs at least {} more, and {} are free: make room on that disk",
-                                               folder.string(), format_size(needed), format_size(free)));
+  return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space in '{}': at least {} are needed, but only {} "
+                                               "are free",
+                                               folder.string(), format_size(needed), format_size(free)),
+              "Free some space on that disk.");
 }
 
 }  // namespace helium::transfer

@@ -34,8 +34,9 @@ Result<bool> is_as_listed(const fs::path& pgdata, const ManifestFile& file, Prog
 bool is_there(const fs::path& path) { return ::access(path.c_str(), F_OK) == 0; }
 
 Error missing_tablespace(uint32_t oid) {
-  return {ErrorCode::kInvalid,
-          fmt::format("the files of tablespace {0} are missing: put {0}.tar beside base.tar, or let pg_tblspc/{0} lead to them", oid)};
+  return {.code = ErrorCode::kInvalid,
+          .message = fmt::format("the files of tablespace {} are missing", oid),
+          .hint = fmt::format("Put {0}.tar next to base.tar, or make pg_tblspc/{0} point to the files.", oid)};
 }
 
 Result<NextBytes> pieces_of_file(const fs::path& path, int more_flags) {
@@ -55,7 +56,7 @@ Status ScratchCopy::add_folder(const std::string& path) {
   CHECK(compute::is_safe_relative_path(path));
   std::error_code error;
   fs::create_directories(pgdata_ / path, error);
-  if (error) return fail_errno(fmt::format("create folder '{}'", (pgdata_ / path).string()), error.value());
+  if (error) return fail_errno(fmt::format("create directory '{}'", (pgdata_ / path).string()), error.value());
   return {};
 }
 
@@ -99,15 +100,17 @@ Status ScratchCopy::check_manifest() const {
   for (const ManifestFile& file : files) {
     HELIUM_ASSIGN(const bool is_right, is_as_listed(pgdata_, file, progress));
     if (is_right) continue;
-    return fail(ErrorCode::kCorrupt, fmt::format("'{}' is missing, or not what backup_manifest says: take the backup again", file.path));
+    return fail(ErrorCode::kCorrupt, fmt::format("'{}' is missing or does not match backup_manifest", file.path),
+                "Take the backup again.");
   }
   return {};
 }
 
 Result<Locations> ScratchCopy::finish() {
   if (!is_there(pgdata_ / "PG_VERSION") || !is_there(pgdata_ / "global/pg_control")) {
-    return fail(ErrorCode::kInvalid, "the source lacks PG_VERSION or global/pg_control at its top: name a whole data directory, "
-                                     "a finished backup's base.tar, or a tar made by 'tar -C DATADIR -cf FILE .'");
+    return fail(ErrorCode::kInvalid, "the source has no PG_VERSION or global/pg_control in its top directory",
+                "Specify a complete data directory, the base.tar of a finished backup, or a tar file created with "
+                "'tar -C DATADIR -cf FILE .'.");
   }
   const fs::path map = pgdata_ / "tablespace_map";
   // Without a label, any tablespace map or manifest is left over from an earlier restore.

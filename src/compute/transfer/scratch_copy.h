@@ -22,6 +22,7 @@ namespace helium::transfer {
 // Returns the next chunk of a file or stream, which is valid until the next call. The chunk is empty at the end.
 using NextBytes = std::function<Result<ByteView>()>;
 inline constexpr size_t kPieceBytes = 256 * 1024;
+// These two functions read a file in chunks. The second takes an open file, and uses `path` only in errors.
 Result<NextBytes> pieces_of_file(const std::filesystem::path& path, int more_flags = 0);
 NextBytes pieces_of(Fd opened, const std::filesystem::path& path);
 
@@ -52,6 +53,7 @@ class ScratchCopy {
 };
 
 bool is_there(const std::filesystem::path& path);
+// Returns the error for a source that lacks the files of this tablespace.
 Error missing_tablespace(uint32_t oid);
 
 }  // namespace helium::transfer

@@ -48,10 +48,11 @@ Result<pg::ControlFile> read_control_file(int pg_version) {
   HELIUM_ASSIGN(const Bytes bytes, read_file("global/pg_control"));
   Result<pg::ControlFile> control = pg::ControlFile::parse(bytes, pg_version);
   if (control) return control;
-  const std::string& why = control.error().message;
-  return fail(ErrorCode::kInvalid, why + (why.contains("WAL segment size")
-                                              ? ": run 'pg_resetwal --wal-segsize=16' on a cleanly stopped copy, or use pg_dump"
-                                              : ": import an undamaged cluster of a released PostgreSQL, or use pg_dump"));
+  std::string hint = "Import an undamaged cluster of a released PostgreSQL version, or use pg_dump.";
+  if (control.error().code == ErrorCode::kInvalid) {
+    hint += " If only the WAL segment size differs, run 'pg_resetwal --wal-segsize=16' on a cleanly stopped copy.";
+  }
+  return fail(ErrorCode::kInvalid, control.error().message, std::move(hint));
 }
 
 // Rejects a CREATE TABLESPACE record. Replaying it would link the copy to the source's own directory and write there.
@@ -60,8 +61,9 @@ Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
   if (!record || record->rmgr != static_cast<uint8_t>(pg::Rmgr::kTblspc)) return {};
   HELIUM_ASSIGN(const redo::TblspcRecord tablespace, redo::parse_tblspc(*record));
   if (!tablespace.create || tablespace.path.empty()) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("a tablespace was created after the source's checkpoint, and recovery would write into "
-                                               "'{}': take the backup again, or start the source and stop it cleanly", tablespace.path));
+  return fail(ErrorCode::kInvalid, fmt::format("a tablespace was created after the source's checkpoint, and recovery "
+                                               "would write into '{}'", tablespace.path),
+              "Take the backup again, or start the source and stop it cleanly.");
 }
 
 // Maps each PostgreSQL timeline to the start LSN of its last written segment. Recycled segments do not count.
@@ -100,7 +102,8 @@ Result<WalEnd> look_through_wal(Lsn from, const LastSegments& pg_timelines, int 
     if (segment.empty()) return WalEnd{decoder.record_end_lsn(), decoder.fed_lsn()};
     HELIUM_ASSIGN(const Bytes wal, read_file(segment));
     if (wal.size() != pg::kWalSegmentSize)
-      return fail(ErrorCode::kCorrupt, fmt::format("{} has {} bytes, not 16 MB: restore that file", segment.string(), wal.size()));
+      return fail(ErrorCode::kCorrupt, fmt::format("WAL segment {} has {} bytes instead of 16 MB", segment.string(), wal.size()),
+                  "Restore that file.");
     decoder.feed(ByteView(wal).subspan(pg::wal_segment_offset(decoder.fed_lsn())));
     while (true) {
       const auto record = decoder.next();
@@ -128,12 +131,13 @@ Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timel
     read = std::max(read, reached.read_lsn);
   }
   if (has_crashed && last_segment >= read) {
-    return fail(ErrorCode::kCorrupt, fmt::format("the source's WAL breaks off at {}, and there is more at {}, whose commits would be "
-                                                 "lost: restore the segments between them", to_string(end), to_string(last_segment)));
+    return fail(ErrorCode::kCorrupt, fmt::format("the source's WAL has a gap from {} to {}, so later commits would be"
+                                                 " lost", to_string(end), to_string(last_segment)),
+                "Restore the missing WAL segments.");
   }
   if (end > from) return end - from;
-  return fail(ErrorCode::kInvalid, fmt::format("the source has no WAL at {}, where it starts: put pg_wal.tar beside base.tar or the "
-                                               "segments into pg_wal, or take the backup with '-X stream'", to_string(from)));
+  return fail(ErrorCode::kInvalid, fmt::format("the source has no WAL at {}, where recovery must start", to_string(from)),
+              "Put pg_wal.tar next to base.tar, copy the segments into pg_wal, or take the backup with '-X stream'.");
 }
 
 // Checks that recovery reached `pg_timeline`. Without standby.signal, recovery does not follow a failover that is not
@@ -141,8 +145,9 @@ Result<uint64_t> check_wal(const pg::ControlFile& control, LastSegments pg_timel
 Status check_recovered_to(uint32_t pg_timeline, int pg_version) {
   HELIUM_ASSIGN(const pg::ControlFile recovered, read_control_file(pg_version));
   if (recovered.checkpoint().this_tli >= pg_timeline) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("the source has WAL of PostgreSQL's timeline {}, whose commits would be lost: start it, "
-                                               "let it replay that, and stop it cleanly", pg_timeline));
+  return fail(ErrorCode::kInvalid, fmt::format("recovery did not reach the source's WAL on PostgreSQL timeline {}, so"
+                                               " its commits would be lost", pg_timeline),
+              "Start the source, let it replay that WAL, and stop it cleanly.");
 }
 
 // Returns the postgresql.conf for recovery. Its limits cover the prepared transactions, their locks and the replication
@@ -177,14 +182,17 @@ Result<CatalogFacts> recover_and_adopt(const fs::path& postgres) {
 
 Status check_fact(const std::string& kind, const std::string& value, const pg::ControlFile& control, int pg_version) {
   if (kind == "weak_admin")
-    return fail(ErrorCode::kInvalid, "the source has a role cloud_admin that is no superuser with LOGIN: rename it, or make it one");
+    return fail(ErrorCode::kInvalid, "the source has a role cloud_admin that is not a superuser with LOGIN",
+                "Rename the role, or give it SUPERUSER and LOGIN.");
   if (kind == "tablespace") {
     const uint32_t oid = pg::parse_decimal(value).value_or(0);
     if (!is_there(pg::database_folder(oid, 0, pg_version, control.catalog_version()))) return fail(missing_tablespace(oid));
   }
   if (kind == "locale") {
     const locale_t locale = ::newlocale(LC_COLLATE_MASK | LC_CTYPE_MASK, value.c_str(), nullptr);
-    if (!locale) return fail(ErrorCode::kInvalid, fmt::format("a database has the locale '{}': install it on this machine first", value));
+    if (!locale) return fail(ErrorCode::kInvalid, fmt::format("a database uses the locale '{}', which is not "
+                                                              "installed", value),
+                             "Install it on this machine first.");
     ::freelocale(locale);
   }
   return {};
@@ -200,12 +208,15 @@ bool has_unlogged_relations() {
 std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogFacts& facts) {
   std::vector<std::string> notes;
   if (has_unlogged_relations())
-    notes.push_back("Unlogged tables are empty, as after a crash: ALTER TABLE ... SET LOGGED before an import keeps rows");
+    notes.push_back("Unlogged tables are empty, as after a crash. To keep their rows, run ALTER TABLE ... SET LOGGED "
+                    "before the import");
   if (control.track_commit_timestamp())
-    notes.push_back("Commit timestamps stay only if the endpoint is created with -c track_commit_timestamp=on");
+    notes.push_back("Commit timestamps are preserved only if the endpoint is created with -c "
+                    "track_commit_timestamp=on");
   for (const auto& [kind, name] : facts) {
     if (kind == "subscription")
-      notes.push_back(fmt::format("Subscription '{}' is disabled: its slot at the publisher is still the source's", name));
+      notes.push_back(fmt::format("Subscription '{}' is disabled, because its slot at the publisher still belongs to "
+                                  "the source", name));
   }
   return notes;
 }
@@ -220,7 +231,7 @@ Result<std::vector<std::string>> settle(const fs::path& postgres, int pg_version
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
-  fmt::print(stderr, "PostgreSQL {} opens the copy, with {} of WAL ...\n", pg_version, format_size(wal_bytes));
+  fmt::print(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version, format_size(wal_bytes));
   HELIUM_ASSIGN(const CatalogFacts facts, recover_and_adopt(postgres));
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));

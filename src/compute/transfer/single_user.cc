@@ -44,7 +44,7 @@ Result<int> wait_and_tell(pid_t child) {
     if (ended < 0) return fail_errno("wait for postgres", errno);
     if (ended == child) return status;
     std::this_thread::sleep_for(std::chrono::milliseconds(1000 / kLooksPerSecond));
-    if (looks % (10 * kLooksPerSecond) == 0) fmt::print(stderr, "PostgreSQL has been at it for {} s ...\n", looks / kLooksPerSecond);
+    if (looks % (10 * kLooksPerSecond) == 0) fmt::print(stderr, "PostgreSQL is still running after {} s ...\n", looks / kLooksPerSecond);
   }
 }
 
@@ -72,8 +72,9 @@ Status run_single_user(const std::filesystem::path& postgres, const std::string&
   const std::string complaint = last_complaint(status);
   const bool is_absent = complaint.contains(fmt::format("database \"{}\" does not exist", database));
   return fail(is_absent ? ErrorCode::kNotFound : ErrorCode::kInvalid,
-              fmt::format("stock PostgreSQL fails on a copy of the source ({}): import one that starts on this machine, with its "
-                          "locales installed and all its WAL in pg_wal", complaint));
+              fmt::format("PostgreSQL failed on a copy of the source ({})", complaint),
+              "Import a cluster that can start on this machine. Its locales must be installed, and all its WAL must "
+              "be in pg_wal.");
 }
 
 }  // namespace helium::transfer

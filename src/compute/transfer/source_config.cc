@@ -54,7 +54,7 @@ std::vector<std::string> notes_on_config(const SourceConfig& config) {
       libraries.push_back(fmt::format("{} = '{}'", name, value));
   }
   if (!config.files.contains("postgresql.conf"))
-    notes.push_back(fmt::format("postgresql.conf is not imported. {}, above all for shared_preload_libraries",
+    notes.push_back(fmt::format("postgresql.conf is not imported. {}, especially for shared_preload_libraries",
                                 kElsewhere));
   if (!names.empty()) notes.push_back("These settings are not imported: " + list_for_note(names));
   if (!libraries.empty())

@@ -45,7 +45,7 @@ struct FolderListing {
   Status add(const std::string& path) {
     const fs::path whole = top / path;
     struct stat status {};
-    if (::lstat(whole.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", whole.string()), errno);
+    if (::lstat(whole.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", whole.string()), errno);
     if (S_ISREG(status.st_mode)) {
       entries[path] = {false, static_cast<uint64_t>(status.st_size), status.st_mtim.tv_sec, status.st_mtim.tv_nsec};
       return {};
@@ -55,7 +55,8 @@ struct FolderListing {
       locations[*tablespace] = fs::canonical(whole, error).string();
       if (error) return fail(missing_tablespace(*tablespace));
     } else if (!S_ISDIR(status.st_mode) && path != "pg_wal") {
-      return fail(ErrorCode::kInvalid, fmt::format("'{}' is no plain file or folder: put what it stands for in its place", whole.string()));
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a regular file or directory", whole.string()),
+                  "Replace it with the file or directory that it refers to.");
     }
     // A tablespace gets no entry of its own, so an empty location (such as an unmounted disk) counts as missing.
     if (!tablespace_of(path)) entries[path].is_folder = true;
@@ -68,8 +69,9 @@ Status check_no_server(const fs::path& folder) {
   const size_t from = lock.starts_with('-') ? 1 : 0;  // The pid is negative in single-user mode.
   const auto pid = static_cast<pid_t>(pg::parse_decimal(lock.substr(from, lock.find('\n') - from)).value_or(0));
   if (pid <= 0 || vfs::has_ended({static_cast<uint32_t>(pid), 0})) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("a server runs in '{}' (process {}, says postmaster.pid): stop it, or use --from-server",
-                                               folder.string(), pid));
+  return fail(ErrorCode::kInvalid, fmt::format("a server is running in '{}' (process {}, according to postmaster.pid)",
+                                               folder.string(), pid),
+              "Stop the server, or use --from-server.");
 }
 
 // Opens a file and, when run as root, checks its owner. The check uses the open descriptor, because the source's owner
@@ -77,15 +79,15 @@ Status check_no_server(const fs::path& folder) {
 Result<NextBytes> pieces_of_owned_file(const fs::path& path, uid_t owner) {
   HELIUM_ASSIGN(Fd file, open_file(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
   struct stat status {};
-  if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (::geteuid() != 0 || owner == 0 || status.st_uid == owner) return pieces_of(std::move(file), path);
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' belongs to another user than the source's folder: if it is a part of that "
-                                               "cluster, give both the same owner", path.string()));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' has a different owner than the source directory", path.string()),
+              "If the file is part of that cluster, give both the same owner.");
 }
 
 Status copy_listed(const FolderListing& listing, ScratchCopy& copy) {
   struct stat top {};
-  if (::stat(listing.top.c_str(), &top) != 0) return fail_errno(fmt::format("look at '{}'", listing.top.string()), errno);
+  if (::stat(listing.top.c_str(), &top) != 0) return fail_errno(fmt::format("stat '{}'", listing.top.string()), errno);
   uint64_t bytes = 0;
   for (const auto& [path, entry] : listing.entries) bytes += entry.bytes;
   HELIUM_TRY(check_room_for(copy.path(), bytes));
@@ -130,7 +132,8 @@ Status copy_folder(const fs::path& folder, const CheckVersion& check_version, Sc
   read_source_config(folder, copy);
   HELIUM_TRY(after.add_all_in(""));
   if (before.entries == after.entries) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' changed while it was copied: stop its server, or use --from-server", folder.string()));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' changed while it was copied", folder.string()),
+              "Stop its server, or use --from-server.");
 }
 
 }  // namespace helium::transfer

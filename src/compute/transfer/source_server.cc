@@ -23,20 +23,22 @@ using ServerResult = std::unique_ptr<PGresult, void (*)(PGresult*)>;
 
 std::string first_line_of_error(PGconn* server) {
   const std::string_view text = PQerrorMessage(server);
-  return text.empty() ? "an unexpected answer" : std::string(text.substr(0, text.find('\n')));
+  return text.empty() ? "unexpected response from the server" : std::string(text.substr(0, text.find('\n')));
 }
 
 // Error messages do not include the connection string, because it may contain a password.
 Result<ServerConnection> connect_for_replication(const std::string& connection_string) {
   PQconninfoOption* parsed = PQconninfoParse(connection_string.c_str(), nullptr);
-  if (!parsed) return fail(ErrorCode::kInvalid, "--from-server takes a connection string: 'host=HOST port=PORT user=USER', or a URI");
+  if (!parsed) return fail(ErrorCode::kInvalid, "invalid connection string for --from-server",
+                           "Use 'host=HOST port=PORT user=USER' or a URI.");
   PQconninfoFree(parsed);
   const char* const names[] = {"connect_timeout", "keepalives_idle", "fallback_application_name", "dbname", "replication", nullptr};
   const char* const values[] = {"30", "30", "helium import", connection_string.c_str(), "true", nullptr};
   ServerConnection server(PQconnectdbParams(names, values, 1), PQfinish);
   if (PQstatus(server.get()) == CONNECTION_OK) return server;
-  return fail(ErrorCode::kUnavailable, first_line_of_error(server.get()) + "; the server must run with wal_level = replica or more, "
-                                       "and let a role with REPLICATION in by a 'replication' line of pg_hba.conf");
+  return fail(ErrorCode::kUnavailable, first_line_of_error(server.get()),
+              "The server must run with wal_level = replica or higher, and a 'replication' line in its pg_hba.conf "
+              "must admit a role with REPLICATION.");
 }
 
 // Tries to create a temporary slot, so that the WAL still exists when the server sends it at the end of the backup. The
@@ -45,7 +47,8 @@ void keep_wal(PGconn* server) {
   const std::string command = fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
   if (PQresultStatus(made.get()) == PGRES_TUPLES_OK) return;
-  fmt::print(stderr, "Without a replication slot ({}) the server's wal_keep_size must last for the backup ...\n", first_line_of_error(server));
+  fmt::print(stderr, "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
+                     "the whole backup ...\n", first_line_of_error(server));
 }
 
 class BaseBackup {

@@ -48,7 +48,9 @@ class TarReader {
   Error why() const {
     const char* text = archive_error_string(tar_.get());
     return input_error_.value_or(
-        Error{ErrorCode::kCorrupt, fmt::format("it is no whole tar ({}): take the backup again", text ? text : "damaged")});
+        Error{.code = ErrorCode::kCorrupt,
+              .message = fmt::format("the tar file is incomplete or invalid ({})", text ? text : "damaged"),
+              .hint = "Take the backup again."});
   }
 
   Status take(archive_entry* member, const std::string& path, ScratchCopy& copy) {
@@ -59,7 +61,8 @@ class TarReader {
       return {};
     }
     if (type != AE_IFREG || archive_entry_hardlink(member))
-      return fail(ErrorCode::kInvalid, fmt::format("its member '{}' is no plain file or folder: use a tar that pg_basebackup made", path));
+      return fail(ErrorCode::kInvalid, fmt::format("tar member '{}' is not a regular file or directory", path),
+                  "Use a tar file created by pg_basebackup.");
     return copy.add_file(path, pieces_of_member());
   }
 
@@ -96,7 +99,8 @@ Status unpack_file(const fs::path& file, const std::string& place, ScratchCopy& 
   Result<bool> has_end = unpack_tar(counted, place, copy);
   if (!has_end) return fail(std::move(has_end).error().context(fmt::format("unpack '{}'", file.string())));
   if (*has_end) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("'{}' is cut short: take the backup again", file.string()));
+  return fail(ErrorCode::kCorrupt, fmt::format("'{}' is truncated", file.string()),
+              "Take the backup again.");
 }
 
 // Returns the backup's tar files, keyed by place_of_tar().
@@ -106,12 +110,13 @@ Result<std::map<std::string, fs::path>> tars_in(const fs::path& folder) {
   for (fs::directory_iterator it(folder, error), end; !error && it != end; it.increment(error)) {
     const auto place = place_of_tar(it->path().filename().string());
     if (!place || tars.emplace(*place, it->path()).second) continue;
-    return fail(ErrorCode::kInvalid, fmt::format("there are both '{}' and '{}': move one away", tars[*place].string(), it->path().string()));
+    return fail(ErrorCode::kInvalid, fmt::format("both '{}' and '{}' exist", tars[*place].string(), it->path().string()),
+                "Move one of them out of the directory.");
   }
   if (error) return fail_errno(fmt::format("list '{}'", folder.string()), error.value());
   if (tars.contains("")) return tars;
-  return fail(ErrorCode::kInvalid, fmt::format("'{}' has neither PG_VERSION nor base.tar: name a backup, or the server's data_directory "
-                                               "(on Debian /var/lib/postgresql/VERSION/main)", folder.string()));
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' has neither PG_VERSION nor base.tar", folder.string()),
+              "Specify a backup, or the server's data_directory (on Debian: /var/lib/postgresql/VERSION/main).");
 }
 
 }  // namespace

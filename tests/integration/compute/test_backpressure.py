@@ -57,7 +57,7 @@ def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_
     status = json.loads(cluster.helium("endpoint", "status", "main", "--json"))
     assert status["pageserver"]["id"] == 1 and status["backpressure"]["uploaded"]["lag_bytes"] < 15 << 20 and not writer.done()
     assert re.search(r"^helium_compute_backpressure_delay_seconds 10\b", http("GET", main.http_port, "/metrics"), re.M)
-    assert "writers are slowed" in (main.folder / "compute.log").read_text()
+    assert "throttling writes" in (main.folder / "compute.log").read_text()
     cluster.kill("pageserver")
     writer.result(60)
 
@@ -72,7 +72,7 @@ def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_
     wait_until_held(main, "uploaded")
     main.stop()
     assert isinstance(writer.exception(60), psycopg.Error | None)
-    assert "a fast stop takes too long" not in (main.folder / "compute.log").read_text()
+    assert "the fast shutdown has stalled" not in (main.folder / "compute.log").read_text()
     assert re.search(r"state +stopped", cluster.helium("endpoint", "status", "main"))
 
 

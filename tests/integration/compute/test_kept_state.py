@@ -66,7 +66,7 @@ def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     before = [endpoint.sql(query) for query in queries]
 
     def turns():
-        return (endpoint.folder / "compute.log").read_text().count("statistics and free space maps are kept")
+        return (endpoint.folder / "compute.log").read_text().count("saved statistics and free space maps")
 
     enough = turns() + 2
     wait_until(lambda: turns() >= enough, 60, "a whole turn")

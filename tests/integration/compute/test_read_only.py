@@ -333,7 +333,7 @@ def test_a_standby_that_falls_behind_takes_little_wal_and_starts_anew_without_it
     status = standby.status()
     assert parse_lsn(status["standby"]["received_lsn"]) - parse_lsn(status["lsn"]) < 50 << 20
 
-    cluster.expect_log("the standby cannot follow any further")
+    cluster.expect_log("the standby cannot continue replay")
     with frozen(standby.agent_pid):
         lose_lease(cluster, main)
         wait_until(lambda: forget_history(cluster, main) > parse_lsn(status["lsn"]), what="the window to move")

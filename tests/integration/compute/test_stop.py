@@ -73,7 +73,7 @@ def test_stalled_clients_do_not_make_a_stop_unclean(make_cluster_with, version):
         with contextlib.suppress(ConnectionRefusedError):
             stack.enter_context(socket.create_connection(("127.0.0.1", main.pg_port)))
         assert stop.wait(180) == 0
-    assert "a fast stop takes too long" not in (main.folder / "compute.log").read_text()
+    assert "the fast shutdown has stalled" not in (main.folder / "compute.log").read_text()
     main.start()
     assert main.sql("TABLE u") == [(1,)]
 

@@ -45,7 +45,7 @@ def unlogged_lsn(endpoint):
 
 
 def fail_to_start_without(cluster, library):
-    cluster.expect_log("PostgreSQL ended")
+    cluster.expect_log("PostgreSQL exited")
     os.rename(library, library + ".away")
     assert cluster.run("endpoint", "start", "main", check=False).returncode == 1
     os.rename(library + ".away", library)
@@ -104,7 +104,7 @@ def test_a_clean_restart_has_its_blocks_and_its_unlogged_tables(make_cluster, ve
     assert endpoint.value("SELECT nextval('s')") == 2
     endpoint.sql("CREATE TABLE flushed ()")
     endpoint.restart("immediate")
-    assert why_cold(endpoint) == "no cache was kept"
+    assert why_cold(endpoint) == "no cache was saved"
     assert endpoint.value("SELECT nextval('s')") > 2
     assert endpoint.value("SELECT count(*) FROM g") == 0
 
@@ -166,7 +166,7 @@ def test_prewarm_brings_back_what_was_hot(make_cluster, monkeypatch):
     endpoint.sql("CHECKPOINT")
 
     def turns():
-        return (endpoint.folder / "compute.log").read_text().count("free space maps are kept")
+        return (endpoint.folder / "compute.log").read_text().count("saved statistics and free space maps")
     enough = turns() + 3
     wait_until(lambda: turns() >= enough, what="the list of hot blocks")
     monkeypatch.delenv("HELIUM_STATE_SECONDS")

@@ -294,7 +294,7 @@ def test_processes_end_when_their_folder_is_deleted(cluster):
         socket.create_connection(("127.0.0.1", endpoint.pg_port), timeout=5)
     for name, log in logs.items():
         with log:
-            assert "folder was deleted" in log.read(), name
+            assert "was deleted or replaced" in log.read(), name
     # The directory and the ports can be reused.
     cluster.init()
     cluster.start()

@@ -116,7 +116,7 @@ def test_a_role_is_deleted_whatever_it_owns_or_was_granted(project):
     assert dev.sql("SELECT evtenabled = 'A' FROM pg_event_trigger WHERE evtname = 'on_drop'")
     assert not dev.sql("SELECT datallowconn FROM pg_database WHERE datname = 'closed'")
     assert dev.sql("SELECT whoami()", dbname="postgres") == "helium_orphans"  # not the superuser that owns the database
-    assert "another owner" in api.refused(409, "DELETE", f"{dev.path}/roles/neondb_owner")
+    assert "depends on this role" in api.refused(409, "DELETE", f"{dev.path}/roles/neondb_owner")
     assert dev.sql("TABLE note") == 7
     api("DELETE", dev.path)
 

@@ -50,7 +50,7 @@ def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
     cluster.network.heal()
     session.join(60)
     connection.close()
-    wait_until(lambda: told(endpoint, "storage is back, going on", "a commit"), 30, "word of going on")
+    wait_until(lambda: told(endpoint, "storage is available again", "a commit"), 30, "word of going on")
 
     cluster.network.set_rules([("a", "pageserver", "cut")])
     session = threading.Thread(target=endpoint.sql, args=("CREATE DATABASE d STRATEGY file_copy",))
@@ -59,7 +59,7 @@ def test_what_a_compute_waits_for_is_said_and_that_it_goes_on(make_cluster_of):
     assert "the pageserver at" in line["whom"], line
     cluster.network.heal()
     session.join(60)
-    wait_until(lambda: told(endpoint, "storage is back, going on", "a page"), 30, "word of going on")
+    wait_until(lambda: told(endpoint, "storage is available again", "a page"), 30, "word of going on")
 
     endpoint.stop("immediate")
     cluster.network.set_rules(AWAY)
@@ -95,7 +95,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
 
     # A new primary that dies after its election has already fenced the old one, so the old one is restarted.
     cluster.network.set_rules([("b", "pageserver", "cut")])
-    start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
+    start = start_until(cluster, "waits for the timeline's initial state", "b", "--take-over")
     os.kill(other.agent_pid, signal.SIGKILL)
     assert start.wait(60) == 1
     serving.wait_for_sql()
@@ -103,14 +103,14 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
 
     # The old primary is not restarted if a third endpoint has taken the branch in the meantime.
     third = cluster.proxied_endpoint("c")
-    start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
+    start = start_until(cluster, "waits for the timeline's initial state", "b", "--take-over")
     third.start(take_over=True)
     assert start.wait(60) == 1
     assert not runs(serving)
     assert third.value("SELECT x FROM t") == 1
 
     # A setting that is changed during a start is preserved.
-    start = start_until(cluster, "waits for the start of the timeline", "b", "--take-over")
+    start = start_until(cluster, "waits for the timeline's initial state", "b", "--take-over")
     cluster.helium("endpoint", "set", "b", "-c", "work_mem=5MB")
     cluster.network.heal()
     assert start.wait(60) == 0
@@ -119,7 +119,7 @@ def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
 
     # No endpoint is restarted after the whole cluster was stopped.
     cluster.network.set_rules([("c", "pageserver", "cut")])
-    start = start_until(cluster, "waits for the start of the timeline", "c", "--take-over")
+    start = start_until(cluster, "waits for the timeline's initial state", "c", "--take-over")
     cluster.stop()
     assert start.wait(60) == 1
     assert not runs(other)

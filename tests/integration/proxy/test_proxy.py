@@ -222,7 +222,7 @@ def test_an_endpoint_sleeps_by_the_timeout_of_the_api_but_not_inside_a_transacti
                 copy.write("2\n" * 50_000)
         wait_until(lambda: branch.state() == "idle", 120, "sleep")
     wait_until(lambda: [each["status"] for each in api.cluster.status()["endpoints"] if each["id"] == branch.endpoint_id] == ["asleep"])
-    assert "goes to sleep" in api.cluster.helium("logs", branch.id, "-n", "1000")
+    assert "suspending the endpoint" in api.cluster.helium("logs", branch.id, "-n", "1000")
     api("PATCH", branch.endpoint, {"endpoint": {"suspend_timeout_seconds": 0}})
     assert branch.sql("SELECT string_agg(repeat(x::text, 100), '') FROM t") == "1" * 100 + "2" * 5_000_000
     api("DELETE", branch.path)

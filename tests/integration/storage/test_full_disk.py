@@ -82,7 +82,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
         pytest.skip(f"PostgreSQL {version} is not installed")
     cluster = make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)],
                            tenant_options=["--pg-version", str(version)])
-    cluster.expect_log("the disk is full", "beyond its budget", "No space left on device", "cannot start anew", "last state of statistics")
+    cluster.expect_log("the disk is full", "beyond its budget", "No space left on device", "could not restart PostgreSQL", "last state of statistics")
     endpoint_disk(cluster, file_system)
     other = cluster.repo / "endpoints" / "of-another-program"
     take_room(other, but=60 * MEGABYTE)
@@ -90,7 +90,7 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
 
     # If the disk is too small, the start fails immediately with a one-line error, before any election.
     message = cluster.refused("endpoint", "start", "main")
-    assert re.search(r"a start needs 64 MB of room in '\S+/endpoints/main', and (5\d|60) MB are free", message), message
+    assert re.search(r"64 MB are needed in '\S+/endpoints/main', but only (5\d|60) MB are free", message), message
     assert len(message.splitlines()) == 1, message
 
     other.unlink()

@@ -106,7 +106,7 @@ def failing(endpoint):
     try:
         os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
         log = endpoint.folder / "compute.log"
-        wait_until(lambda: "cannot start anew" in log.read_text(), 20, "a life that fails")
+        wait_until(lambda: "could not restart PostgreSQL" in log.read_text(), 20, "a life that fails")
         yield
     finally:
         endpoint.folder.chmod(0o700)
@@ -115,7 +115,7 @@ def failing(endpoint):
 
 
 def test_a_take_over_that_cannot_start_leaves_one_alone_that_comes_back(cluster):
-    cluster.expect_log("cannot start anew")
+    cluster.expect_log("could not restart PostgreSQL")
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
@@ -167,7 +167,7 @@ exit 1
 
 
 def test_a_compute_that_fails_again_and_again_never_takes_the_branch_back(cluster):
-    cluster.expect_log(*TAKE_OVER, "cannot start anew")
+    cluster.expect_log(*TAKE_OVER, "could not restart PostgreSQL")
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t (who text)")
     agent = first.agent_pid

@@ -91,7 +91,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert [each["what"] for each in report["compute"]["first_differences"]] == [f"{t} (postgres.t) block 2"], report
     error = cluster.run("verify", "main", "--pages", check=False)
     assert error.returncode == 1 and "verify 'main': 1 differences" in error.stderr, error.stderr
-    assert f"DIFFERS {t} (postgres.t) block 2, page: first at byte 8172" in error.stdout, error.stdout
+    assert f"DIFFERS {t} (postgres.t) block 2, page: first difference at byte 8172" in error.stdout, error.stdout
     endpoint.stop()
 
     # Damage a byte of an image in WAL, so that the image differs from the result of redo.

@@ -75,7 +75,7 @@ def test_a_server_under_load_its_tars_and_its_directory(cluster, folder, version
         source.sql("CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p WITH (connect = false)")
         source.sql("ALTER SUBSCRIPTION s ENABLE")
         source.sql("ALTER SYSTEM SET shared_preload_libraries = not_on_this_machine")
-        assert "use --from-server" in refusal(cluster, source.data)
+        assert "or use --from-server" in refusal(cluster, source.data)
 
         load = source.start_pgbench(600, 2, "-R", "100")
         before = wait_until(lambda: source.value("SELECT count(*) FROM pgbench_history"))
@@ -117,11 +117,11 @@ def test_what_is_damaged_or_would_touch_the_source_is_refused(cluster, folder):
     assert "wrong checksum" in refusal(cluster, source.data)
     assert "-X stream" in refusal(cluster, tars)
     (tars / "base.tar").write_bytes((tars / "base.tar").read_bytes().replace(b"a needle", b"a noodle"))
-    assert "not what backup_manifest says" in refusal(cluster, tars)
+    assert "does not match backup_manifest" in refusal(cluster, tars)
     next(tars.glob("1*.tar")).unlink()
     assert "files of tablespace" in refusal(cluster, tars)
     (source.data / "global" / "1").symlink_to("/etc/passwd")
-    assert "no plain file" in refusal(cluster, source.data)
+    assert "not a regular file" in refusal(cluster, source.data)
     (source.data / "PG_VERSION").write_text("13\n")
     assert "pg_upgrade" in refusal(cluster, source.data)
     assert "data_directory" in refusal(cluster, folder)
@@ -139,13 +139,13 @@ def test_what_is_damaged_or_would_touch_the_source_is_refused(cluster, folder):
         return refusal(cluster, folder / "bad.tar")
 
     for name in (str(folder / "planted"), "base/" + "../" * 7 + "planted"):
-        assert "no path inside" in tar_of((name, tarfile.REGTYPE))
+        assert "not a path inside" in tar_of((name, tarfile.REGTYPE))
     for kind in (tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.CHRTYPE):
-        assert "no plain file" in tar_of(("base", kind), ("base/planted", tarfile.REGTYPE))
-    assert "lacks PG_VERSION" in tar_of(("pg_tblspc/1", tarfile.SYMTYPE), ("pg_tblspc/1/planted", tarfile.REGTYPE))
+        assert "not a regular file" in tar_of(("base", kind), ("base/planted", tarfile.REGTYPE))
+    assert "has no PG_VERSION" in tar_of(("pg_tblspc/1", tarfile.SYMTYPE), ("pg_tblspc/1/planted", tarfile.REGTYPE))
     assert not (folder / "planted").exists()
-    assert "cut short" in tar_of(("base/1", tarfile.REGTYPE), cut=512)
-    assert "no whole tar" in tar_of(("base/1", tarfile.REGTYPE), cut=700)
+    assert "is truncated" in tar_of(("base/1", tarfile.REGTYPE), cut=512)
+    assert "incomplete or invalid" in tar_of(("base/1", tarfile.REGTYPE), cut=700)
 
 
 def test_an_interrupted_import_is_whole_or_goes(cluster, size):
@@ -224,7 +224,7 @@ def test_an_odd_cluster_comes_once_the_advice_is_followed(cluster, folder):
     assert "pg_resetwal --wal-segsize=16" in refusal(cluster, source.data)
     source.run("pg_resetwal", "--wal-segsize=16", "--epoch=3", "-l", "000000050000012300000045", source.data)
     source.settings |= {"min_wal_size": "80MB"}
-    for complaint, statement in (("no superuser", "DROP ROLE cloud_admin; UPDATE pg_database SET datctype = 'xx_YY' WHERE oid = 1"),
+    for complaint, statement in (("not a superuser", "DROP ROLE cloud_admin; UPDATE pg_database SET datctype = 'xx_YY' WHERE oid = 1"),
                                  ("locale 'xx_YY'", "UPDATE pg_database SET datctype = 'C' WHERE oid = 1")):
         assert complaint in refusal(cluster, source.data)
         with source:
@@ -297,7 +297,7 @@ def test_neither_fills_a_disk(cluster):
         pytest.skip("needs the right to mount")
     try:
         subprocess.run(["tar", "-C", source, "-cf", f"{source}.tar", "."], check=True)
-        assert "make room" in cluster.refused("timeline", "export", "--to", str(small))
-        assert "make room" in refusal(cluster, source) and "make room" in refusal(cluster, f"{source}.tar")
+        assert "not enough disk space" in cluster.refused("timeline", "export", "--to", str(small))
+        assert "not enough disk space" in refusal(cluster, source) and "not enough disk space" in refusal(cluster, f"{source}.tar")
     finally:
         subprocess.run(["umount", small], check=True)

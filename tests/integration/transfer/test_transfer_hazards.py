@@ -32,9 +32,9 @@ def test_commits_behind_a_hole_in_wal_are_not_dropped(cluster):
         source.sql("INSERT INTO t VALUES (2)")
     wal = middle.read_bytes()
     middle.write_bytes(wal[:50] + b"damage" + wal[56:])
-    assert "WAL breaks off" in refusal(cluster, source.data)
+    assert "WAL has a gap" in refusal(cluster, source.data)
     aside = middle.rename(middle.with_suffix(".aside"))
-    assert "WAL breaks off" in refusal(cluster, source.data)
+    assert "WAL has a gap" in refusal(cluster, source.data)
     aside.rename(middle).write_bytes(wal)
     # like a recycled segment
     subprocess.run(["cp", "-a", middle, middle.with_name(middle.name[:-1] + "F")], check=True)
@@ -54,7 +54,7 @@ def test_commits_behind_a_failover_that_a_crashed_standby_followed_are_not_dropp
         leader.sql("SELECT pg_promote()")
         leader.sql("INSERT INTO t VALUES (1)")
         wait_until(lambda: follower.sql("TABLE t"))
-    assert "PostgreSQL's timeline 2" in refusal(cluster, follower.data)
+    assert "PostgreSQL timeline 2" in refusal(cluster, follower.data)
     with follower:
         wait_until(lambda: follower.sql("TABLE t"))
         follower.stop()
@@ -67,7 +67,7 @@ def test_root_copies_only_what_is_the_sources_owners(cluster, folder, secret):
     (source / "pg_wal").rename(folder / "wal")
     (source / "pg_wal").symlink_to(folder / "wal")
     secret.rename(folder / "wal" / "00000009.history")
-    assert "belongs to another user" in refusal(cluster, source)
+    assert "has a different owner" in refusal(cluster, source)
 
 
 @as_root
@@ -82,7 +82,7 @@ def test_code_in_a_sources_catalog_gets_nothing_of_roots(cluster, folder, secret
         source.stop()
     result = cluster.run("timeline", "import", "--from", str(source.data), check=False)
     assert (result.returncode, stolen.stat().st_size) == (1, 0)
-    assert "no plain file" in result.stderr
+    assert "not a regular file" in result.stderr
 
 
 @as_root
@@ -99,7 +99,7 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
     (folder / "roots").mkdir()
     (folder / "link").symlink_to(folder / "roots")
     for name in ("link", "link/", "link/."):
-        assert "is a link" in cluster.refused("timeline", "export", "--to", f"{folder}/{name}")
+        assert "is a symbolic link" in cluster.refused("timeline", "export", "--to", f"{folder}/{name}")
     assert (folder / "roots").stat().st_uid == 0
 
 

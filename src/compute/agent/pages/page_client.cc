@@ -74,7 +74,7 @@ std::optional<PageClient::Unanswered> PageClient::oldest_unanswered() const {
   const MutexLock lock(mutex_);
   if (pending_.empty()) return std::nullopt;
   const Pending& oldest = std::ranges::min_element(pending_, {}, [](const auto& each) { return each.second.first_id; })->second;
-  if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "it does not answer" : oldest.why};
+  if (socket_) return Unanswered{oldest.first_id, oldest.why.empty() ? "no response" : oldest.why};
   return Unanswered{oldest.first_id, why_not_connected_.empty() ? "no connection" : "no connection: " + why_not_connected_};
 }
 
@@ -221,9 +221,10 @@ Status PageClient::greet(const Fd& socket, uint16_t version) {
   HELIUM_ASSIGN(const wire::ServerMessage answer, receive_message(socket, payload));
   if (const auto* error = std::get_if<wire::ErrorReply>(&answer)) return fail(error->error);
   const auto* ack = std::get_if<wire::HelloAck>(&answer);
-  if (ack == nullptr) return fail(ErrorCode::kCorrupt, "the greeting was answered with another message");
+  if (ack == nullptr) return fail(ErrorCode::kCorrupt, "the pageserver sent an unexpected response to the handshake");
   if (ack->pg_version != static_cast<uint32_t>(options_.pg_version)) {
-    return fail(ErrorCode::kInvalid, fmt::format("the timeline is of PostgreSQL {}, the endpoint of {}",
+    return fail(ErrorCode::kInvalid, fmt::format("the timeline uses PostgreSQL {}, but the endpoint uses PostgreSQL "
+                                                 "{}",
                                                  ack->pg_version, options_.pg_version));
   }
   set_recv_timeout(socket, milliseconds(0));
@@ -248,7 +249,7 @@ void PageClient::adopt(const Link& link) {
 
 bool PageClient::wait_unless_stopping(milliseconds time) {
   MutexLock lock(mutex_);
-  return !changed_.wait_for(lock, time, [&] { return stopping_; });
+  return !changed_.wait_for(lock, time, [&]() REQUIRES(mutex_) { return stopping_; });
 }
 
 void PageClient::run_reader() {
@@ -287,7 +288,7 @@ void PageClient::run_reader() {
       }
       if (first && is_definite_refusal(error.code)) fail_all(error);
       if (!complained) {
-        log::info("cannot reach the pageserver, trying again", {{"error", error}});
+        log::info("could not connect to the pageserver, retrying", {{"error", error}});
         complained = true;
       }
     }

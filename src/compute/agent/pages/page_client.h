@@ -91,7 +91,7 @@ class PageClient {
   static Result<Reply> reply_of(const Result<const wire::ServerMessage*>& message) {
     if (!message) return fail(message.error());
     if (const Reply* reply = std::get_if<Reply>(*message)) return *reply;
-    return fail(ErrorCode::kCorrupt, "the pageserver answered with a message of another type");
+    return fail(ErrorCode::kCorrupt, "the pageserver sent a response of an unexpected type");
   }
 
   // Sends a request and waits for a reply of the given type.
@@ -120,6 +120,7 @@ class PageClient {
   };
   std::optional<Unanswered> oldest_unanswered() const;
 
+  // Closes the connection, joins the threads and fails all outstanding requests with kCanceled.
   void stop();
   bool connected() const { return connected_.load(); }
   Metrics metrics() const;
@@ -145,7 +146,7 @@ class PageClient {
     post(request.request_id, wire::encode(request), std::move(done), retry);
   }
   void post(uint64_t id, Bytes frame, Done done, const PageRetry& retry);
-  void send_now_or_later(ByteView frame);  // Requires mutex_.
+  void send_now_or_later(ByteView frame) REQUIRES(mutex_);
 
   void run_reader();
   struct Link {
@@ -158,16 +159,16 @@ class PageClient {
   Status greet(const Fd& socket, uint16_t version);
   Status read_answers(const Fd& socket);
   void adopt(const Link& link);
-  void leave_if_unwanted();  // Requires mutex_.
+  void leave_if_unwanted() REQUIRES(mutex_);
   void dispatch(const wire::ServerMessage& message);
-  void retry_later(std::map<uint64_t, Pending>::iterator pending);  // Requires mutex_.
+  void retry_later(std::map<uint64_t, Pending>::iterator pending) REQUIRES(mutex_);
   bool is_final(const Error& error) const;
   void report_fenced(const Error& error);
   void fail_all(const Error& error);
   bool wait_unless_stopping(std::chrono::milliseconds time);
 
   void run_sender();
-  void queue_due_retries();  // Requires mutex_.
+  void queue_due_retries() REQUIRES(mutex_);
 
   const Options options_;
   std::atomic<uint64_t> next_id_{1};
@@ -178,20 +179,19 @@ class PageClient {
 
   mutable Mutex mutex_;
   CondVar changed_;
-  // Guarded by mutex_.
-  bool stopping_ = false;
-  std::optional<Error> final_error_;  // Set once fenced or stopped. Later requests fail at once.
-  std::map<uint64_t, Pending> pending_;
-  Bytes unsent_;              // Bytes queued for the current connection.
-  bool sender_busy_ = false;  // The sender thread is writing to the socket, so no other thread may.
-  std::shared_ptr<Fd> socket_;
-  std::vector<HostPort> pageservers_ = options_.pageservers;
-  HostPort connected_to_;  // This field and the next three are valid while socket_ is set.
-  bool may_ask_progress_ = false;
-  wire::ProgressReply progress_;
-  Clock::time_point progress_at_;
-  bool was_connected_ = false;
-  std::string why_not_connected_;
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  std::optional<Error> final_error_ GUARDED_BY(mutex_);  // Set once fenced or stopped. Later requests fail at once.
+  std::map<uint64_t, Pending> pending_ GUARDED_BY(mutex_);
+  Bytes unsent_ GUARDED_BY(mutex_);              // Bytes queued for the current connection.
+  bool sender_busy_ GUARDED_BY(mutex_) = false;  // The sender thread is writing to the socket, so no other thread may.
+  std::shared_ptr<Fd> socket_ GUARDED_BY(mutex_);
+  std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.pageservers;
+  HostPort connected_to_ GUARDED_BY(mutex_);  // This field and the next three are valid while socket_ is set.
+  bool may_ask_progress_ GUARDED_BY(mutex_) = false;
+  wire::ProgressReply progress_ GUARDED_BY(mutex_);
+  Clock::time_point progress_at_ GUARDED_BY(mutex_);
+  bool was_connected_ GUARDED_BY(mutex_) = false;
+  std::string why_not_connected_ GUARDED_BY(mutex_);
 
   std::thread reader_;
   std::thread sender_;
@@ -202,7 +202,7 @@ Result<Reply> PageClient::wait_for(Send send) {
   struct Answer {
     Mutex mutex;
     CondVar there;
-    std::optional<Result<Reply>> value;
+    std::optional<Result<Reply>> value GUARDED_BY(mutex);
   };
   auto answer = std::make_shared<Answer>();
   send([answer](Result<const wire::ServerMessage*> message) {
@@ -211,7 +211,7 @@ Result<Reply> PageClient::wait_for(Send send) {
     answer->there.notify_all();
   });
   MutexLock lock(answer->mutex);
-  answer->there.wait(lock, [&] { return answer->value.has_value(); });
+  answer->there.wait(lock, [&]() REQUIRES(answer->mutex) { return answer->value.has_value(); });
   return std::move(*answer->value);
 }
 

@@ -160,7 +160,7 @@ std::optional<std::string> compare_leaving_page(const vfs::BlockFile& file, uint
   if (became_visible || pg::page_lsn(stored) > pg::page_lsn(local)) return {};
   const auto difference = compare_relation_pages(*rel, blkno, pg::page_kind(local, blkno), local, stored);
   if (!difference) return "";
-  return fmt::format("{}: byte {} is {:02x} at {} here, {:02x} at {} there", difference->kind, difference->offset,
+  return fmt::format("{}: byte {} is {:02x} at LSN {} in the cache, but {:02x} at LSN {} in storage", difference->kind, difference->offset,
                      static_cast<unsigned>(local[difference->offset]), to_string(pg::page_lsn(local)),
                      static_cast<unsigned>(stored[difference->offset]), to_string(pg::page_lsn(stored)));
 }

@@ -34,6 +34,7 @@ struct PageDifference {
 // The sign of a sequence's increment, which is stored only in the catalog. Storage's value may be ahead of the
 // compute's, but must never lag it.
 enum class Direction : uint8_t { kUnknown, kAscending, kDescending };
+// Returns the first difference between the two copies that is not expected, or nullopt if there is none.
 std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint32_t blkno, PageKind kind,
                                                      ByteView local, ByteView remote,
                                                      Direction direction = Direction::kUnknown);
@@ -41,6 +42,7 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
 // storage has a subset of the local content. That means that storage's bits are a subset of the local bits, or that
 // each of its entries is empty or equal to the local entry.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote);
+// Compares two SLRU pages byte by byte.
 std::optional<PageDifference> compare_slru_pages(ByteView local, ByteView remote);
 
 // Implements vfs::ComparePages for a page that is being evicted, while PostgreSQL runs and without catalog access.

@@ -74,7 +74,7 @@ void PageserverSource::fetch(const Fetch& all) {
 
 void PageserverSource::on_answer(const Fetch& asked, const Result<wire::GetPagesReply>& reply) {
   if (reply && reply->pages.size() != asked.blknos.size())
-    return on_answer(asked, fail(ErrorCode::kCorrupt, "the pageserver's answer does not fit the request"));
+    return on_answer(asked, fail(ErrorCode::kCorrupt, "the pageserver returned the wrong number of pages"));
   std::vector<vfs::FetchedPage> pages;
   std::vector<uint32_t> again;
   PageRetry retry = asked.retry;

@@ -129,7 +129,7 @@ class Round {
         report_.unlogged_tail_blocks++;
       } else {
         differ(block_name(rel, name, blkno), "size",
-               fmt::format("{} blocks here, {} at the pageserver, and this one is not empty", local, remote));
+               fmt::format("{} blocks on the compute, {} on the pageserver, and this block is not empty", local, remote));
         return;
       }
     }
@@ -152,7 +152,7 @@ class Round {
         report_.fork_sizes_compared++;
         if (local < there) {
           differ(fmt::format("{} ({})", to_string(rel), facts.name), "size",
-                 fmt::format("{} blocks here, {} at the pageserver", local, there));
+                 fmt::format("{} blocks on the compute, {} on the pageserver", local, there));
         } else if (local > there) {
           check_tail(rel, facts.name, there, local);
         }
@@ -173,7 +173,7 @@ class Round {
       report_.slru_segments_compared++;
       slru_pages_[segment] = size.second;
       if (size.first == size.second) continue;
-      differ(to_string(segment), "slru_size", fmt::format("{} pages here, {} at the pageserver", size.first, size.second));
+      differ(to_string(segment), "slru_size", fmt::format("{} pages on the compute, {} on the pageserver", size.first, size.second));
     }
     return {};
   }
@@ -191,7 +191,7 @@ class Round {
       known = facts != catalog_.end();
       if (known && facts->second.persistence == 'u' && rel->forknum != pg::Fork::kInit) return {};
       if (known) kind = facts->second.kind;
-      name = known ? facts->second.name : "in no catalog";
+      name = known ? facts->second.name : "not in any catalog";
       if (!remote_.contains(key)) {
         HELIUM_ASSIGN(remote_[key], life_.source()->rel_info(key.spcnode, key.dbnode, key.relnode, lsn_));
       }
@@ -242,11 +242,11 @@ class Round {
       }
       if (difference->kind == "sequence") {
         differ(what(), difference->kind,
-               fmt::format("{} here, {} at the pageserver", describe_sequence(*local), describe_sequence(*page)));
+               fmt::format("{} on the compute, {} on the pageserver", describe_sequence(*local), describe_sequence(*page)));
         continue;
       }
       differ(what(), difference->kind,
-             fmt::format("first at byte {}: {:02x} here, {:02x} at the pageserver", difference->offset,
+             fmt::format("first difference at byte {}: {:02x} on the compute, {:02x} on the pageserver", difference->offset,
                          static_cast<unsigned>((*local)[difference->offset]),
                          static_cast<unsigned>((*page)[difference->offset])));
     }

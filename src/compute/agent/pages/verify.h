@@ -53,6 +53,7 @@ struct VerifyProgress {
   std::atomic<uint64_t> blocks_all{0};
 };
 
+// Runs the comparison. The run must be that of a primary whose PostgreSQL accepts connections.
 Result<VerifyReport> verify_pages(ComputeLife& life, const EndpointSpec& spec, VerifyProgress& progress);
 std::string to_json(const VerifyReport& report);
 

@@ -20,8 +20,9 @@ Result<pg::ControlFile> read_local_control(int pg_version) {
 
 Status check_seal(const vfs::CacheSeal& kept, const vfs::CacheSeal& now) {
   if (kept == now) return {};
-  if (kept.timeline != now.timeline) return fail(ErrorCode::kInvalid, "the kept cache is of another timeline");
-  if (kept.lsn == now.lsn) return fail(ErrorCode::kInvalid, "the kept cache is of another history of the timeline");
+  if (kept.timeline != now.timeline) return fail(ErrorCode::kInvalid, "the saved cache belongs to another timeline");
+  if (kept.lsn == now.lsn) return fail(ErrorCode::kInvalid, "the saved cache belongs to another history of the "
+                                                            "timeline");
   return fail(ErrorCode::kInvalid,
               fmt::format("the timeline has changed since the stop: from {} to {}", to_string(kept.lsn), to_string(now.lsn)));
 }
@@ -29,9 +30,9 @@ Status check_seal(const vfs::CacheSeal& kept, const vfs::CacheSeal& now) {
 }  // namespace
 
 Status WarmStart::try_to_adopt(const vfs::CacheSeal& now, vfs::CacheServer& cache) const {
-  if (spec_.warmth.starts_cold) return fail(ErrorCode::kCanceled, "it was asked for");
+  if (spec_.warmth.starts_cold) return fail(ErrorCode::kCanceled, "a cold start was requested");
   Result<vfs::KeptFolder> kept = vfs::KeptFolder::open(kKeptCache);
-  if (!kept && kept.error().code == ErrorCode::kNotFound) return fail(ErrorCode::kNotFound, "no cache was kept");
+  if (!kept && kept.error().code == ErrorCode::kNotFound) return fail(ErrorCode::kNotFound, "no cache was saved");
   if (!kept) return fail(std::move(kept).error());
   HELIUM_TRY(check_seal(kept->manifest().head().seal, now));
   HELIUM_ASSIGN(const pg::ControlFile control, read_local_control(spec_.pg_version));
@@ -42,9 +43,9 @@ Status WarmStart::try_to_adopt(const vfs::CacheSeal& now, vfs::CacheServer& cach
 
 void WarmStart::adopt(Lsn start_lsn, const FileNeeds& notes, vfs::CacheServer& cache) {
   const Status adopted = try_to_adopt({spec_.timeline.timeline, start_lsn, notes.cache_token}, cache);
-  if (adopted) return log::info("the start is warm", {{"adopted_bytes", cache.metrics().adopted_bytes}});
+  if (adopted) return log::info("warm start: reusing the saved cache", {{"adopted_bytes", cache.metrics().adopted_bytes}});
   why_cold_ = adopted.error().message;
-  log::info("the start is cold", {{"why", why_cold_}});
+  log::info("cold start: the cache is empty", {{"why", why_cold_}});
   discard_kept_cache(".");
 }
 
@@ -53,19 +54,19 @@ void WarmStart::prewarm(const FileNeeds& notes, vfs::CacheServer& cache) const {
   if (!is_asked && (spec_.warmth.starts_cold || why_cold_.empty() || notes.hot_blocks.empty())) return;
   if (notes.hot_blocks.empty()) return log::info("nothing to prewarm: no endpoint has saved its hot blocks yet");
   Result<vfs::HotBlocks> hot = vfs::decode_hot_blocks(notes.hot_blocks);
-  if (!hot) return log::warn("nothing is prewarmed", {{"error", hot.error()}});
+  if (!hot) return log::warn("could not read the list of hot blocks, skipping prewarm", {{"error", hot.error()}});
   if (is_asked || hot->timeline == spec_.timeline.timeline) cache.prewarm(std::move(*hot));
 }
 
 bool WarmStart::keep(const vfs::CacheSeal& seal, vfs::CacheServer& cache) const {
-  log::info("writing the cache to the disk, for the next start", {{"present_bytes", cache.metrics().present_bytes}});
+  log::info("saving the cache for the next start", {{"present_bytes", cache.metrics().present_bytes}});
   const Result<pg::ControlFile> control = read_local_control(spec_.pg_version);
   const Status kept = control ? cache.keep(kKeptCache, seal, pg::unlogged_lsn(*control)) : Status(fail(control.error()));
   if (kept) {
-    log::info("the cache is kept", {{"lsn", seal.lsn}});
+    log::info("saved the cache", {{"lsn", seal.lsn}});
     return true;
   }
-  log::warn("the cache is not kept: the next start is cold, with empty unlogged tables", {{"error", kept.error()}});
+  log::warn("could not save the cache: the next start will be cold, with empty unlogged tables", {{"error", kept.error()}});
   discard_kept_cache(".");
   return false;
 }

@@ -19,7 +19,7 @@ namespace helium::compute {
 
 Status BootstrapFiles::take_slot(const wire::BootstrapPiece& piece, bool& keep) {
   const Result<pg::SlotFile> slot = pg::decode_slot_file(piece.content);
-  if (!slot) return fail(Error(slot.error()).context(fmt::format("use '{}' of the timeline", piece.path)));
+  if (!slot) return fail(Error(slot.error()).context(fmt::format("read the timeline's file '{}'", piece.path)));
   keep = slot->persistent;  // Other slots ended with their session.
   if (!keep) return {};
   ++needs_.slots;
@@ -31,7 +31,7 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
   const std::filesystem::path path = pgdata_ / piece.path;
   std::error_code error;
   std::filesystem::create_directories(path.parent_path(), error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("create folder '{}': {}", path.parent_path().string(), error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not create directory '{}': {}", path.parent_path().string(), error.message()));
   HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_WRONLY, static_cast<int>(piece.mode & 0700)));
   if (Status written = pwrite_all(file, piece.content, piece.offset); !written)
     return fail(std::move(written).error().context(fmt::format("write '{}'", path.string())));
@@ -42,16 +42,16 @@ Status BootstrapFiles::write(const wire::BootstrapPiece& piece) {
 Status BootstrapFiles::mark(const std::string& path, uint64_t size) {
   if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kNone) return {};
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(static_cast<int64_t>(size))};
-  if (::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0) != 0) return fail_errno(fmt::format("mark '{}'", path), errno);
+  if (::utimensat(AT_FDCWD, (pgdata_ / path).c_str(), times, 0) != 0) return fail_errno(fmt::format("set the modification time of '{}'", path), errno);
   return {};
 }
 
 Status BootstrapFiles::add(const wire::BootstrapPiece& piece) {
   if (!is_safe_relative_path(piece.path) || S_ISLNK(piece.mode))
-    return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", piece.path));
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", piece.path));
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(piece.path);
   if (kind == pg::AuxiliaryKind::kNone && !piece.path.starts_with("pg_twophase/"))
-    return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", piece.path));
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", piece.path));
   HELIUM_TRY(check_auxiliary_path(piece.path, piece.file_size));
   if (piece.path == pg::kArchivePositionFile) needs_.archive_lsn = ByteReader(piece.content).lsn();
   if (piece.path == pg::kOwnSubscriptionsFile) needs_.owns_subscriptions = true;
@@ -77,7 +77,7 @@ Result<FileNeeds> BootstrapFiles::finish() {
       HELIUM_TRY(mark(path, progress.file_size));
       continue;
     }
-    log::info("a file whose saving was cut short is left out", {{"file", path}});
+    log::info("skipping a file that was not saved completely", {{"file", path}});
     if (::unlink((pgdata_ / path).c_str()) != 0) return fail_errno(fmt::format("remove '{}'", path), errno);
   }
   return needs_;

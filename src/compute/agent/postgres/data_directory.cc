@@ -38,7 +38,7 @@ constexpr const char* kDataFolders[] = {
 
 Status make_folder(const fs::path& path) {
   if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) {
-    return fail_errno(fmt::format("create folder '{}'", path.string()), errno);
+    return fail_errno(fmt::format("create directory '{}'", path.string()), errno);
   }
   return {};
 }
@@ -56,7 +56,7 @@ Status put_aside(const fs::path& endpoint_dir, const char* name) {
   if (::access(folder.c_str(), F_OK) != 0) return {};  // This is the endpoint's first run.
   HELIUM_TRY(make_folder(trash));
   const fs::path target = trash / fmt::format("{}-{:016x}", name, random_u64());
-  if (::rename(folder.c_str(), target.c_str()) != 0) return fail_errno(fmt::format("move '{}' aside", folder.string()), errno);
+  if (::rename(folder.c_str(), target.c_str()) != 0) return fail_errno(fmt::format("move '{}' to the trash directory", folder.string()), errno);
   return {};
 }
 
@@ -69,7 +69,7 @@ void remove_while(const fs::path& folder, GoOn go_on) {
     if (!it->is_directory(error)) ::unlink(it->path().c_str());
   }
   fs::remove_all(folder, error);
-  if (error) log::info("cannot remove what earlier lives left", {{"folder", folder.string()}, {"error", error.message()}});
+  if (error) log::info("could not remove the files of earlier runs", {{"folder", folder.string()}, {"error", error.message()}});
 }
 
 // Deletes the files of earlier runs in place, because a full disk has no space even for a trash directory.
@@ -88,7 +88,7 @@ Status begin_anew(const fs::path& endpoint_dir) {
 
 Result<vfs::FreeRoom> free_room(const fs::path& folder) {
   struct statvfs disk {};
-  if (::statvfs(folder.c_str(), &disk) != 0) return fail_errno(fmt::format("look at the disk of '{}'", folder.string()), errno);
+  if (::statvfs(folder.c_str(), &disk) != 0) return fail_errno(fmt::format("get the free disk space of '{}'", folder.string()), errno);
   vfs::FreeRoom free{.bytes = uint64_t{disk.f_bavail} * disk.f_frsize};
   if (disk.f_files != 0) free.files = disk.f_favail;
   return free;
@@ -104,7 +104,7 @@ Status shrink_kept_cache(const fs::path& endpoint_dir) {
     const uint32_t end = kept->end();
     if (vfs::may_start(free) || !vfs::may_start({free.bytes + uint64_t{end} * vfs::kBlockSize, free.files})) return {};
     if (kept->cut(end - std::min(end, kStepSlots)) && kept->end() < end) continue;
-    log::warn("the disk is full: the kept cache goes, and unlogged tables start empty", {{"free_bytes", free.bytes}});
+    log::warn("the disk is full: discarding the saved cache, so unlogged tables will be empty", {{"free_bytes", free.bytes}});
     break;
   }
   discard_kept_cache(endpoint_dir);
@@ -120,11 +120,14 @@ Status check_room(const fs::path& endpoint_dir) {
   const fs::path absolute = fs::absolute(endpoint_dir / "", unknown).lexically_normal().parent_path();
   const std::string shown = (unknown ? endpoint_dir : absolute).string();
   if (free.bytes < vfs::room_to_start()) {
-    return fail(ErrorCode::kNoSpace, fmt::format("a start needs {} MB of room in '{}', and {} MB are free: make room on that disk",
-                                                 vfs::room_to_start() >> 20, shown, free.bytes >> 20));
+    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to start: {} MB are needed in '{}', but only "
+                                                 "{} MB are free",
+                                                 vfs::room_to_start() >> 20, shown, free.bytes >> 20),
+                "Free some space on that disk.");
   }
-  return fail(ErrorCode::kNoSpace, fmt::format("a start makes up to {} files in '{}', and that disk takes only {} more (inodes): "
-                                               "remove some there", vfs::kFilesToStart, shown, free.files));
+  return fail(ErrorCode::kNoSpace, fmt::format("not enough inodes to start: up to {} files are needed in '{}', but "
+                                               "only {} inodes are free", vfs::kFilesToStart, shown, free.files),
+              "Remove some files from that disk.");
 }
 
 Status write_bootstrap_files(const fs::path& pgdata, const wire::BootstrapReply& bootstrap) {
@@ -139,14 +142,14 @@ Status write_bootstrap_files(const fs::path& pgdata, const wire::BootstrapReply&
   };
   for (const std::string& folder : bootstrap.folders) {
     if (!is_safe_relative_path(folder)) {
-      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a folder '{}'", folder));
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid directory path '{}'", folder));
     }
     HELIUM_TRY(make_parents(folder + "/"));
   }
   for (const wire::BootstrapFile& file : bootstrap.files) {
     if (S_ISLNK(file.mode)) continue;  // This is a tablespace link, which already exists.
     if (!is_safe_relative_path(file.path)) {
-      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", file.path));
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", file.path));
     }
     HELIUM_TRY(check_auxiliary_path(file.path, file.content.size()));
     HELIUM_TRY(make_parents(file.path));
@@ -241,7 +244,7 @@ Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& boots
     const vfs::MappedPath path = vfs::map_path(file.path.c_str());
     const std::string location(reinterpret_cast<const char*>(file.content.data()), file.content.size());
     if (path.kind != vfs::PathKind::kTablespaceLink || !is_tablespace_location(location)) {
-      return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a link '{}' to '{}'", file.path, location));
+      return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid tablespace link '{}' to '{}'", file.path, location));
     }
     tablespaces.push_back({path.spcnode, location});
   }

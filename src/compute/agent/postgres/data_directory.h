@@ -37,12 +37,13 @@ inline constexpr const char* kKeptCache = "kept_cache";
 // and a saved cache is shrunk as far as necessary. Returns kNoSpace, with a message for the user, if there is still too
 // little space (compute/vfs/eviction/disk_room.h).
 Status make_empty_folders(const std::filesystem::path& endpoint_dir);
+// Moves the saved cache to the trash, or deletes it at once if the disk has little free space.
 void discard_kept_cache(const std::filesystem::path& endpoint_dir);
 // Removes what make_empty_folders() moved to the trash. This may take long for a large cache. Setting `stop` interrupts
 // it between two files, and the next run removes the remainder.
 void remove_trash(const std::filesystem::path& endpoint_dir, const std::atomic<bool>& stop);
 // Removes pgdata, cache and trash after the last run, since the next start would not use them. Files that remain after
-// the timeout `patience` are removed by the next start.
+// the timeout are removed by the next start.
 void discard_local_files(const std::filesystem::path& endpoint_dir, std::chrono::milliseconds patience);
 
 // Returns the free space that an unprivileged user can use on the directory's file system.
@@ -60,6 +61,7 @@ struct Tablespace {
   friend bool operator==(const Tablespace&, const Tablespace&) = default;
 };
 Result<std::vector<Tablespace>> tablespaces_of(const wire::BootstrapReply& bootstrap);
+// Returns true if `text` is an absolute path that is short enough for PostgreSQL.
 bool is_tablespace_location(std::string_view text);
 
 Result<int32_t> count_replication_origins(const wire::BootstrapReply& bootstrap);

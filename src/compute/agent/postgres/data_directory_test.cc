@@ -67,8 +67,8 @@ TEST_F(DataDirectoryTest, WhatEarlierLivesLeftMakesRoomForTheNext) {
   const Status refused = make_empty_folders(folder_);
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, ErrorCode::kNoSpace);
-  EXPECT_TRUE(refused.error().message.starts_with("a start needs 64 MB of room in '" + folder_.string()) &&
-              refused.error().message.ends_with("60 MB are free: make room on that disk"))
+  EXPECT_TRUE(refused.error().message.starts_with("not enough disk space to start: 64 MB are needed in '" + folder_.string()) &&
+              refused.error().message.ends_with("60 MB are free") && refused.error().hint.contains("Free some space"))
       << refused.error().message;
   ::umount(folder_.c_str());
 }

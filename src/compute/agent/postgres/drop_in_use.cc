@@ -74,7 +74,7 @@ Status set_database_flags(PgConnection& main, const std::string& database, std::
 Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
   HELIUM_ASSIGN(const auto rows,
                 run_for_caller(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
-  if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped at the same time");
+  if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped concurrently");
   const bool is_closed = rows[0][1] == "f";
   if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = true"));
   Result<PgConnection> connection = connect_quietly(postgres, rows[0][0]);
@@ -155,8 +155,8 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
   HELIUM_ASSIGN(const auto owned,
                 run_for_caller(main, "SELECT datname FROM pg_database WHERE datdba = " + role + " LIMIT 1"));
   if (!owned.empty()) {
-    return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role: give the database "
-                                                "another owner, or delete it, first", owned[0][0]));
+    return fail(ErrorCode::kExists, fmt::format("database \"{}\" depends on this role", owned[0][0]),
+                "Change the owner of the database, or delete the database first.");
   }
   // A connection pool would log in again at once, and lock or create objects.
   const auto set_login = [&](std::string_view to) {

@@ -50,7 +50,7 @@ bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
   next_look_at_ = now + kStopLookInterval;
   bool has_progressed = std::exchange(storage_progress_, storage_progress) != storage_progress;
   if (!std::exchange(has_disconnected_, true)) {
-    log::info("PostgreSQL is still stopping: its remaining clients are disconnected");
+    log::info("PostgreSQL is still stopping, disconnecting the remaining clients");
     has_progressed = true;
   }
 

@@ -28,6 +28,7 @@ class FreeSpaceMaps {
   // Returns the changed pages, up to about `most_bytes`, starting after the last page that was sent. `copied_lsn` is
   // stored in each pg::PageMessage.
   Changes changes(const vfs::CacheInspector& cache, const pg::AuxiliaryKey& key, Lsn copied_lsn, size_t most_bytes);
+  // Records that these changes are in WAL, so that changes() does not return them again.
   void note_told(const Changes& changes);
 
  private:

@@ -32,7 +32,7 @@ Result<FileNeeds> fetch_files(PageClient& client, Lsn lsn, const EndpointSpec& s
       HELIUM_TRY(files.add(piece));
     }
     if (!some->next.empty() && !std::ranges::lexicographical_compare(cursor, some->next))
-      return fail(ErrorCode::kCorrupt, "the pageserver does not get on with the timeline's files");
+      return fail(ErrorCode::kCorrupt, "the pageserver's cursor did not advance while listing the timeline's files");
     cursor = std::move(some->next);
   } while (!cursor.empty());
   return files.finish();

@@ -32,8 +32,12 @@ class OwnSession {
     return result;
   }
   Result<Activity> look() {
-    return run([this](PgConnection& connection) { return look_at_activity(connection, opened_); });
+    return run([this](PgConnection& connection) {
+      mutex_.assume_held();  // run() holds it.
+      return look_at_activity(connection, opened_);
+    });
   }
+  // Closes the session if it was opened at least `age` ago. Does nothing while another thread is using it.
   void close_if_older(std::chrono::milliseconds age) {
     const MutexLock lock(mutex_, std::try_to_lock);
     if (lock.owns_lock() && std::chrono::steady_clock::now() - opened_at_ >= age) connection_.reset();
@@ -42,9 +46,9 @@ class OwnSession {
  private:
   const HostPort postgres_;
   Mutex mutex_;
-  std::optional<PgConnection> connection_;
-  std::chrono::steady_clock::time_point opened_at_;
-  uint64_t opened_ = 0;
+  std::optional<PgConnection> connection_ GUARDED_BY(mutex_);
+  std::chrono::steady_clock::time_point opened_at_ GUARDED_BY(mutex_);
+  uint64_t opened_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::compute

@@ -34,7 +34,7 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
   };
   Result<PgConnection> connection = log_in();
   if (connection) return connection;
-  return fail(ErrorCode::kUnavailable, fmt::format("connect to database {}: {}", database, connection.error().message));
+  return fail(ErrorCode::kUnavailable, fmt::format("could not connect to database {}: {}", database, connection.error().message));
 }
 
 // Sends a Terminate message, so that PostgreSQL does not count the session as abandoned.
@@ -54,22 +54,24 @@ Result<PgConnection::Rows> PgConnection::answer(std::optional<Timeout> patience)
   Result<Rows> last = Rows();
   Rows rows;
   size_t result_bytes = 0;
+  statement_error_.reset();
   while (true) {
     const auto received = socket_->receive(patience);
-    if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL does not answer") : last;
+    if (!received || !*received) return last ? fail(ErrorCode::kClosed, "PostgreSQL did not respond") : last;
     const auto [type, payload] = **received;
     if (type == 'Z') return last;
     if (type == 'C') last = std::exchange(rows, {});
     if (type == 'D') {
       if ((result_bytes += payload.size()) > kResultBytesMax) {
         socket_->shutdown();
-        return fail(ErrorCode::kInternal, fmt::format("the result has more than {} MB", kResultBytesMax >> 20));
+        return fail(ErrorCode::kInternal, fmt::format("the query result is larger than {} MB", kResultBytesMax >> 20));
       }
       HELIUM_ASSIGN(rows.emplace_back(), wire::parse_data_row(payload));
     } else if (type == 'E') {
       HELIUM_ASSIGN(const wire::ErrorFields error, wire::parse_error_response(payload));
-      last = fail(ErrorCode::kInternal, fmt::format("{}:  {}{}{}", error.severity, error.message,
-                                                    error.detail.empty() ? "" : "\nDETAIL:  ", error.detail));
+      const std::string text = error.detail.empty() ? error.message : error.message + "\nDETAIL:  " + error.detail;
+      statement_error_ = error.severity == "ERROR" ? std::optional(text) : std::nullopt;
+      last = fail(ErrorCode::kInternal, fmt::format("{}:  {}", error.severity, text));
     }
   }
 }

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,7 @@ namespace helium::compute {
 
 class PgConnection {
  public:
+  // Logs in as cloud_admin. Only the port of `address` is used, to name the socket.
   static Result<PgConnection> connect(const HostPort& address, const std::string& database);
   PgConnection(PgConnection&&) = default;
   PgConnection& operator=(PgConnection&&) = default;
@@ -26,12 +28,16 @@ class PgConnection {
   // The rows of the last statement, as text. NULL is returned as "".
   using Rows = std::vector<std::vector<std::string>>;
   Result<Rows> query(const std::string& sql);
+  // Returns PostgreSQL's message and detail if it rejected the last query with severity ERROR. Returns nullopt if the
+  // query succeeded or the session ended.
+  const std::optional<std::string>& statement_error() const { return statement_error_; }
 
  private:
   explicit PgConnection(Fd socket) : socket_(std::make_unique<walclient::PgSocket>(std::move(socket))) {}
   Result<Rows> answer(std::optional<Timeout> patience);
 
   std::unique_ptr<walclient::PgSocket> socket_;
+  std::optional<std::string> statement_error_;
 };
 
 }  // namespace helium::compute

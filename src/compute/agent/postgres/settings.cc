@@ -84,7 +84,7 @@ Status check_user_setting(const std::string& name, const std::string& value) {
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a PostgreSQL setting", name));
   }
   if (value.find('\0') != std::string::npos) {
-    return fail(ErrorCode::kInvalid, fmt::format("setting {} has a zero byte in its value", name));
+    return fail(ErrorCode::kInvalid, fmt::format("the value of setting {} contains a zero byte", name));
   }
   if (std::string refused = pg::refuse_setting(name, value); !refused.empty()) return fail(ErrorCode::kInvalid, std::move(refused));
   return {};
@@ -120,7 +120,7 @@ std::vector<Floor> floors_of(const SettingsInput& input) {
   if (input.mode != EndpointMode::kStandby) return floors;
   constexpr pg::ServerLimits kUsual = {100, 8, 10, 0, 64};
   floors.erase(floors.begin());  // The primary's limit already covers all prepared transactions.
-  for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "at its primary"});
+  for (size_t i = 0; i < kUsual.size(); ++i) floors.push_back({pg::kServerLimitNames[i], kUsual[i], false, input.floors.of_primary[i], "as the primary's limit"});
   return floors;
 }
 
@@ -171,7 +171,7 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
     floor->kept = kept;
   } else if (name == "full_page_writes") {
     const std::optional<bool> on = parse_bool(value);
-    if (!on) return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is neither on nor off", name, value));
+    if (!on) return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' is not a boolean", name, value));
     result.full_page_writes = *on;
   } else if (name == "wal_level") {
     result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
@@ -197,24 +197,28 @@ Status note_setting(const std::string& name, const std::string& value, bool kept
 Result<PgSettings> make_settings(const SettingsInput& input) {
   PgSettings result;
   std::string& conf = result.postgresql_conf;
-  conf = "# Written by compute_ctl at each start. Settings of the endpoint: helium endpoint create -c name=value\n"
-         "# What this file leaves to PostgreSQL's defaults and Helium needs otherwise is on the command line: a server that is\n"
-         "# started from a base backup is a safe one.\n\n";
+  conf = "# Written by compute_ctl at each start. To change a setting: helium endpoint set NAME -c name=value\n"
+         "# The settings that Helium requires are passed on the command line, so this file is also safe for a\n"
+         "# server that is started from a base backup.\n\n";
   for (const auto& [name, value] : kDefaults) conf += fmt::format("{} = {}\n", name, pg::quote_setting(value));
 
   conf += fmt::format("max_wal_size = {}MB\n", input.max_wal_bytes >> 20);
-  conf += "\n# Storage is a round trip away, and answers many reads at once\n"
-          "effective_io_concurrency = 64\nmaintenance_io_concurrency = 64\n";
+  conf += "\n"
+          "# Storage is remote, and serves many reads concurrently\n"
+          "effective_io_concurrency = 64\n"
+          "maintenance_io_concurrency = 64\n";
   // Each I/O worker performs only one read at a time.
   if (input.pg_version >= 18)
     conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
-  conf += "\n# The WAL of a load travels while more is made\nwal_writer_delay = 10ms\n";
+  conf += "\n# Send the WAL of a bulk load while more is being written\nwal_writer_delay = 10ms\n";
   // Autovacuum's schedule begins again at each start, and takes one naptime to reach every database.
   if (input.suspend_timeout_seconds > 0 && input.suspend_timeout_seconds < 120) {
-    conf += fmt::format("\n# Autovacuum visits every database before the endpoint sleeps\nautovacuum_naptime = {}s\n",
+    conf += fmt::format("\n"
+                        "# Let autovacuum visit every database before the endpoint is suspended\n"
+                        "autovacuum_naptime = {}s\n",
                         std::max(1, static_cast<int>(input.suspend_timeout_seconds / 2)));
   }
-  conf += "\n# The endpoint's own\n";
+  conf += "\n# Settings of the endpoint\n";
   Effective effective;
   effective.floors = floors_of(input);
   for (const auto& [name, value] : input.user) {
@@ -236,8 +240,9 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   };
   for (const auto& [name, value] : recovery_settings(input)) {
     if (const auto own = input.user.find(name); own != input.user.end() && own->second != value) {
-      return fail(ErrorCode::kInvalid, fmt::format("setting {} is refused: Helium manages the recovery of a read-only endpoint; "
-                                                   "leave it out", name));
+      return fail(ErrorCode::kInvalid, fmt::format("setting {} is not allowed, because Helium manages the recovery of"
+                                                   " a read-only endpoint", name),
+                  "Remove the setting.");
     }
     force(name, value);
   }
@@ -256,7 +261,9 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
   }
   // By default, pg_cron jobs connect to the port stored in the catalog, which on a branch is the parent's port.
   if (has_name(effective.preloaded, "pg_cron") && !effective.cron_workers_chosen) {
-    conf += "\n# Jobs run here, whatever host and port stand in cron.job\ncron.use_background_workers = on\n";
+    conf += "\n"
+            "# Run jobs on this server, regardless of the host and port in cron.job\n"
+            "cron.use_background_workers = on\n";
   }
 
   force("port", std::to_string(input.pg_address.port));

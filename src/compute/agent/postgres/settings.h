@@ -2,7 +2,7 @@
 //
 //   defaults  what initdb would have written (at the top of postgresql.conf)
 //   user      the endpoint's settings (in postgresql.conf, after the defaults)
-//   kept      what ALTER SYSTEM set in earlier runs (postgresql.auto.conf)
+//   saved     what ALTER SYSTEM set in earlier runs (postgresql.auto.conf)
 //   forced    what the file layer depends on (on the command line, so that no file, ALTER SYSTEM or reload
 //             can change it)
 //
@@ -67,6 +67,7 @@ Status check_user_setting(const std::string& name, const std::string& value);
 // Like check_user_setting(), for a setting made by ALTER SYSTEM.
 Status check_kept_setting(const pg::SystemSetting& kept);
 
+// Merges the four sources into the configuration files and the command line.
 Result<PgSettings> make_settings(const SettingsInput& input);
 
 // Returns the TCP lines of the endpoint's pg_hba.conf, which is outside the data directory. They require SCRAM, or

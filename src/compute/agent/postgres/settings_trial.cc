@@ -70,7 +70,7 @@ std::string complaints(const std::string& output) {
   }
   if (!fatal.empty()) return fatal;
   if (!logged.empty()) return logged;
-  return output.empty() ? "it ends without a word" : output.substr(0, output.find('\n'));
+  return output.empty() ? "PostgreSQL exited without a message" : output.substr(0, output.find('\n'));
 }
 
 struct Trial {
@@ -111,7 +111,8 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
       return trial;
     }
     if (std::chrono::steady_clock::now() > deadline) {
-      return fail(ErrorCode::kTimeout, fmt::format("PostgreSQL does not come up within {} s with the endpoint's settings: {}",
+      return fail(ErrorCode::kTimeout, fmt::format("PostgreSQL did not start within {} s with the endpoint's "
+                                                   "settings: {}",
                                                    kTrialPatience.count(), complaints(trial.output)));
     }
     pollfd wait{from_child.get(), POLLIN, 0};
@@ -168,7 +169,8 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 
   to_us.reset();
   Result<Trial> trial = watch_trial(pid, from_child);
-  if (!end_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "the trial of the settings cannot be ended");
+  if (!end_descendants(kTrialEndSeconds)) return fail(ErrorCode::kTimeout, "could not stop the PostgreSQL that tested the "
+                                                                           "settings");
   return trial;
 }
 
@@ -195,7 +197,7 @@ Status try_settings(const std::string& postgres_program, const SettingsInput& in
   std::filesystem::remove_all(kTrialFolder, ignored);
   if (!trial) return fail(trial.error());
   if (trial->would_run) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL refuses the endpoint's settings: {}; change them with 'helium endpoint set NAME -c name=value', or '--unset name'",
+  return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL refuses the endpoint's settings: {}",
                                                complaints(trial->output)));
 }
 

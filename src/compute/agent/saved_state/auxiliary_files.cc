@@ -34,7 +34,7 @@ Result<std::optional<Bytes>> not_yet_told(const fs::path& pgdata, const std::str
   if (pg::is_auxiliary_mark(file.st_mtim, file.st_size)) return std::nullopt;
   const uint64_t most = pg::auxiliary_size_max(pg::auxiliary_kind(path));
   if (static_cast<uint64_t>(file.st_size) > most) {
-    log::warn("a file is too large to be kept", {{"file", path}, {"bytes", file.st_size}, {"limit", most}});
+    log::warn("a file is too large to be saved", {{"file", path}, {"bytes", file.st_size}, {"limit", most}});
     return std::nullopt;
   }
   HELIUM_ASSIGN(Bytes content, read_file(pgdata / path));
@@ -76,9 +76,9 @@ Status check_auxiliary_path(const std::string& path, uint64_t size) {
   if ((!below("pg_replslot/") && !below("pg_logical/") && !below("pg_stat/")) || path == pg::kOriginFile) return {};
   const pg::AuxiliaryKind kind = pg::auxiliary_kind(path);
   if (kind == pg::AuxiliaryKind::kNone)
-    return fail(ErrorCode::kInvalid, fmt::format("the pageserver names a file '{}'", path));
+    return fail(ErrorCode::kInvalid, fmt::format("the pageserver sent an invalid file path '{}'", path));
   if (size > pg::auxiliary_size_max(kind))
-    return fail(ErrorCode::kInvalid, fmt::format("the pageserver's file '{}' has {} bytes", path, size));
+    return fail(ErrorCode::kInvalid, fmt::format("file '{}' from the pageserver is too large ({} bytes)", path, size));
   return {};
 }
 
@@ -95,7 +95,8 @@ Result<LastWal> build_last_wal(const fs::path& pgdata, Lsn end_of_wal, int pg_ve
   LocalWal wal(pgdata / "pg_wal");
   HELIUM_TRY(wal.read(prev, length));
   if (pg::record_end_of(prev, load<uint32_t>(length)) != end_of_wal)
-    return fail(ErrorCode::kCorrupt, fmt::format("WAL ends at {}, but not with the shutdown checkpoint at {}",
+    return fail(ErrorCode::kCorrupt, fmt::format("WAL ends at {}, which is not the end of the shutdown checkpoint at "
+                                                 "{}",
                                                  to_string(end_of_wal), to_string(prev)));
 
   const auto append = [&](const Bytes& record) {

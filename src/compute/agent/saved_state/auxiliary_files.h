@@ -22,6 +22,7 @@
 
 namespace helium::compute {
 
+// Returns the key that authenticates the timeline's auxiliary file messages in WAL.
 pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId& timeline);
 
 // Returns the auxiliary files in one directory, as sorted paths relative to `pgdata`.

@@ -30,7 +30,7 @@ Result<KeptSettings> load_kept_settings(const fs::path& endpoint_dir) {
   std::vector<std::string> unread;
   for (pg::SystemSetting& setting : pg::parse_system_settings(*text, &unread)) {
     if (Status checked = check_kept_setting(setting); !checked)
-      kept.dropped.push_back(std::move(checked).error().message);
+      kept.dropped.push_back(checked.error().full_text());
     else
       kept.settings.push_back(std::move(setting));
   }

@@ -30,9 +30,11 @@ struct KeptSettings {
 // Reads the saved settings. The result is empty if there is no file.
 Result<KeptSettings> load_kept_settings(const std::filesystem::path& endpoint_dir);
 
+// Renames the file, so that the next run starts without these settings.
 Status set_kept_aside(const std::filesystem::path& endpoint_dir);
 // Restores the file if it was set aside. If ALTER SYSTEM has written a newer one, renames it to kRefusedFile instead.
 Status bring_kept_back(const std::filesystem::path& endpoint_dir);
+// Makes that permanent. Call it after PostgreSQL has started without the settings.
 Status refuse_kept(const std::filesystem::path& endpoint_dir);
 
 }  // namespace helium::compute

@@ -74,12 +74,13 @@ void StateKeeper::stop() { thread_ = {}; }
 
 void StateKeeper::run(const std::stop_token& stop) {
   const auto note = [&](const char* what, const Status& kept) {
-    if (!kept && !stop.stop_requested()) log::info("state is not kept yet", {{"what", what}, {"error", kept.error()}});
+    if (!kept && !stop.stop_requested()) log::info("could not save state, will retry", {{"what", what}, {"error", kept.error()}});
   };
   if (holds_subscriptions_) {
     const Status detached = detach_subscriptions(kPgdata, spec_.pg_address);
     holds_subscriptions_ = !detached;
-    if (!detached) log::warn("no subscription runs until a start can disable the inherited ones", {{"error", detached.error()}});
+    if (!detached) log::warn("could not disable the inherited subscriptions: no subscription will run until the next "
+                             "start", {{"error", detached.error()}});
   }
   int password_tries = 30;
   Mutex mutex;
@@ -91,7 +92,8 @@ void StateKeeper::run(const std::stop_token& stop) {
       const Status given = give_admin_password(spec_.pg_address);
       note("cloud_admin's password", given);
       has_password_ = given.has_value();
-      if (!given && --password_tries == 0) log::warn("cloud_admin may have no password: 'helium psql' needs none");
+      if (!given && --password_tries == 0) log::warn("could not set the password of cloud_admin; 'helium psql' works "
+                                                     "without it");
     }
     note("files", tell(news(), stop));
     ready_ = true;
@@ -103,7 +105,7 @@ void StateKeeper::run(const std::stop_token& stop) {
     const Status statistics = save_statistics(stop), maps = save_maps(stop);
     note("statistics", statistics);
     note("free space maps", maps);
-    if (statistics && maps) log::info("statistics and free space maps are kept");
+    if (statistics && maps) log::info("saved statistics and free space maps");
     saved = std::chrono::steady_clock::now();
   } while (!pause.wait_for(lock, stop, kNewsInterval, [&] { return stop.stop_requested(); }));
 }
@@ -174,7 +176,7 @@ std::vector<Bytes> StateKeeper::last_messages(Lsn end_of_wal) {
     if (::access((std::filesystem::path(kPgdata) / path).c_str(), F_OK) != 0) changes[path] = std::nullopt;
   std::vector<Bytes> messages = messages_of(changes, files_.message_key());
   FreeSpaceMaps::Changes maps = maps_.changes(cache_.inspector(), files_.message_key(), end_of_wal, kLastMapsBytes);
-  if (!maps.is_all) log::info("some changes of free space maps are not kept: VACUUM finds that room again");
+  if (!maps.is_all) log::info("some free space map changes were not saved; VACUUM will find that free space again");
   std::ranges::move(maps.messages, std::back_inserter(messages));
   return messages;
 }

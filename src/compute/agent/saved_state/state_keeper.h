@@ -39,6 +39,7 @@ class StateKeeper {
   void stop();
   // Returns the main data of the final logical messages. Call it after stop().
   std::vector<Bytes> last_messages(Lsn end_of_wal);
+  // Returns the random number that is stored both in WAL and in the saved cache, to show that they belong together.
   uint64_t cache_token() const { return cache_token_; }
 
  private:

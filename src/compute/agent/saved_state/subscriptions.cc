@@ -26,7 +26,7 @@ Result<uint32_t> file_of_pg_subscription(ByteView shared_map) {
     const uint32_t oid = in.u32(), relnode = in.u32();
     if (oid == kPgSubscription) return relnode;
   }
-  return fail(ErrorCode::kCorrupt, "global/pg_filenode.map does not name pg_subscription");
+  return fail(ErrorCode::kCorrupt, "global/pg_filenode.map has no entry for pg_subscription");
 }
 
 }  // namespace
@@ -44,7 +44,7 @@ Result<bool> hold_subscriptions(const std::filesystem::path& pgdata, PageClient&
 Status detach_subscriptions(const std::filesystem::path& pgdata, const HostPort& postgres) {
   HELIUM_ASSIGN(PgConnection connection, connect_quietly(postgres));
   HELIUM_ASSIGN(const auto rows, connection.query(kDetach));
-  for (const auto& row : rows) log::info("an inherited subscription is disabled, and has no slot", {{"subscription", row[0]}});
+  for (const auto& row : rows) log::info("disabled an inherited subscription and cleared its slot name", {{"subscription", row[0]}});
   ::unlink((pgdata / vfs::kLauncherHold).c_str());
   return {};
 }

@@ -71,7 +71,7 @@ class CatalogChange {
     if (op == "put_database") return put_database();
     if (op == "rename_database") return rename_database();
     if (op == "drop_database") return drop_database();
-    return fail(ErrorCode::kInvalid, fmt::format("there is no change '{}'", op));
+    return fail(ErrorCode::kInvalid, fmt::format("unknown catalog operation '{}'", op));
   }
 
  private:
@@ -79,7 +79,7 @@ class CatalogChange {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
     std::string options;
     if (const std::string verifier = change_.value("verifier", ""); !verifier.empty()) {
-      if (!auth::parse_verifier(verifier)) return fail(ErrorCode::kInvalid, "\"verifier\" is no SCRAM-SHA-256 verifier");
+      if (!auth::parse_verifier(verifier)) return fail(ErrorCode::kInvalid, "\"verifier\" is not a SCRAM-SHA-256 verifier");
       options = " PASSWORD " + sql_quoted(verifier, '\'');
     }
     HELIUM_ASSIGN(const bool exists, has("pg_authid WHERE rolname = " + role.literal()));
@@ -110,7 +110,7 @@ class CatalogChange {
     HELIUM_ASSIGN(const SqlName database, database_name("name"));
     HELIUM_ASSIGN(const SqlName owner, role_name("owner"));
     HELIUM_ASSIGN(const bool has_owner, has("pg_authid WHERE rolname = " + owner.literal()));
-    if (!has_owner) return fail(ErrorCode::kNotFound, fmt::format("there is no role {}", owner.identifier()));
+    if (!has_owner) return fail(ErrorCode::kNotFound, fmt::format("role {} does not exist", owner.identifier()));
     HELIUM_ASSIGN(const bool exists, has_database(database));
     HELIUM_TRY(check_unchanged("pg_database", "datname", database, "pg_get_userbyid(datdba)", owner.text));
     if (exists) return run(fmt::format("ALTER DATABASE {} OWNER TO {}", database.identifier(), owner.identifier()));
@@ -123,7 +123,7 @@ class CatalogChange {
     if (is_due && from.text != to.text)
       return run(fmt::format("ALTER DATABASE {} RENAME TO {}", from.identifier(), to.identifier()));
     HELIUM_ASSIGN(const bool is_done, has(fmt::format("pg_database WHERE datname = {}{}", to.literal(), and_oid())));
-    if (!is_done) return fail(ErrorCode::kNotFound, fmt::format("there is no database {}", from.identifier()));
+    if (!is_done) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", from.identifier()));
     return {};
   }
   Status drop_database() {
@@ -141,8 +141,9 @@ class CatalogChange {
                   connection_.query(fmt::format("SELECT oid, {} FROM {} WHERE {}", has_name, catalog, which)));
     if (rows.empty()) return 0;
     if (rows[0][1] == "t") return static_cast<uint32_t>(std::stoul(rows[0][0]));
-    return fail(ErrorCode::kExists, fmt::format("PostgreSQL has another name for {}: change it by SQL",
-                                                name.identifier()));
+    return fail(ErrorCode::kExists, fmt::format("{} was renamed in PostgreSQL",
+                                                name.identifier()),
+                "Make the change with SQL.");
   }
   // Checks that a change with the field "replaces" does not undo what SQL did after the change was requested. With an
   // oid, that object must exist, and the expression `value` must yield the old or the new value. Without an oid, the
@@ -157,8 +158,8 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool is_as_expected,
                   has(fmt::format("{} WHERE oid = {} AND {} IN ({}, {})", catalog, oid, value, old, wanted)));
     if (is_as_expected) return {};
-    return fail(ErrorCode::kExists, fmt::format("SQL has created, changed or dropped {} in the meantime: look at it, "
-                                                "and send the request again if it is still needed", name.identifier()));
+    return fail(ErrorCode::kExists, fmt::format("{} was created, changed or dropped with SQL in the meantime", name.identifier()),
+                "Check its current state, and send the request again if it is still needed.");
   }
   std::string and_oid() const {
     return change_.contains("oid") ? fmt::format(" AND oid = {}", change_.at("oid").get<uint32_t>()) : "";
@@ -168,19 +169,21 @@ class CatalogChange {
   Result<SqlName> name(const char* field) const {
     SqlName given{change_.value(field, "")};
     if (!given.text.empty() && given.text.size() <= wire::kSqlNameBytes && !given.text.contains('\0')) return given;
-    return fail(ErrorCode::kInvalid, fmt::format("\"{}\" must have 1 to {} bytes, and no zero byte", field, wire::kSqlNameBytes));
+    return fail(ErrorCode::kInvalid, fmt::format("\"{}\" must be 1 to {} bytes long and must not contain a zero byte", field, wire::kSqlNameBytes));
   }
   Result<SqlName> role_name(const char* field) {
     HELIUM_ASSIGN(SqlName role, name(field));
     HELIUM_ASSIGN(const bool is_superuser,
                   has(fmt::format("pg_authid r WHERE rolname = {} AND {}", role.literal(), kIsSuperuser)));
     if (!is_superuser && !wire::is_reserved_role(role.text) && !role.text.starts_with("pg_")) return role;
-    return fail(ErrorCode::kInvalid, fmt::format("role {} is reserved, or a superuser: choose another", role.identifier()));
+    return fail(ErrorCode::kInvalid, fmt::format("role {} is reserved or is a superuser", role.identifier()),
+                "Choose another name.");
   }
   Result<SqlName> database_name(const char* field) const {
     HELIUM_ASSIGN(SqlName database, name(field));
     if (database.text != "postgres" && database.text != "template0" && database.text != "template1") return database;
-    return fail(ErrorCode::kInvalid, fmt::format("database {} is reserved: choose another", database.identifier()));
+    return fail(ErrorCode::kInvalid, fmt::format("database {} is reserved", database.identifier()),
+                "Choose another name.");
   }
 
   Result<bool> has(const std::string& rows) {
@@ -215,11 +218,9 @@ Result<PgConnection> connect_quietly(const HostPort& postgres, const std::string
 Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::string& sql) {
   auto rows = connection.query(sql);
   if (rows) return rows;
-  constexpr std::string_view kMark = "ERROR:  ";
-  const size_t at = rows.error().message.rfind(kMark);
-  if (at == std::string::npos) return fail(ErrorCode::kUnavailable, "PostgreSQL ended the session");
-  const std::string words = rows.error().message.substr(at + kMark.size(), kErrorBytesShown);
-  return fail(ErrorCode::kExists, words.substr(0, words.find("\nLINE ")));
+  const std::optional<std::string>& error = connection.statement_error();
+  if (!error) return fail(ErrorCode::kUnavailable, "PostgreSQL ended the session");
+  return fail(ErrorCode::kExists, error->substr(0, std::min(error->find("\nLINE "), kErrorBytesShown)));
 }
 
 Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json) {
@@ -263,7 +264,7 @@ Result<std::string> catalog_json(PgConnection& connection) {
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
   const std::string which = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
   HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, which, kRolesCopyRows)));
-  if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to keep a copy");
+  if (rows.size() == kRolesCopyRows) return fail(ErrorCode::kInvalid, "there are too many roles to save a copy of them");
   std::vector<wire::LinkRole> roles;
   for (const std::vector<std::string>& row : rows) {
     if (auth::parse_verifier(row[3]))

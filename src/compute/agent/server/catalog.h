@@ -34,6 +34,7 @@ Result<PgConnection::Rows> run_for_caller(PgConnection& connection, const std::s
 Status change_catalog(const HostPort& postgres, PgConnection& connection, std::string_view changes_json);
 // The query that lists roles and databases as one JSON value. `lsn` is an SQL expression for its field "lsn".
 std::string catalog_query(std::string_view lsn);
+// Runs catalog_query() at the current flush LSN and returns the JSON text.
 Result<std::string> catalog_json(PgConnection& connection);
 
 // Returns all roles that have a SCRAM password, or only the one whose hex-encoded name is `name`. A NOLOGIN role is

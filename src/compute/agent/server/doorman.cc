@@ -36,7 +36,7 @@ Status Doorman::start() {
   removed_copy_ = ::unlink(wire::kRolesCopy) == 0;
   ::unlink(wire::kCatalogCopy);
   if (::mkdir(wire::kSocketFolder, 0700) != 0 && (errno != EEXIST || ::chmod(wire::kSocketFolder, 0700) != 0)) {
-    return fail_errno("make the folder for sockets", errno);
+    return fail_errno("create the socket directory", errno);
   }
   HELIUM_ASSIGN(folder_, open_file(wire::kSocketFolder, O_PATH | O_DIRECTORY));
   HELIUM_ASSIGN(listener_, listen_in(folder_, wire::kAgentSocket));
@@ -65,7 +65,7 @@ void Doorman::try_to_sleep() {
   tried_.wait_for(lock, 2 * kVotePatience, [this] { return !sleep_asked_; });
 }
 
-// ---- The Doorman's own thread
+// ---- The controller's own thread
 
 void Doorman::run(const std::stop_token& stop) {
   for (bool sleeps = false; !sleeps && !stop.stop_requested();) {
@@ -149,13 +149,13 @@ void Doorman::open_links() {
 wire::LinkMessage Doorman::role(const std::string& name) {
   const auto roles = session_.run([&](PgConnection& connection) { return read_roles(connection, name); });
   if (roles) return roles->empty() ? wire::LinkRole{name} : roles->front();
-  log::info("cannot read a role for the proxy", {{"error", roles.error()}});
+  log::info("could not read a role for the proxy", {{"error", roles.error()}});
   return wire::LinkFailed{};
 }
 
 bool Doorman::look() {
   Result<Activity> seen = session_.look();
-  if (!seen) seen = Activity{{"activity cannot be read: " + seen.error().message}};
+  if (!seen) seen = Activity{{"could not read the activity: " + seen.error().message}};
   looked_at_ = Clock::now();
   const MutexLock lock(mutex_);
   return idle_.observe(looked_at_, std::move(*seen));
@@ -194,7 +194,7 @@ bool Doorman::fall_asleep() {
     serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
     sleeps = sleeps && quiesce_.state() == wire::Quiesce::State::kAgreed;
     if (sleeps) {
-      log::info("the endpoint goes to sleep", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
+      log::info("suspending the endpoint", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
       session_.close_if_older({});
       compute_.request_stop(StopMode::kFast);
       if (roles) keep_roles(*roles);
@@ -213,7 +213,7 @@ bool Doorman::fall_asleep() {
 void Doorman::keep_roles(const std::vector<wire::LinkRole>& roles) {
   const std::string copy = wire::encode_roles_copy(to_string(compute_.spec().timeline.timeline), roles);
   if (Status kept = write_durable(wire::kRolesCopy, as_bytes(copy)); !kept) {
-    log::warn("cannot keep the roles: the next client wakes the endpoint before it is authenticated", {{"error", kept.error()}});
+    log::warn("could not save the roles: the next client will wake the endpoint before it is authenticated", {{"error", kept.error()}});
   }
 }
 

@@ -29,6 +29,7 @@ class Doorman {
   Status start();
 
   void set_suspend_timeout(double seconds);  // 0 means never suspend.
+  // Returns the idle time and the reasons not to suspend, as of the last poll.
   IdleClock activity() const;
   OwnSession& session() { return session_; }
   // Suspends the endpoint now, unless it is busy. Returns when that is decided, or after a few seconds.
@@ -60,7 +61,7 @@ class Doorman {
   OwnSession session_{compute_.spec().pg_address};
   Fd folder_, listener_, bell_;
 
-  // Only the Doorman's own thread uses the following fields.
+  // Only the controller's own thread uses the following fields.
   bool removed_copy_ = false;  // The saved copy of the roles was removed, and the removal is not synced yet.
   std::map<int, Link> links_;  // Keyed by file descriptor.
   wire::Quiesce quiesce_;
@@ -68,7 +69,7 @@ class Doorman {
 
   mutable Mutex mutex_;
   CondVar tried_;
-  IdleClock idle_;                        // Guarded by mutex_.
+  IdleClock idle_ GUARDED_BY(mutex_);
   std::atomic<bool> sleep_asked_{false};  // Changed only while mutex_ is held.
 
   std::jthread thread_;

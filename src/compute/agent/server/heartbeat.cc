@@ -44,7 +44,7 @@ class ProgressCheck {
 void beat_while_healthy(const std::stop_token& stop, const Compute& compute) {
   ::unlink(wire::kHeartbeatFile);
   const Result<Fd> file = open_file(wire::kHeartbeatFile, O_CREAT | O_EXCL | O_WRONLY, 0600);
-  if (!file) return log::info("the agent has no heartbeat, and is not replaced if it hangs", {{"error", file.error()}});
+  if (!file) return log::info("could not create the heartbeat file: the agent will not be replaced if it hangs", {{"error", file.error()}});
   ProgressCheck progress(compute);
   Mutex mutex;
   std::condition_variable_any stopped;

@@ -62,71 +62,77 @@ class ComputeMetrics : public prometheus::Registry {
 
     const Compute::State state = compute_.state();
     gauge("helium_compute_up", "1 while PostgreSQL accepts connections", state.status == ComputeStatus::kRunning);
-    counter("helium_compute_restarts_total", "Lives that ended in a crash of PostgreSQL", state.restarts);
-    gauge("helium_compute_start_seconds", "From the start of this life until PostgreSQL accepted connections",
+    counter("helium_compute_restarts_total", "Restarts after a crash of PostgreSQL", state.restarts);
+    gauge("helium_compute_start_seconds", "Time from the start of this run until PostgreSQL accepted connections",
           state.start_milliseconds / 1000);
     const std::shared_ptr<ComputeLife> life = compute_.life();
     if (!life || life->cache() == nullptr) return families;
 
     const PageserverSource::Metrics pages = life->source()->metrics();
-    counter("helium_compute_pages_fetched_total", "Pages that the pageserver sent", pages.pages_fetched);
-    counter("helium_compute_page_errors_total", "Pages that the pageserver could not give", pages.page_errors);
+    counter("helium_compute_pages_fetched_total", "Pages received from the pageserver", pages.pages_fetched);
+    counter("helium_compute_page_errors_total", "Pages for which the pageserver returned an error", pages.page_errors);
     const PageClient::Metrics client = life->source()->client_metrics();
     counter("helium_compute_page_requests_total", "Requests to the pageserver", client.requests);
-    counter("helium_compute_page_retries_total", "Requests sent again after an error", client.retries);
+    counter("helium_compute_page_retries_total", "Pageserver requests retried after an error", client.retries);
     counter("helium_compute_page_connects_total", "Connections made to the pageserver", client.connects);
-    gauge("helium_compute_page_requests_in_flight", "Requests without an answer yet", static_cast<double>(client.in_flight));
+    gauge("helium_compute_page_requests_in_flight", "Pageserver requests that are waiting for a response", static_cast<double>(client.in_flight));
     const vfs::CacheMetrics cache = life->cache()->metrics();
-    counter("helium_compute_cache_requests_total", "Questions of PostgreSQL processes to compute_ctl", cache.requests);
+    counter("helium_compute_cache_requests_total", "Requests from PostgreSQL processes to compute_ctl", cache.requests);
     counter("helium_compute_cache_blocks_wanted_total", "Blocks that a process waited for", cache.blocks_wanted);
     counter("helium_compute_cache_blocks_readahead_total", "Blocks fetched ahead of a sequential reader", cache.blocks_readahead);
     counter("helium_compute_cache_blocks_filled_total", "Blocks written into the cache", cache.blocks_filled);
-    counter("helium_compute_cache_fills_void_total", "Fetched blocks dropped, since they changed meanwhile", cache.fills_void);
+    counter("helium_compute_cache_fills_void_total", "Fetched blocks that were discarded because they changed during "
+                                                     "the fetch", cache.fills_void);
     counter("helium_compute_cache_fetch_errors_total", "Fetches that failed", cache.fetch_errors);
-    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read, and that were here", cache.hits);
-    counter("helium_compute_cache_misses_total", "Blocks that PostgreSQL read, and that were fetched for it", cache.misses);
-    families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Waits of processes for blocks", cache.fetches));
+    counter("helium_compute_cache_hits_total", "Blocks that PostgreSQL read from the cache without a fetch", cache.hits);
+    counter("helium_compute_cache_misses_total", "Blocks that had to be fetched when PostgreSQL read them", cache.misses);
+    families.push_back(histogram_family("helium_compute_cache_fetch_seconds", "Time that processes waited for block fetches", cache.fetches));
     for (size_t i = 0; i < vfs::kWaitKindNames.size(); ++i) {
       const auto kind = static_cast<vfs::WaitKind>(i);
       const auto oldest = std::ranges::find(cache.waits, kind, &vfs::ProcessWait::kind);
-      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(), "Processes that wait now",
+      gauge(fmt::format("helium_compute_{}_waiters", vfs::kWaitKindNames[i]).c_str(), "Processes that are currently waiting",
             static_cast<double>(std::ranges::count(cache.waits, kind, &vfs::ProcessWait::kind)));
-      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(), "Of those who wait now",
+      gauge(fmt::format("helium_compute_{}_longest_wait_seconds", vfs::kWaitKindNames[i]).c_str(), "Longest wait among the processes that are "
+                                                                                                   "currently waiting",
             oldest == cache.waits.end() ? 0 : oldest->seconds);
     }
     gauge("helium_compute_cache_arena_bytes", "Shared memory in use for block states", static_cast<double>(cache.arena_bytes_used));
-    gauge("helium_compute_cache_budget_bytes", "What the cache may take of the disk", static_cast<double>(cache.budget_bytes));
-    gauge("helium_compute_cache_size_bytes", "What it takes", static_cast<double>(cache.size_bytes));
-    gauge("helium_compute_cache_present_bytes", "Blocks that are in it", static_cast<double>(cache.present_bytes));
+    gauge("helium_compute_cache_budget_bytes", "Disk space that the cache may use", static_cast<double>(cache.budget_bytes));
+    gauge("helium_compute_cache_size_bytes", "Disk space that the cache uses", static_cast<double>(cache.size_bytes));
+    gauge("helium_compute_cache_present_bytes", "Size of the blocks in the cache", static_cast<double>(cache.present_bytes));
     for (size_t i = 0; i < cache.staying_bytes.size(); ++i)
-      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kReasonsToStay[i]).c_str(), "Blocks that cannot leave",
+      gauge(fmt::format("helium_compute_cache_staying_{}_bytes", vfs::kReasonsToStay[i]).c_str(), "Size of the blocks that cannot be evicted for this"
+                                                                                                  " reason",
             static_cast<double>(cache.staying_bytes[i]));
-    gauge("helium_compute_cache_unstored_bytes", "Written blocks that wait for storage", static_cast<double>(cache.unstored_bytes));
-    gauge("helium_compute_cache_residue_bytes", "Memory for what redo would lose", static_cast<double>(cache.residue_bytes));
-    counter("helium_compute_cache_blocks_evicted_total", "Blocks that left the cache", cache.blocks_evicted);
-    counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks that left while their transactions ran",
+    gauge("helium_compute_cache_unstored_bytes", "Size of the written blocks that storage has not confirmed yet", static_cast<double>(cache.unstored_bytes));
+    gauge("helium_compute_cache_residue_bytes", "Memory used for data of evicted blocks that WAL redo would not "
+                                                "restore", static_cast<double>(cache.residue_bytes));
+    counter("helium_compute_cache_blocks_evicted_total", "Blocks evicted from the cache", cache.blocks_evicted);
+    counter("helium_compute_cache_blocks_evicted_unsettled_total", "Blocks evicted while the transactions that wrote "
+                                                                   "them were running",
             cache.blocks_evicted_unsettled);
-    counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that left by way of WAL", cache.blocks_carried);
-    counter("helium_compute_cache_room_waits_total", "Pauses of writers for room in the cache", cache.room_waits);
+    counter("helium_compute_cache_blocks_carried_total", "Pages of index builds that were written to WAL so that they"
+                                                         " could be evicted", cache.blocks_carried);
+    counter("helium_compute_cache_room_waits_total", "Times that a writer waited for free space in the cache", cache.room_waits);
     counter("helium_compute_cache_samples_total", "Samples of the write clock", cache.samples);
-    counter("helium_compute_cache_horizons_total", "How often the pageserver had caught up with one", cache.horizons);
-    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks that gave their memory back", cache.chunks_folded);
-    gauge("helium_compute_cache_adopted_bytes", "What a warm start took over", static_cast<double>(cache.adopted_bytes));
-    counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier life that were fetched",
+    counter("helium_compute_cache_horizons_total", "Write clock samples that the pageserver has caught up with", cache.horizons);
+    counter("helium_compute_cache_chunks_folded_total", "Chunks of absent blocks whose memory was released", cache.chunks_folded);
+    gauge("helium_compute_cache_adopted_bytes", "Size of the saved cache that a warm start reused", static_cast<double>(cache.adopted_bytes));
+    counter("helium_compute_cache_blocks_prewarmed_total", "Hot blocks of an earlier run that prewarm fetched",
             cache.prewarm.fetched);
     if (cache.stress_compared != 0) {
-      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage's as they left", cache.stress_compared);
-      counter("helium_compute_cache_stress_differences_total", "Of those, different ones", cache.stress_differences);
+      counter("helium_compute_cache_stress_compared_total", "Blocks compared with storage at eviction", cache.stress_compared);
+      counter("helium_compute_cache_stress_differences_total", "Blocks that differed from storage at eviction", cache.stress_differences);
     }
-    counter("helium_compute_wal_writes_total", "Writes of PostgreSQL to pg_wal", cache.wal_writes);
+    counter("helium_compute_wal_writes_total", "Writes by PostgreSQL to pg_wal", cache.wal_writes);
     const vfs::WalWords::Counts wal = life->cache()->wal().counts();
-    counter("helium_compute_wal_syncs_total", "Syncs of PostgreSQL on pg_wal", wal.syncs);
-    counter("helium_compute_wal_spins_total", "Syncs that kept an idle core awake", wal.spins);
-    counter("helium_compute_wal_spins_in_vain_total", "Of those, the ones whose time ran out", wal.spins_in_vain);
+    counter("helium_compute_wal_syncs_total", "Syncs of pg_wal by PostgreSQL", wal.syncs);
+    counter("helium_compute_wal_spins_total", "WAL syncs that spun on an idle core instead of sleeping", wal.spins);
+    counter("helium_compute_wal_spins_in_vain_total", "WAL syncs whose spin timed out", wal.spins_in_vain);
 
     if (const auto* replica = dynamic_cast<const ReplicaWal*>(&life->role())) {
       const ReplicaWal::Progress standby = replica->progress();
-      gauge("helium_compute_standby_connected", "1 while WAL comes from a safekeeper", standby.safekeeper_id != 0);
+      gauge("helium_compute_standby_connected", "1 while the standby is connected to a safekeeper", standby.safekeeper_id != 0);
       gauge("helium_compute_standby_replayed_lsn", "End of the last record replayed", static_cast<double>(standby.replayed_lsn.bytes()));
       gauge("helium_compute_standby_lag_bytes", "Committed WAL that is not replayed",
             static_cast<double>(standby.commit_lsn - standby.replayed_lsn));
@@ -134,21 +140,22 @@ class ComputeMetrics : public prometheus::Registry {
     }
     const PrimaryWal* primary = life->primary();
     if (primary == nullptr) return families;
-    gauge("helium_compute_term", "The term that this compute writes in", static_cast<double>(primary->term()));
-    gauge("helium_compute_shipped_lsn", "End of the last record handed to the safekeepers",
+    gauge("helium_compute_term", "Term of this primary", static_cast<double>(primary->term()));
+    gauge("helium_compute_shipped_lsn", "End of the last record sent to the safekeepers",
           static_cast<double>(primary->shipped_lsn().bytes()));
-    gauge("helium_compute_commit_lsn", "What a majority of the safekeepers holds durably",
+    gauge("helium_compute_commit_lsn", "LSN up to which a majority of the safekeepers has flushed WAL",
           static_cast<double>(primary->commit_lsn().bytes()));
-    gauge("helium_compute_commit_lag_bytes", "WAL that was sent, and that no majority of the safekeepers holds yet",
+    gauge("helium_compute_commit_lag_bytes", "WAL that was sent but is not yet flushed by a majority of the "
+                                             "safekeepers",
           static_cast<double>(bytes_behind(primary->commit_lsn(), primary->shipped_lsn())));
     const Pressure pressure = primary->throttle()->pressure();
     for (const LagKind kind : kLagKinds) {
       if (!pressure.positions[kind].is_valid()) continue;
-      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Committed WAL that the pageserver is behind",
+      gauge(fmt::format("helium_compute_{}_lag_bytes", kLagNames[kind]).c_str(), "Lag of the pageserver in bytes of committed WAL",
             static_cast<double>(pressure.lag_bytes[kind]));
     }
-    gauge("helium_compute_backpressure_delay_seconds", "What a megabyte of WAL waits now", pressure.delay_per_mb.count());
-    add("helium_compute_backpressure_seconds_total", "Time that WAL was held back", prometheus::MetricType::Counter,
+    gauge("helium_compute_backpressure_delay_seconds", "Current backpressure delay per megabyte of WAL", pressure.delay_per_mb.count());
+    add("helium_compute_backpressure_seconds_total", "Total time that backpressure has delayed WAL", prometheus::MetricType::Counter,
         primary->throttle()->waited().count());
     return families;
   }
@@ -281,11 +288,12 @@ http::Response stop(Compute& compute, const http::Request& request) {
   if (mode != request.query.end() && mode->second == "immediate") {
     wanted = StopMode::kImmediate;
   } else if (mode != request.query.end() && mode->second != "fast") {
-    return http::error_response({ErrorCode::kInvalid, fmt::format("mode '{}' is neither fast nor immediate", mode->second)});
+    return http::error_response({ErrorCode::kInvalid, fmt::format("invalid stop mode '{}': it must be fast or "
+                                                                  "immediate", mode->second)});
   }
   compute.request_stop(wanted);
   const bool ended = compute.wait_ended(std::chrono::duration_cast<std::chrono::milliseconds>(kStopWait));
-  if (!ended) return http::error_response({ErrorCode::kTimeout, "PostgreSQL is still stopping; try mode=immediate"});
+  if (!ended) return http::error_response({.code = ErrorCode::kTimeout, .message = "PostgreSQL is still stopping", .hint = "Try mode=immediate."});
   json body{{"status", "stopped"}};
   if (const std::string reason = compute.state().unclean_stop; !reason.empty()) body["unclean"] = reason;
   return {200, body.dump()};

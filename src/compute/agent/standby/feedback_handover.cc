@@ -65,11 +65,11 @@ void FeedbackHandover::run(const std::stop_token& stop, Lsn commit_lsn) {
   };
   const Peers::Primary self{spec_.pg_address, commit_lsn, ::getpid(), term_};
   const Status passed = pass_feedback_on(self, "compute_ctl", current, stop, [&] {
-    log::info("the feedback of running standbys is in force", {{"xmin", oldest_xmin()}});
+    log::info("applied the hot standby feedback of running standbys", {{"xmin", oldest_xmin()}});
     release_backends();
   });
   if (!passed && !is_ready_) {
-    log::info("the feedback of running standbys cannot be applied", {{"error", passed.error()}});
+    log::info("could not apply the hot standby feedback of running standbys", {{"error", passed.error()}});
   }
   release_backends();
 }

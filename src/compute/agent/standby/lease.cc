@@ -28,7 +28,7 @@ Result<Lsn> Lease::ask(Lsn lsn) {
   json request{{"lsn", to_string(lsn)}};
   if (follows) request["standby"] = spec_.name;
   else if (!valid_until().empty()) request["renewal"] = true;  // Renews exactly the LSN that was granted.
-  Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has answered with one");
+  Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has granted a lease");
   for (const HostPort& api : peers_.pageserver_apis()) {
     const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeasePatience));
     if (!text && !granted) granted = fail(text.error());

@@ -38,9 +38,9 @@ class Lease {
   Peers& peers_;
   std::chrono::steady_clock::time_point due_;
 
-  mutable Mutex mutex_;  // Guards the following fields.
-  std::string valid_until_;
-  std::string trouble_;
+  mutable Mutex mutex_;
+  std::string valid_until_ GUARDED_BY(mutex_);
+  std::string trouble_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::compute

@@ -28,7 +28,7 @@ Status await_ready(PgSocket& socket, Timeout patience, const std::stop_token& st
     if (message && message->type == 'E') return fail(walclient::to_error(message->payload));
     if (message && message->type == 'Z') return {};
   }
-  return fail(ErrorCode::kTimeout, "the primary does not answer");
+  return fail(ErrorCode::kTimeout, "the primary did not respond");
 }
 
 // Agents know no password. So with authentication on, this connects to the Unix socket in the primary's directory,
@@ -88,14 +88,15 @@ Bytes PrimarySubtrans::read(uint32_t segment) {
   Result<Bytes> file = fetch(segment);
   if (file) return std::move(*file);
   has_failed_ = true;
-  log::info("older subtransactions of open transactions count as aborted", {{"why", file.error()}});
+  log::info("could not read the primary's pg_subtrans: older subtransactions of open transactions are treated as "
+            "aborted", {{"why", file.error()}});
   return {};
 }
 
 Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
   if (!socket_) {
     const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
-    if (!primary) return fail(ErrorCode::kUnavailable, "no primary runs");
+    if (!primary) return fail(ErrorCode::kUnavailable, "no primary is running");
     // Override these settings, because the database's owner may have changed them and this session runs as a superuser.
     const auto connect = [&](const char* database) {
       return connect_primary(*primary, name_, {{"database", database}, {"search_path", "pg_catalog"}, {"role", "none"},
@@ -111,7 +112,7 @@ Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
   Bytes file;
   while (!stop_.stop_requested()) {
     HELIUM_ASSIGN(const auto message, socket_->receive(kPrimaryPatience));
-    if (!message) return fail(ErrorCode::kTimeout, "the primary does not answer");
+    if (!message) return fail(ErrorCode::kTimeout, "the primary did not respond");
     if (message->type == 'E') return fail(walclient::to_error(message->payload));
     if (message->type == 'Z') return file;
     if (message->type != 'D') continue;
@@ -172,7 +173,7 @@ Status pass_feedback_on(const Peers::Primary& primary, const std::string& name,
     HELIUM_ASSIGN(const bool heard, drop_wal(socket, received_lsn, on_keepalive));
     if (heard) heard_at = LinkClock::now();
   }
-  return fail(ErrorCode::kTimeout, "the primary does not answer");
+  return fail(ErrorCode::kTimeout, "the primary did not respond");
 }
 
 }  // namespace helium::compute

@@ -14,6 +14,7 @@
 
 namespace helium::compute {
 
+// Runs CHECKPOINT on the primary and waits up to a minute for it. `name` is the session's application_name.
 Status ask_for_checkpoint(const Peers::Primary& primary, const std::string& name, const std::stop_token& stop);
 
 // Reads files of the primary's pg_subtrans over one connection, which it opens when the first one is needed.

@@ -57,7 +57,7 @@ Status write_recovery_files(const std::filesystem::path& pgdata, const wire::Boo
   HELIUM_TRY(open_file(pgdata / "standby.signal", O_CREAT | O_WRONLY, 0600));
   // A directory with this name makes `pg_ctl promote` fail at once. It is hidden from PostgreSQL
   // (compute/vfs/preload/read_only.h).
-  if (::mkdir((pgdata / "promote").c_str(), 0500) != 0) return fail_errno("create folder 'promote'", errno);
+  if (::mkdir((pgdata / "promote").c_str(), 0500) != 0) return fail_errno("create directory 'promote'", errno);
   return {};
 }
 

@@ -58,7 +58,7 @@ void ReplicaWal::set_step(std::optional<StorageWait> step) {
 
 Status ReplicaWal::claim() {
   HELIUM_TRY(peers_.check_histories_agree());
-  set_step(StorageWait{"a safekeeper", "none answers", 0});
+  set_step(StorageWait{"a safekeeper", "no safekeeper responds", 0});
   for (peers_.ask_safekeepers(); peers_.wal_service().answering.empty(); peers_.ask_safekeepers()) {
     if (!rest_unless_stopped(stop_.get_token(), kReplicaTurn)) return fail(ErrorCode::kCanceled, "the compute is stopping");
   }
@@ -87,7 +87,7 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   if (const auto primary = is_far ? peers_.ask_for_primary() : std::nullopt) {
     set_step(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
     const Status made = ask_for_checkpoint(*primary, spec_.name, stop_.get_token());
-    if (!made) log::info("replay begins at an earlier checkpoint", {{"error", made.error()}});
+    if (!made) log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one", {{"error", made.error()}});
     set_step(std::nullopt);
     HELIUM_ASSIGN(reply, bootstrap_at_end(client));
   }
@@ -101,8 +101,8 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   // standby.
   if (reply.lsn == wal.start_lsn) return reply;
   if (Status found = find_checkpoint(reply.checkpoint.redo, wal.commit_lsn); !found) {
-    return fail(found.error().code, fmt::format("read the WAL from the last checkpoint on, at {}: {}; a start of the branch's primary "
-                                                "makes a new one", to_string(replay_from_lsn_), found.error().message));
+    return fail(found.error().code, fmt::format("could not read the WAL from the last checkpoint at {}: {}", to_string(replay_from_lsn_), found.error().message),
+                "Start the branch's primary to create a new checkpoint.");
   }
   return reply;
 }
@@ -135,13 +135,13 @@ Status ReplicaWal::find_checkpoint(Lsn redo, Lsn upto) {
       HELIUM_TRY(visit_records(decoder, wal, look));
       continue;
     }
-    const std::string left = fmt::format("{} MB to go", (upto - source.position()) >> 20);
+    const std::string left = fmt::format("{} MB remaining", (upto - source.position()) >> 20);
     set_step(StorageWait{"WAL", source.safekeeper_id() != 0 ? left : source.trouble(), source.position().bytes()});
     pollfd more{source.fd(), POLLIN, 0};
     ::poll(&more, 1, static_cast<int>(kReplicaTurn.count()));
   }
   set_step(std::nullopt);
-  if (!recovery_.checkpoint) return fail(ErrorCode::kCorrupt, "the checkpoint's record is not in it");
+  if (!recovery_.checkpoint) return fail(ErrorCode::kCorrupt, "the checkpoint record was not found");
   return {};
 }
 
@@ -233,7 +233,7 @@ bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient
 
 void ReplicaWal::start_anew(const Error& why) {
   if (!stop_.request_stop()) return;
-  log::warn("the standby cannot follow any further, and starts anew", {{"why", why}});
+  log::warn("the standby cannot continue replay, restarting it", {{"why", why}});
   events_.on_damaged();
 }
 
@@ -257,7 +257,7 @@ void ReplicaWal::feed_back() {
   };
   if (!holds_rows_back(relay_->state().feedback)) return say("off");
   const std::optional<Peers::Primary> primary = peers_.ask_for_primary();
-  if (!primary) return say("no primary runs");
+  if (!primary) return say("no primary is running");
   const std::string whom = "the primary at " + to_string(primary->pg_address);
   const auto current = [this] {
     WalRelay::State state = relay_->state();
@@ -265,10 +265,10 @@ void ReplicaWal::feed_back() {
   };
   const Status passed = pass_feedback_on(*primary, spec_.name, current, stop_.get_token(), [&] {
     feedback_term_ = primary->term;
-    say("goes to " + whom);
+    say("sent to " + whom);
   });
   if (passed) return;
-  say(fmt::format("does not reach {}: {}", whom, passed.error().message));
+  say(fmt::format("could not be sent to {}: {}", whom, passed.error().message));
   // Back off, because the primary logs each refusal.
   if (passed.error().code == ErrorCode::kInvalid) rest_unless_stopped(stop_.get_token(), std::chrono::seconds(2));
 }
@@ -315,9 +315,9 @@ std::vector<StorageWait> ReplicaWal::waits() const {
   } else if (relay.safekeeper_id == 0) {
     waits.push_back({"WAL", relay.trouble, 0});
   } else if (!is_ready_ && replayed < start_lsn()) {
-    waits.push_back({"replay", fmt::format("{} MB to go", (start_lsn() - replayed) >> 20), replayed.bytes()});
+    waits.push_back({"replay", fmt::format("{} MB remaining", (start_lsn() - replayed) >> 20), replayed.bytes()});
   } else if (!is_ready_) {
-    waits.push_back({"a first snapshot", "PostgreSQL has not opened yet", 0});
+    waits.push_back({"a first snapshot", "PostgreSQL does not accept connections yet", 0});
   }
   return waits;
 }

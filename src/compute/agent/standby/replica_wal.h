@@ -94,10 +94,10 @@ class ReplicaWal final : public WalRole {
   pg::DecodedRecord decoded_;
   LsnTrail read_trail_;        // Used only by the lease thread.
 
-  mutable Mutex mutex_;  // Guards the next three fields.
-  mutable LsnTrail commit_trail_;
-  std::optional<StorageWait> step_;  // What the start is currently waiting for.
-  std::string feedback_ = "off";
+  mutable Mutex mutex_;
+  mutable LsnTrail commit_trail_ GUARDED_BY(mutex_);
+  std::optional<StorageWait> step_ GUARDED_BY(mutex_);  // What the start is currently waiting for.
+  std::string feedback_ GUARDED_BY(mutex_) = "off";
 
   std::vector<std::jthread> threads_;
 };

@@ -12,7 +12,8 @@ Status StaticWal::claim() {
     return {};
   }
   if (leased.error().code == ErrorCode::kLsnTooOld) {
-    leased.error().message += ": an endpoint holds its LSN only while it runs, a branch for good. Create it anew at a later one";
+    leased.error().hint = "An endpoint retains its LSN only while it runs. Create the endpoint again at a later LSN, "
+                          "or use a branch to retain an LSN permanently.";
   }
   return fail(std::move(leased).error());
 }
@@ -21,7 +22,7 @@ Status StaticWal::start(const LocalFiles&, vfs::CacheServer&, PageClient&) {
   renewer_ = start_chore(stop_.get_token(), std::chrono::seconds(1), [this] {
     const Status renewed = lease_.renew(start_lsn());
     if (renewed) return;
-    log::error("the lease is lost", {{"error", renewed.error()}});
+    log::error("could not renew the LSN lease", {{"error", renewed.error()}});
     events_.on_damaged();  // The next run fails to get a lease and reports why.
   });
   return {};

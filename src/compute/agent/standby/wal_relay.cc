@@ -38,7 +38,7 @@ Status WalRelay::listen() {
       ::listen(listener_.get(), 1) == 0) {
     return {};
   }
-  return fail_errno(fmt::format("listen on '{}' in the endpoint's folder", kRelaySocket), errno);
+  return fail_errno(fmt::format("listen on '{}' in the endpoint's directory", kRelaySocket), errno);
 }
 
 Status WalRelay::run(const std::stop_token& stop) {
@@ -68,7 +68,7 @@ Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
   HELIUM_TRY(receiver.send(welcome.ready_for_query().view()));
   while (true) {
     HELIUM_ASSIGN(const auto message, receiver.receive(kReceiverPatience));
-    if (!message || message->type != 'Q') return fail(ErrorCode::kClosed, "the walreceiver asks for nothing");
+    if (!message || message->type != 'Q') return fail(ErrorCode::kClosed, "the walreceiver sent no command");
     const std::string_view text = as_text(message->payload);
     HELIUM_ASSIGN(const wire::WalCommand command, wire::parse_wal_command(text.substr(0, text.find('\0'))));
     wire::MessageWriter out;
@@ -81,7 +81,7 @@ Result<Lsn> WalRelay::greet(walclient::PgSocket& receiver) const {
           .data_row({std::to_string(options_.system_identifier), "1", to_string(peers_.wal_service().commit_lsn), std::nullopt})
           .command_complete("IDENTIFY_SYSTEM");
     } else {
-      out.error_response("ERROR", "0A000", "compute_ctl knows IDENTIFY_SYSTEM and START_REPLICATION only");
+      out.error_response("ERROR", "0A000", "compute_ctl supports only IDENTIFY_SYSTEM and START_REPLICATION");
     }
     HELIUM_TRY(receiver.send(out.ready_for_query().view()));
   }
@@ -128,7 +128,7 @@ Status WalRelay::hear(walclient::PgSocket& receiver) {
   while (true) {
     HELIUM_ASSIGN(const auto message, receiver.receive(Timeout(0)));
     if (!message) return {};
-    if (message->type != 'd') return fail(ErrorCode::kClosed, "the walreceiver ends the stream");
+    if (message->type != 'd') return fail(ErrorCode::kClosed, "the walreceiver ended the stream");
     HELIUM_ASSIGN(const auto status, wire::parse_standby_message(message->payload));
     const MutexLock lock(mutex_);
     if (status) {

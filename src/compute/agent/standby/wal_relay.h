@@ -33,6 +33,7 @@ class WalRelay {
   };
   WalRelay(const EndpointSpec& spec, Peers& peers, Options options);
 
+  // Creates the socket. Call it before PostgreSQL starts.
   Status listen();
   // Serves one walreceiver at a time until a stop is requested. An error means that this run cannot follow the WAL any
   // further.
@@ -41,8 +42,8 @@ class WalRelay {
   struct State {
     Lsn received_lsn, replayed_lsn;  // As last reported by PostgreSQL.
     Bytes feedback;                  // PostgreSQL's last hot standby feedback message, unmodified.
-    uint64_t safekeeper_id = 0;      // 0 if none is connected. `trouble` then has the reason.
-    std::string trouble = "PostgreSQL has not asked for it";
+    uint64_t safekeeper_id = 0;      // 0 if none is connected. The next field then has the reason.
+    std::string trouble = "PostgreSQL has not requested WAL";
   };
   State state() const;
   Lsn replayed_lsn() const;
@@ -63,7 +64,7 @@ class WalRelay {
   std::chrono::steady_clock::time_point asked_at_;
 
   mutable Mutex mutex_;
-  State state_;  // Guarded by mutex_.
+  State state_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::compute

@@ -14,14 +14,15 @@ constexpr uint64_t kMegabyte = 1 << 20;
 Status set_lag_limit(ByLag<LagLimit>& limits, std::string_view name, std::string_view text) {
   const auto kind = std::ranges::find_if(kLagKinds, [&](LagKind each) { return name == kLagNames[each]; });
   if (kind == kLagKinds.end())
-    return fail(ErrorCode::kInvalid, fmt::format("backpressure knows no lag '{}': choose received, flushed or uploaded", name));
+    return fail(ErrorCode::kInvalid, fmt::format("unknown backpressure lag '{}'", name),
+                "Choose received, flushed or uploaded.");
   LagLimit limit;
   if (text != "off") {
     const size_t colon = text.find(':');
     limit = {parse_size(text.substr(0, colon)).value_or(0), colon == text.npos ? 0 : parse_size(text.substr(colon + 1)).value_or(0)};
     if (limit.soft_bytes < kMegabyte || limit.hard_bytes <= limit.soft_bytes) {
-      return fail(ErrorCode::kInvalid, fmt::format("backpressure {}={}: give a soft limit of 1MB or more and a higher hard one, like "
-                                                   "64MB:512MB, or 'off'", name, text));
+      return fail(ErrorCode::kInvalid, fmt::format("invalid backpressure limit {}={}", name, text),
+                  "Give a soft limit of at least 1MB and a higher hard limit, such as 64MB:512MB, or 'off'.");
     }
   }
   limits[*kind] = limit;

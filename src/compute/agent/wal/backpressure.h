@@ -46,6 +46,7 @@ struct Pressure {
   std::optional<LagKind> cause;  // Empty if WAL is not slowed.
   Seconds delay_per_mb{0};
 };
+// Computes the lags and the resulting delay from the commit LSN and the pageserver's positions.
 Pressure pressure_of(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions);
 
 // Tracks the amount of WAL whose delay has not been served yet. The delay is applied after the WAL has been sent, at

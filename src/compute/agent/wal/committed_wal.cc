@@ -34,7 +34,7 @@ Status CommittedWal::check_silence() {
   const auto itself = std::ranges::find(service.answering, source_.id, &Peers::Safekeeper::id);
   const bool has_more = itself != service.answering.end() && itself->commit_lsn > position_;
   if (Clock::now() - content_at_ < (has_more ? kFetchBackPatience : kSourcePatience)) return {};
-  return fail(ErrorCode::kTimeout, "it does not send what is committed");
+  return fail(ErrorCode::kTimeout, "timed out waiting for committed WAL");
 }
 
 Result<ByteView> CommittedWal::receive() {
@@ -46,12 +46,12 @@ Result<ByteView> CommittedWal::receive() {
       break;
     }
     if (message->type == 'E') return fail(walclient::to_error(message->payload));
-    if (message->type != 'd') return fail(ErrorCode::kClosed, "it ended the stream");
+    if (message->type != 'd') return fail(ErrorCode::kClosed, "the safekeeper ended the stream");
     HELIUM_ASSIGN(const wire::FeedMessage content, wire::parse_feed_message(message->payload));
     const auto* wal = std::get_if<wire::WalData>(&content);
     if (wal == nullptr) continue;
     if (wal->start != position_) {
-      return fail(ErrorCode::kCorrupt, fmt::format("WAL at {} came, {} was expected", to_string(wal->start), to_string(position_)));
+      return fail(ErrorCode::kCorrupt, fmt::format("received WAL at {}, but expected {}", to_string(wal->start), to_string(position_)));
     }
     peers_.note_commit(wal->wal_end);
     position_ = position_ + wal->bytes.size();
@@ -67,7 +67,7 @@ Result<ByteView> CommittedWal::next() {
   socket_.reset();
   const Error& error = wal.error();
   trouble_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
-                         error.message.empty() ? "it closed the connection" : error.message);
+                         error.message.empty() ? "the connection was closed" : error.message);
   // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
   if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;

@@ -53,7 +53,7 @@ class CommittedWal {
   std::optional<walclient::PgSocket> socket_;
   Clock::time_point content_at_;          // The last time that the safekeeper sent WAL or had none to send.
   std::map<uint64_t, Failure> failures_;  // The most recent failure, by safekeeper id.
-  std::string trouble_ = "no safekeeper answers";
+  std::string trouble_ = "no safekeeper responds";
 };
 
 // visit_records() feeds `wal` to the decoder and calls the visitor for each record that is now complete.

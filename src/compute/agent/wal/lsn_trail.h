@@ -18,6 +18,7 @@ class LsnTrail {
   using Clock = std::chrono::steady_clock;
   static constexpr size_t kSamplesMax = 4096;
 
+  // Records that the position was `lsn` at the time `now`. Ignores a position that has not advanced.
   void note(Clock::time_point now, Lsn lsn) {
     if (!samples_.empty() && lsn <= samples_.back().lsn) return;
     if (samples_.size() == kSamplesMax) {

@@ -48,7 +48,8 @@ Status OldWal::fill_start_segment(Lsn from) {
 void OldWal::fill_first_page() {
   const Status filled = fill_start_segment(first_page_lsn_);
   has_first_page_ = filled.has_value();
-  if (!filled) log::info("WAL from before the start can be read only after 8 kB of new WAL", {{"error", filled.error()}});
+  if (!filled) log::info("could not fetch the first WAL page: WAL from before the start is readable only after 8 kB "
+                         "of new WAL", {{"error", filled.error()}});
 }
 
 // Removes the oldest fetched segments. This is safe for readers, which have the file open. The segment that is being
@@ -67,7 +68,8 @@ Status OldWal::add_segment(uint64_t segno) {
   drop_segments();
   HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
   if (available < options_.keep_free_bytes + pg::kWalSegmentSize)
-    return fail(ErrorCode::kNoSpace, fmt::format("only {} MB are free: make room on the compute's disk", available >> 20));
+    return fail(ErrorCode::kNoSpace, fmt::format("not enough disk space to fetch WAL: only {} MB are free", available >> 20),
+                "Free some space on the compute's disk.");
   HELIUM_ASSIGN(const Bytes wal, options_.fetch(pg::wal_segment_start(segno), pg::wal_segment_start(segno + 1)));
   // Without a .done file, a checkpoint would have the segment archived again.
   if (!is_there(status_path(segno, ".ready"))) HELIUM_TRY(open_file(status_path(segno, ".done"), O_CREAT | O_WRONLY, 0600));
@@ -89,7 +91,8 @@ Status OldWal::bring(uint64_t segno) {
   if (const MutexLock lock(mutex_); !lacks(segno)) return {};
   if (segno < start_segno_) return add_segment(segno);
   if (!has_first_page_ && options_.commit_lsn() <= first_page_lsn_ + pg::kWalPageSize)
-    return fail(ErrorCode::kUnavailable, "PostgreSQL still writes to its first page of WAL: SELECT pg_switch_wal() ends that");
+    return fail(ErrorCode::kUnavailable, "PostgreSQL is still writing to its first WAL page",
+                "Run 'SELECT pg_switch_wal()'.");
   HELIUM_TRY(fill_start_segment(pg::wal_segment_start(segno)));
   const MutexLock lock(mutex_);
   has_start_segment_ = true;
@@ -126,14 +129,14 @@ void OldWal::ask(vfs::WalRequest request) {
 
 void OldWal::run(const std::stop_token& stop) {
   MutexLock lock(mutex_);
-  while (asked_.wait(lock, stop, [&] { return !requests_.empty(); }) && !stop.stop_requested()) {
+  while (asked_.wait(lock, stop, [&]() REQUIRES(mutex_) { return !requests_.empty(); }) && !stop.stop_requested()) {
     const vfs::WalRequest request = std::move(requests_.front());
     requests_.pop_front();
     lock.unlock();
     const Status brought = bring(request.segno);
     // Log the cause here, because the reader only gets a generic PostgreSQL error.
     if (!brought && std::exchange(complained_of_, request.segno) != request.segno)
-      log::info("cannot fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", brought.error()}});
+      log::info("could not fetch old WAL", {{"segment", pg::wal_segment_name(1, request.segno)}, {"error", brought.error()}});
     request.answer(errno_for_reader(brought));
     lock.lock();
   }

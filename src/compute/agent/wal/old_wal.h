@@ -6,7 +6,8 @@
 // PostgreSQL reads it into its WAL buffers, because PostgreSQL later writes and sends that page from the buffers.
 // Errors: they are logged, and the waiting process receives an errno. That is ENOENT if the WAL has expired, EAGAIN if
 // it is not committed yet, ENOSPC or EIO.
-// Threads: it fetches on its own thread. Any thread may call ask() and archive_segno(), which never wait for a fetch.
+// Threads: it fetches on its own thread. Any thread may submit a request or call archive_segno(). Neither waits for a
+// fetch.
 
 #pragma once
 
@@ -39,11 +40,15 @@ class OldWal {
   explicit OldWal(Options options);
 
   // --- Call the next three methods before PostgreSQL starts.
+  // Fetches the part of the start LSN's page that precedes the start LSN. A failure is logged.
   void fill_first_page();
+  // Fetches the segment on the calling thread, unless it is already in pg_wal.
   Status bring(uint64_t segno);
   // Marks the segments [from, upto) as ready for archiving. PostgreSQL itself marks `upto` and later segments.
   Status resume_archive(uint64_t from, uint64_t upto);
 
+  // Handles a process's request for a segment. Responds at once if no fetch is needed, and queues the request
+  // otherwise.
   void ask(vfs::WalRequest request);
   // Returns the first segment that is not archived yet. Call it after resume_archive().
   uint64_t archive_segno() const;
@@ -51,7 +56,7 @@ class OldWal {
 
  private:
   void run(const std::stop_token& stop);
-  bool lacks(uint64_t segno) const;  // Requires mutex_.
+  bool lacks(uint64_t segno) const REQUIRES(mutex_);
   Status fill_start_segment(Lsn from);
   Status add_segment(uint64_t segno);
   void drop_segments();
@@ -65,12 +70,12 @@ class OldWal {
   std::deque<uint64_t> fetched_;  // Fetched segments, oldest first.
   std::optional<uint64_t> complained_of_;
 
-  mutable Mutex mutex_;  // Guards the following fields.
+  mutable Mutex mutex_;
   std::condition_variable_any asked_;
-  std::deque<vfs::WalRequest> requests_;
-  bool has_start_segment_ = false;
-  uint64_t archive_from_ = 0;
-  std::optional<uint64_t> with_archiver_;  // The last segment that the archiver requested. It archives in order.
+  std::deque<vfs::WalRequest> requests_ GUARDED_BY(mutex_);
+  bool has_start_segment_ GUARDED_BY(mutex_) = false;
+  uint64_t archive_from_ GUARDED_BY(mutex_) = 0;
+  std::optional<uint64_t> with_archiver_ GUARDED_BY(mutex_);  // The last segment that the archiver requested. It archives in order.
   std::jthread thread_;
 };
 

@@ -62,8 +62,9 @@ Status PrimaryLock::end_older_primaries() const {
     if (older.pid <= 0 || living_descendants(older.pid).empty()) continue;
     log::info("killing the PostgreSQL of an older primary", {{"term", older.term}, {"agent_pid", older.pid}});
     if (kill_descendants(older.pid, kOldPrimaryKillTimeout)) continue;
-    return fail(ErrorCode::kTimeout, fmt::format("the previous primary of this branch cannot be killed, and would serve old "
-                                                 "rows: end process {} and its children, then start again", older.pid));
+    return fail(ErrorCode::kTimeout, fmt::format("could not kill the previous primary of this branch (process {}), "
+                                                 "which would serve stale rows", older.pid),
+                "Kill that process and its children, then start the endpoint again.");
   }
   if (term_holders(fd_, term_ + 1, wire::kTermMax + 1).empty()) return {};
   return fail(ErrorCode::kFenced, "another compute on this machine took the timeline over");

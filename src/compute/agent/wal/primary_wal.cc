@@ -72,7 +72,7 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
     proposer->stop();  // Otherwise it could still win the election unnoticed.
     const ErrorCode code = elected.error().code;
     if (definite(code) || code == ErrorCode::kFenced) {
-      return fail(std::move(elected).error().context("win a term at the safekeepers"));
+      return fail(std::move(elected).error().context("could not win the election at the safekeepers"));
     }
     std::this_thread::sleep_for(milliseconds(50));
   }
@@ -84,9 +84,10 @@ Status PrimaryWal::claim() {
   electing_ = false;
   if (const Lsn committed = heritage().commit_lsn; elected_.start_lsn < committed) {
     return fail(ErrorCode::kExists,
-                fmt::format("the safekeepers were put back to an earlier state: their WAL ends at {}, but this endpoint has "
-                            "committed WAL up to {}. Put their newest directories back, or see 'helium doctor'",
-                            to_string(elected_.start_lsn), to_string(committed)));
+                fmt::format("the safekeepers were put back to an earlier state: their WAL ends at {}, but this "
+                            "endpoint has committed WAL up to {}",
+                            to_string(elected_.start_lsn), to_string(committed)),
+                "Restore their newest directories, or run 'helium doctor'.");
   }
   term_ = elected_.term;
   start_lsn_ = elected_.start_lsn.bytes();
@@ -99,7 +100,7 @@ Result<wire::BootstrapReply> PrimaryWal::bootstrap(PageClient& client) {
   if (!reply) return reply;
   if (elected_.system_id != 0 && reply->system_identifier != elected_.system_id) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("system identifier {} at the pageserver, {} at the safekeepers: they do not belong together",
+                fmt::format("the pageserver has system identifier {}, but the safekeepers have {}",
                             reply->system_identifier, elected_.system_id));
   }
   return reply;
@@ -133,8 +134,8 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
   cache_ = &cache;
   HELIUM_TRY(feedback_.prepare(term()));
   HELIUM_TRY(start_keeping(files, client));
-  proposer_->append(start_lsn(), files.checkpoint().wal);
-  throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, *proposer_);
+  elected_proposer().append(start_lsn(), files.checkpoint().wal);
+  throttle_ = std::make_unique<WalThrottle>(spec_.lag_limits, client, elected_proposer());
   shipper_ = std::make_unique<WalShipper>(WalShipper::Options{
       .wal_folder = std::filesystem::path(kPgdata) / "pg_wal",
       .start = files.checkpoint().end_lsn,
@@ -142,11 +143,11 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
       .append =
           [this](Lsn start, ByteView wal) {
             throttle_->pace(wal.size(), *loop_);
-            proposer_->append(start, wal);
+            elected_proposer().append(start, wal);
             // Send this piece while the next one is being read.
             if (wal.size() >= kLargePieceBytes) loop_->turn(Timeout(0));
           },
-      .commit_lsn = [this] { return proposer_->commit_lsn(); },
+      .commit_lsn = [this] { return elected_proposer().commit_lsn(); },
       .publish_flushed = [this](uint64_t seq) { cache_->wal().publish_flushed(seq); },
       .publish_unclear = [this](uint64_t seq) { cache_->wal().publish_unclear(seq); },
   });
@@ -159,7 +160,7 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 // The shipping thread's loop. This one thread handles a commit from PostgreSQL's WAL write until its sync returns.
 void PrimaryWal::ship() {
   vfs::WalWords& words = cache_->wal();
-  loop_.emplace(*proposer_, words.bell());
+  loop_.emplace(elected_proposer(), words.bell());
   for (uint64_t seen_seq = 0; !shipping_ends_;) {
     if (!words.sleep(seen_seq, [this] { loop_->turn(kWalWait); })) loop_->turn(Timeout(0));
     throttle_->look();
@@ -169,7 +170,7 @@ void PrimaryWal::ship() {
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
     if (shipped) continue;
     if (!canceled()) {
-      log::error("PostgreSQL's WAL cannot be shipped", {{"error", shipped.error()}});
+      log::error("could not send PostgreSQL's WAL to the safekeepers", {{"error", shipped.error()}});
       events_.on_damaged();
     }
     break;
@@ -216,7 +217,7 @@ std::string PrimaryWal::whom_the_quorum_lacks(std::optional<Lsn> upto) const {
   std::string text;
   for (const auto& each : safekeepers()) {
     if (upto ? each.connected && each.flush_lsn >= *upto : each.error.empty()) continue;
-    const std::string why = each.error.empty() ? "it does not answer" : each.error;
+    const std::string why = each.error.empty() ? "no response" : each.error;
     text += fmt::format("{}safekeeper {} at {}: {}", text.empty() ? "" : ", ", each.id, to_string(each.address), why);
   }
   return text;
@@ -240,12 +241,13 @@ Heritage PrimaryWal::heritage() const {
 }
 
 void PrimaryWal::look_after(std::chrono::steady_clock::time_point now) {
-  const Lsn committed = proposer_->commit_lsn();
-  if (!proposer_->is_abandoned() || committed != abandoned_at_) {
+  const Lsn committed = elected_proposer().commit_lsn();
+  if (!elected_proposer().is_abandoned() || committed != abandoned_at_) {
     abandoned_at_ = committed;
     abandoned_since_ = now;
   } else if (now - abandoned_since_ >= kAbandonedPatience) {
-    log::warn("safekeepers that commits need have promised a later term, which nobody won: starting anew to get them back",
+    log::warn("safekeepers needed for a quorum have promised a later term, which nobody won: restarting with a new "
+              "election",
               {{"timeline", spec_.timeline.timeline}, {"term", term_.load()}, {"committed", committed}});
     events_.on_damaged();
   }
@@ -261,20 +263,20 @@ void PrimaryWal::on_stopped() {
   const Result<LastWal> last =
       build_last_wal(kPgdata, end_of_wal, spec_.pg_version, spec_.timeline.timeline, read_sequences(*cache_), messages);
   if (!last) {
-    log::warn("the last state of statistics, slots and sequences is not kept", {{"error", last.error()}});
+    log::warn("could not save the last state of statistics, slots and sequences", {{"error", last.error()}});
     return;
   }
   if (last->wal.empty()) return;
   const milliseconds patience = kLastFilesPatience + milliseconds(last->wal.size() / kLastFilesBytesPerMs);
-  proposer_->append(end_of_wal, last->wal);
+  elected_proposer().append(end_of_wal, last->wal);
   // Set the seal even if the wait below times out. The next start checks whether this WAL was committed.
   if (spec_.warmth.keeps) seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, keeper_->cache_token()};
-  if (const Status committed = proposer_->wait_commit(last->end, patience); !committed) {
+  if (const Status committed = elected_proposer().wait_commit(last->end, patience); !committed) {
     if (fenced()) return;  // The compute that took over continues from what was committed.
-    log::warn("the last state of statistics, slots and sequences may not be kept", {{"error", committed.error()}});
+    log::warn("the last state of statistics, slots and sequences may not have been saved", {{"error", committed.error()}});
     return;
   }
-  log::info("statistics, slots and sequences are kept",
+  log::info("saved statistics, slots and sequences",
             {{"files", last->files}, {"sequences", last->sequences}, {"lsn", last->end}});
 }
 

@@ -45,7 +45,7 @@ class PrimaryWal final : public WalRole {
 
   void cancel() override;
   uint64_t term() const override { return term_.load(); }
-  TermHistory term_history() const override { return proposer_->term_history(); }
+  TermHistory term_history() const override { return elected_proposer().term_history(); }
   Lsn start_lsn() const override { return Lsn(start_lsn_.load()); }
   Lsn read_lsn() const override { return shipped_lsn(); }
   std::vector<StorageWait> waits() const override;
@@ -70,9 +70,11 @@ class PrimaryWal final : public WalRole {
 
   // These two return null until start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
-  walclient::WalProposer* proposer() const { return started_ ? proposer_.get() : nullptr; }
+  walclient::WalProposer* proposer() const { return started_ ? &elected_proposer() : nullptr; }
 
  private:
+  // Call it only after claim() has succeeded. It needs no lock, because proposer_ does not change after the election.
+  walclient::WalProposer& elected_proposer() const NO_THREAD_SAFETY_ANALYSIS { return *proposer_; }
   Result<walclient::WalProposer::Elected> elect();
   Status start_keeping(const LocalFiles& files, PageClient& client);
   void ship();
@@ -101,9 +103,9 @@ class PrimaryWal final : public WalRole {
   Lsn abandoned_at_;  // The commit LSN when the term was found abandoned.
   std::chrono::steady_clock::time_point abandoned_since_;
 
-  mutable Mutex mutex_;  // Guards the next two fields until the election is won.
-  Heritage heritage_;         // The state from before the current proposer was created.
-  std::shared_ptr<walclient::WalProposer> proposer_;
+  mutable Mutex mutex_;
+  Heritage heritage_ GUARDED_BY(mutex_);         // The state from before the current proposer was created.
+  std::shared_ptr<walclient::WalProposer> proposer_ GUARDED_BY(mutex_);
 
   vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<OldWal> old_wal_;

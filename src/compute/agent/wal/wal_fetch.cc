@@ -15,7 +15,7 @@ constexpr Timeout kFirstAttempt{250};
 
 Status may_go_on(const WalFetch& fetch, Clock::time_point deadline) {
   if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
-  return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "the safekeeper gives no more");
+  return Clock::now() < deadline ? Status() : fail(ErrorCode::kUnavailable, "timed out waiting for WAL from the safekeeper");
 }
 
 // A connection attempt cannot be canceled, so the first attempts have short timeouts.
@@ -44,7 +44,7 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
     // Keepalives do not extend the deadline, because the safekeeper may not have WAL up to `upto`.
     if (data == nullptr) continue;
     if (data->start != at())
-      return fail(ErrorCode::kUnavailable, fmt::format("WAL at {} came, {} was expected", to_string(data->start), to_string(at())));
+      return fail(ErrorCode::kUnavailable, fmt::format("received WAL at {}, but expected {}", to_string(data->start), to_string(at())));
     const ByteView more = data->bytes.first(std::min<uint64_t>(data->bytes.size(), fetch.upto - at()));
     wal.insert(wal.end(), more.begin(), more.end());
     deadline = Clock::now() + fetch.patience;
@@ -61,7 +61,7 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
   Bytes wal;
   if (fetch.from == fetch.upto) return wal;
   wal.reserve(fetch.upto - fetch.from);
-  Error error{ErrorCode::kUnavailable, "no safekeeper is known"};
+  Error error{ErrorCode::kUnavailable, "no safekeeper address is known"};
   for (const HostPort& safekeeper : safekeepers) {
     const Status fetched = fetch_from(safekeeper, fetch, wal);
     if (fetched) return wal;

@@ -64,7 +64,8 @@ Result<WalShipper::NextRecord> WalShipper::next_record(Lsn from, Lsn written_upt
 // checked.
 Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, const Written& written) {
   if (record.end > written.insert_upto) {
-    return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {}: its length leads to {}, PostgreSQL is at {}",
+    return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {} would end at {}, after PostgreSQL's insert "
+                                                  "position {}",
                                                   to_string(record.start), to_string(record.end), to_string(written.insert_upto))};
   }
   constexpr size_t kPrevAt = 8, kPrevEnd = 16;  // xl_prev
@@ -72,7 +73,7 @@ Result<std::optional<Error>> WalShipper::doubt_header(const NextRecord& record, 
   if (!prev_start.is_valid() || pg::wal_page_offset(record.start) + kPrevEnd > pg::kWalPageSize) return std::nullopt;
   HELIUM_ASSIGN(const ByteView head, read(record.start, record.start + kPrevEnd, written.written_upto));
   if (const Lsn prev(load<uint64_t>(&head[kPrevAt])); prev != prev_start) {
-    return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {}: names {} as the record before it, which is at {}",
+    return Error{ErrorCode::kCorrupt, fmt::format("WAL record at {} has incorrect prev-link {}, expected {}",
                                                   to_string(record.start), to_string(prev), to_string(prev_start))};
   }
   return std::nullopt;
@@ -148,7 +149,7 @@ Status WalShipper::wait_for_clarity(uint64_t seq, Stop stop) {
   if (unclear_.record_start != stop.record_start) unclear_ = {stop.record_start, 0, now};
   ++unclear_.rounds;
   if (unclear_.rounds >= kUnclearRoundsMin && now - unclear_.since >= options_.patience)
-    return fail(std::move(*stop.doubt).context("parse the last page of WAL, which PostgreSQL wrote and syncs"));
+    return fail(std::move(*stop.doubt).context("parse the last WAL page that PostgreSQL is syncing"));
   options_.publish_unclear(seq);
   return {};
 }

@@ -17,7 +17,7 @@
 //
 // Units: LSNs are record ends, and sequence numbers count writes. Ownership: the callbacks must outlive the shipper.
 // Errors: ship() fails if WAL that PostgreSQL must have completed cannot be read or parsed, or if a record stays
-// unclear for the timeout `patience`. Do not call ship() again after an error.
+// unclear for longer than the timeout. Do not call ship() again after an error.
 // Threads: one thread calls ship(). Any thread may call the other methods.
 
 #pragma once
@@ -87,7 +87,7 @@ class WalShipper {
     std::optional<Error> error;  // Why the next record is invalid. Empty if bytes are only missing.
   };
   Parsed parse(ByteView bytes, Lsn insert_upto);
-  // Describes why no more WAL could be shipped. If `doubt` is empty, there was nothing to ship or the next record is
+  // Describes why no more WAL could be shipped. If it has no error, there was nothing to ship or the next record is
   // still being written.
   struct Stop {
     bool shipped = false;  // True if records were shipped, so that the caller should continue.
@@ -122,7 +122,7 @@ class WalShipper {
     Lsn position;
   };
   Mutex mutex_;
-  std::deque<Waiting> waiting_;  // Guarded by mutex_. Ascending in both seq and position.
+  std::deque<Waiting> waiting_ GUARDED_BY(mutex_);  // Ascending in both seq and position.
 };
 
 }  // namespace helium::compute

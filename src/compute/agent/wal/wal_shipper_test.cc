@@ -195,7 +195,7 @@ TEST_F(WalShipperTest, ASwitchShipsTheRestOfItsSegment) {
   WalShipper shipper = make_shipper(start);
   write_pages(stream, switch_end);
   ASSERT_TRUE(shipper.ship(written_));
-  EXPECT_EQ(shipper.shipped_lsn(), stream.ends[0]) << "the zeros behind the switch are not written yet";
+  EXPECT_EQ(shipper.shipped_lsn(), stream.ends[0]) << "the zeros after the switch are not written yet";
   write_pages(stream, segment_end);
   ASSERT_TRUE(shipper.ship(written_));
   expect_shipped(stream, segment_end);

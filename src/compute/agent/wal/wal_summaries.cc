@@ -21,7 +21,7 @@ Status take_time_off(const std::filesystem::path& path) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDWR));
   std::byte seconds[sizeof(int64_t)];
   const off_t size = ::lseek(file.get(), -off_t{sizeof seconds}, SEEK_END);
-  if (size < 0) return fail(ErrorCode::kCorrupt, fmt::format("the timeline's '{}' is too short", path.string()));
+  if (size < 0) return fail(ErrorCode::kCorrupt, fmt::format("WAL summary file '{}' is too short", path.string()));
   HELIUM_TRY(pread_exact(file, seconds, static_cast<uint64_t>(size)));
   const timespec times[2] = {{0, UTIME_OMIT}, {load<int64_t>(seconds), 0}};
   if (::ftruncate(file.get(), size) != 0 || ::futimens(file.get(), times) != 0)

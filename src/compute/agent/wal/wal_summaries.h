@@ -24,7 +24,9 @@ class WalSummaries {
   // before PostgreSQL starts.
   Status resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal);
 
+  // Adds to `changes` the summary files that were created or removed since they were last saved.
   void add_changes(FileChanges& changes) const;
+  // Records that these changes are in WAL.
   void note_told(const FileChanges& changes);
 
  private:

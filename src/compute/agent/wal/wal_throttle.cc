@@ -67,11 +67,11 @@ std::string WalThrottle::next_wal_source(Lsn commit_lsn) {
 void WalThrottle::tell_log(Clock::time_point now, const Pressure& present) {
   if (const std::optional<LagKind> cause = present.cause) {
     if (std::exchange(slowed_at_, now)) return;
-    log::info("writers are slowed: the pageserver lags",
+    log::info("throttling writes because the pageserver lags",
               {{"lag", kLagNames[*cause]}, {"bytes", present.lag_bytes[*cause]}, {"soft_bytes", limits_[*cause].soft_bytes}});
   } else if (slowed_at_ && now - *slowed_at_ >= kPressureIsOver) {
     slowed_at_.reset();
-    log::info("writers are no longer slowed", {{"waited_seconds_total", waited().count()}});
+    log::info("writes are no longer throttled", {{"waited_seconds_total", waited().count()}});
   }
 }
 

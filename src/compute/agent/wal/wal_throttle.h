@@ -3,7 +3,7 @@
 //
 // Ownership: `client` and `proposer` must outlive it. Errors: none. WAL is not slowed if the pageserver does not
 // respond.
-// Threads: it has no thread. look() and pace() run on the shipper's thread. Any thread may call the other methods.
+// Threads: it has no thread. The first two methods run on the shipper's thread. Any thread may call the other methods.
 
 #pragma once
 
