@@ -20,7 +20,7 @@ class Notice {
  private:
   Mutex mutex_;
   CondVar changed_;
-  bool is_over_ = false;
+  bool is_over_ GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 
