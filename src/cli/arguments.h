@@ -15,29 +15,32 @@ namespace helium::cli {
 using Action = std::function<Status()>;
 
 struct CommandLine {
-  CLI::App app{"Helium: serverless, branchable PostgreSQL on one machine.\n"
-               "State lives in .helium in the current directory, or in $HELIUM_REPO_DIR.",
+  CLI::App app{"Helium is serverless PostgreSQL with branching. It runs on one machine.\nThe cluster's data is in "
+               "$HELIUM_REPO_DIR, or by default in .helium in the current directory.",
                "helium"};
   Action action;
 };
 
 inline CLI::App* add_command(CLI::App& parent, const std::string& name, const std::string& description) {
   CLI::App* command = parent.add_subcommand(name, description);
-  command->set_help_flag("-h,--help", "print this help");
+  command->set_help_flag("-h,--help", "Print this help and exit.");
   return command;
 }
 
+// Adds a command that selects `action` to be run after parsing.
 inline CLI::App* add_action(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
                             Action action) {
   return add_command(parent, name, description)->callback([&line, action] { line.action = action; });
 }
 
+// Adds a command that requires one of its subcommands.
 inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std::string& description) {
   CLI::App* group = add_command(parent, name, description);
   group->require_subcommand(1);
   return group;
 }
 
+// Opens the cluster, and calls command(cluster, options).
 Status on_the_cluster(auto command, const auto& options) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   return command(cluster, options);
@@ -49,11 +52,11 @@ inline void add_mode(CLI::App* command, StopMode& mode) {
           "-m,--mode",
           [&mode](const std::string& text) {
             if (text != "fast" && text != "immediate") {
-              throw CLI::ValidationError(fmt::format("-m {}: choose 'fast' or 'immediate'", text));
+              throw CLI::ValidationError(fmt::format("invalid value '{}' for -m: it must be 'fast' or 'immediate'", text));
             }
             mode = text == "fast" ? StopMode::kFast : StopMode::kImmediate;
           },
-          "fast: end cleanly; immediate: end at once, nothing acknowledged is lost")
+          "How to stop. 'fast' shuts down cleanly. 'immediate' stops at once, without losing committed transactions.")
       ->type_name("fast|immediate")
       ->default_str("fast");
 }
@@ -63,36 +66,43 @@ inline void add_port(CLI::App* command, const std::string& name, uint16_t& port,
 }
 
 inline void add_new_cluster(CLI::App* command, NewCluster& cluster) {
-  command->add_option("--pg-version", cluster.pg_version, "major version of PostgreSQL, 14 to 18")->capture_default_str();
+  command->add_option("--pg-version", cluster.pg_version, "Major version of PostgreSQL, from 14 to 18.")->capture_default_str();
   CLI::Option* on = command->add_flag_callback("--data-checksums", [&cluster] { cluster.data_checksums = true; },
-                                               "pages have checksums; that is so from 18 on if nothing is said");
-  command->add_flag_callback("--no-data-checksums", [&cluster] { cluster.data_checksums = false; }, "they have none")
+                                               "Enable data page checksums. They are enabled by default from "
+                                            "PostgreSQL 18 on.");
+  command->add_flag_callback("--no-data-checksums", [&cluster] { cluster.data_checksums = false; }, "Disable data page checksums. They are disabled by default up to "
+                                            "PostgreSQL 17.")
       ->excludes(on);
 }
 
 // Rejects an empty value, so that an unset shell variable cannot select "now" or the default tenant.
 inline CLI::Option* not_empty(CLI::Option* option) {
-  return option->check([](const std::string& text) { return std::string(text.empty() ? "it is empty" : ""); });
+  return option->check([](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
 }
 
 inline void add_tenant_id(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
-  not_empty(command->add_option(option, tenant_id, "the tenant; the default one if not given"));
+  not_empty(command->add_option(option, tenant_id, "ID of the tenant, or name of the project. Default: the default tenant."));
 }
 
 inline void add_moment(CLI::App* command, const std::string& lsn_option, Moment& moment) {
   CLI::Option* lsn = command->add_option(lsn_option, moment.lsn,
-                                         "position in the WAL (0/16F9A00), rounded down to the end of a transaction; "
-                                         "without it or --at: everything acknowledged so far");
-  not_empty(command->add_option("--at", moment.time, "a time, with its zone: '2026-11-22 06:00:00+00'"))->excludes(not_empty(lsn));
+                                         "WAL position (LSN) to use, for example 0/16F9A00. It is rounded down to "
+                                         "the end of a transaction. Default, unless --at is given: the latest commit.");
+  not_empty(command->add_option("--at", moment.time, "Point in time to use, with a time zone, for example '2026-11-22 "
+                                            "06:00:00+00'."))->excludes(not_empty(lsn));
 }
 
-inline void add_budgets(CLI::App* command, PageserverConfig& pageserver, const std::string& usual_disk, const std::string& usual_memory) {
+inline void add_budgets(CLI::App* command, PageserverConfig& pageserver, const std::string& default_disk,
+                        const std::string& default_memory, const std::string& default_job) {
   command->add_option("--disk-budget", pageserver.disk_budget,
-                      "how much of the layers stays on a pageserver's disk, like 100GB; without it, " + usual_disk);
+                      "Maximum size of the layer files on a pageserver's local disk, for example 100GB. Other layers "
+                      "are read from the object store when needed. Default: " + default_disk + ".");
   command->add_option("--memory-budget", pageserver.memory_budget,
-                      "a pageserver's memory for WAL that is not in layers yet; without it, " + usual_memory);
+                      "Memory that a pageserver uses for WAL that is not yet written to layer files, for example "
+                      "2GB. Default: " + default_memory + ".");
   command->add_option("--job-budget", pageserver.job_budget,
-                      "what a pageserver's compaction writes a second, before compression, like 256MB; 0: no limit");
+                      "Maximum amount of data that a pageserver's compaction writes per second, measured before "
+                      "compression. 0 means no limit. Default: " + default_job + ".");
 }
 
 void add_tenant_commands(CommandLine& line);

@@ -5,60 +5,69 @@
 namespace helium::cli {
 
 void add_tenant_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "tenant", "tenants, and how much history they keep (a tenant owns branches)");
+  CLI::App* group = add_group(line.app, "tenant", "Manage tenants and their history retention. A tenant is a project: a "
+                                            "set of branches.");
 
   static TenantCreateOptions create;
-  CLI::App* command = add_command(*group, "create", "create a tenant with a first branch 'main'");
-  command->add_option("--tenant-id", create.tenant_id, "32 hex digits; a new one if not given");
-  command->add_option("--timeline-id", create.timeline_id, "32 hex digits for the first branch; a new one if not given");
+  CLI::App* command = add_command(*group, "create", "Create a tenant with an initial branch named 'main'.");
+  command->add_option("--tenant-id", create.tenant_id, "ID of the new tenant, as 32 hex digits. Default: a random ID.");
+  command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the initial branch, as 32 hex digits. Default: a "
+                                            "random ID.");
   add_new_cluster(command, create.cluster);
-  command->add_option("--pageserver", create.pageserver, "which pageserver has it; the one with the fewest tenants if not given");
-  command->add_flag("--set-default", create.set_default, "use this tenant where no --tenant-id is given");
+  command->add_option("--pageserver", create.pageserver, "ID of the pageserver that stores the tenant. Default: the pageserver "
+                                            "with the fewest tenants.");
+  command->add_flag("--set-default", create.set_default, "Make this the default tenant, which commands use if --tenant-id is "
+                                            "not given.");
   command->callback([&line] { line.action = [] { return create_tenant_command(create); }; });
 
   static bool as_json = false;
-  command = add_command(*group, "list", "list tenants");
-  command->add_flag("--json", as_json, "as JSON");
+  command = add_command(*group, "list", "List all tenants.");
+  command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_tenants(as_json); }; });
 
   static std::string id;
-  command = add_command(*group, "set-default", "choose the tenant that commands use without --tenant-id");
-  command->add_option("--tenant-id,tenant_id", id, "the tenant")->required();
+  command = add_command(*group, "set-default", "Set the default tenant, which commands use if --tenant-id is not "
+                                            "given.");
+  command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
   command->callback([&line] { line.action = [] { return set_default_tenant(id); }; });
 }
 
 void add_timeline_commands(CommandLine& line) {
   CLI::App* group =
-      add_group(line.app, "timeline", "create, list, restore and delete branches (a branch is a timeline with a name)");
+      add_group(line.app, "timeline", "Create, list, restore and delete branches. A timeline is the storage of a "
+                                      "branch.");
 
   static TimelineCreateOptions create;
-  CLI::App* command = add_command(*group, "create", "create a branch with no ancestor: an empty PostgreSQL cluster");
-  command->add_option("--branch-name", create.branch_name, "its name")->required();
+  CLI::App* command = add_command(*group, "create", "Create a branch that has no parent and contains an empty PostgreSQL "
+                                            "cluster.");
+  command->add_option("--branch-name", create.branch_name, "Name of the new branch.")->required();
   add_tenant_id(command, create.tenant_id);
-  command->add_option("--timeline-id", create.timeline_id, "32 hex digits; a new one if not given");
+  command->add_option("--timeline-id", create.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   add_new_cluster(command, create.cluster);
   command->callback([&line] { line.action = [] { return create_timeline_command(create); }; });
 
   static BranchOptions branch;
-  command = add_command(*group, "branch", "branch off another branch, now or at an earlier time or LSN");
-  command->add_option("--branch-name", branch.branch_name, "name of the new branch")->required();
-  command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "where it leaves from")->capture_default_str();
+  command = add_command(*group, "branch", "Create a branch from the current state of another branch, or from an "
+                                          "earlier time or LSN.");
+  command->add_option("--branch-name", branch.branch_name, "Name of the new branch.")->required();
+  command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.")->capture_default_str();
   add_moment(command, "--ancestor-start-lsn", branch.moment);
   add_tenant_id(command, branch.tenant_id);
-  command->add_option("--timeline-id", branch.timeline_id, "32 hex digits; a new one if not given");
+  command->add_option("--timeline-id", branch.timeline_id, "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   command->callback([&line] { line.action = [] { return on_the_cluster(branch_timeline, branch); }; });
 
   static std::string tenant_id;
   static bool as_json = false;
-  command = add_command(*group, "list", "show the tree of branches");
+  command = add_command(*group, "list", "Show a tenant's branches as a tree.");
   add_tenant_id(command, tenant_id);
-  command->add_flag("--json", as_json, "as JSON");
+  command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_timelines(tenant_id, as_json); }; });
 
   static std::string rebuilt;
   command = add_command(*group, "rebuild",
-                        "make what the pageserver has of a branch, and of its branches, anew from WAL (docs/operations/verify.md)");
-  command->add_option("name", rebuilt, "the branch")->required();
+                        "Discard the pageserver's data for a branch and its descendants, and rebuild it from WAL. "
+                        "See docs/operations/verify.md.");
+  command->add_option("name", rebuilt, "Name of the branch.")->required();
   add_tenant_id(command, tenant_id);
   command->callback([&line] { line.action = [] { return rebuild_timeline(rebuilt, tenant_id); }; });
 }
@@ -66,11 +75,14 @@ void add_timeline_commands(CommandLine& line) {
 void add_transfer_commands(CommandLine& line) {
   CLI::App& timeline = *line.app.get_subcommand("timeline");
   static ImportOptions in;
-  CLI::App* command = add_command(timeline, "import", "make a branch of a stock PostgreSQL cluster (docs/guides/import-export.md)");
-  CLI::Option* from = command->add_option("--from", in.from, "a stopped data directory, or a base backup: its folder or its base.tar");
-  not_empty(command->add_option("--from-server", in.from_server, "a running server: 'host=HOST port=PORT user=USER', or a URI"))
+  CLI::App* command = add_command(timeline, "import", "Import an existing PostgreSQL cluster as a new branch. See "
+                                            "docs/guides/import-export.md.");
+  CLI::Option* from = command->add_option("--from", in.from, "Path of the source: the data directory of a stopped server, or a base "
+                                            "backup (its directory or its base.tar).");
+  not_empty(command->add_option("--from-server", in.from_server, "Connection string of a running server to import: 'host=HOST port=PORT "
+                                            "user=USER', or a URI."))
       ->excludes(not_empty(from));
-  command->add_option("--branch-name,--branch", in.branch_name, "name of the new branch")->capture_default_str();
+  command->add_option("--branch-name,--branch", in.branch_name, "Name of the new branch.")->capture_default_str();
   add_tenant_id(command, in.tenant_id);
   command->callback([&line] {
     if (in.from.empty() && in.from_server.empty()) throw CLI::RequiredError("--from or --from-server");
@@ -78,9 +90,9 @@ void add_transfer_commands(CommandLine& line) {
   });
 
   static ExportOptions out;
-  command = add_command(timeline, "export", "write a branch as a data directory that stock PostgreSQL starts on");
-  not_empty(command->add_option("--to", out.to, "a new or empty folder"))->required();
-  not_empty(command->add_option("--branch-name,--branch", out.branch_name, "the branch"))->capture_default_str();
+  command = add_command(timeline, "export", "Export a branch as a data directory for plain PostgreSQL.");
+  not_empty(command->add_option("--to", out.to, "Directory to write to. It must be empty or not exist yet."))->required();
+  not_empty(command->add_option("--branch-name,--branch", out.branch_name, "Name of the branch to export."))->capture_default_str();
   add_moment(command, "--lsn", out.moment);
   add_tenant_id(command, out.tenant_id);
   command->callback([&line] { line.action = [] { return export_timeline(out); }; });
@@ -89,40 +101,46 @@ void add_transfer_commands(CommandLine& line) {
 void add_history_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static TenantConfigOptions config;
-  CLI::App* command = add_command(tenant, "config", "show or change how much history is kept");
+  CLI::App* command = add_command(tenant, "config", "Show or change a tenant's history retention settings.");
   add_tenant_id(command, config.tenant_id);
   not_empty(command->add_option("--pitr-interval", config.pitr_interval,
-                                "so far back one can branch and restore: 7d, 36h, 0. What is given up is gone"));
+                                "Retention period: how far back you can branch and restore, for example 7d, 36h or "
+                                "0. Older history is deleted permanently."));
   not_empty(command->add_option("--pitr-max-size", config.pitr_max_size,
-                                "or so much WAL of each branch, if that is less, but an hour at least: 100GB; 0: no limit"));
-  command->add_flag("--json", config.as_json, "as JSON");
+                                "Maximum WAL to keep per branch, for example 100GB. This limit never reduces the "
+                                "history to less than one hour. 0 means no limit."));
+  command->add_flag("--json", config.as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return configure_tenant(config); }; });
 
   static BranchName which;
   static bool images = false, as_json = false;
   const auto add_for_branches = [](CLI::App& group, const std::string& name, const std::string& description) {
     CLI::App* added = add_command(group, name, description);
-    added->add_option("--branch-name,name", which.name, "only this branch");
+    added->add_option("--branch-name,name", which.name, "Name of the branch. Default: all branches of the tenant.");
     add_tenant_id(added, which.tenant_id);
     return added;
   };
-  command = add_for_branches(tenant, "gc", "give up now what lies before the window of history; else that happens by itself");
+  command = add_for_branches(tenant, "gc", "Delete history older than the retention period now. This also runs "
+                                           "automatically.");
   command->callback([&line] { line.action = [] { return tidy_tenant(which, Tidy::kGc); }; });
-  command = add_for_branches(tenant, "compact", "merge the newest layers now; else that happens by itself");
+  command = add_for_branches(tenant, "compact", "Compact the newest layer files now. This also runs automatically.");
   command->add_flag("--images", images,
-                    "and make images wherever something has changed; a branch gets its own copy of those pages");
+                    "Also create image layers for all changed key ranges. A branch then has its own copy of those "
+                    "pages.");
   command->callback([&line] { line.action = [] { return tidy_tenant(which, images ? Tidy::kImages : Tidy::kCompact); }; });
-  command = add_for_branches(timeline, "size", "how large each branch is, and what its own layers take");
-  command->add_flag("--json", as_json, "as JSON");
+  command = add_for_branches(timeline, "size", "Show the logical size of each branch, and the storage that its layers "
+                                            "and WAL use.");
+  command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return show_sizes(which, as_json); }; });
-  command = add_for_branches(timeline, "evict", "take layers off the pageserver's disk; the object store keeps them");
+  command = add_for_branches(timeline, "evict", "Remove a branch's layer files from the pageserver's local disk. They "
+                                            "stay in the object store.");
   command->callback([&line] { line.action = [] { return evict_timeline(which); }; });
 
   static BranchName one{.name = "main"};
   static std::string time;
-  command = add_command(timeline, "lsn-at", "where a branch stood at a time");
-  not_empty(command->add_option("time", time, "with its zone: '2026-11-22 06:00:00+00'"))->required();
-  not_empty(command->add_option("--branch-name", one.name, "the branch"))->capture_default_str();
+  command = add_command(timeline, "lsn-at", "Print the LSN that a branch had at a point in time.");
+  not_empty(command->add_option("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'."))->required();
+  not_empty(command->add_option("--branch-name", one.name, "Name of the branch."))->capture_default_str();
   add_tenant_id(command, one.tenant_id);
   command->callback([&line] { line.action = [] { return show_lsn_at(one, time); }; });
 }
@@ -131,56 +149,63 @@ void add_lifecycle_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static RestoreOptions options;
   const auto add_for_branch = [&](const std::string& name, const std::string& description,
-                                  const char* which = "the branch; its endpoints must be stopped") {
+                                  const char* which = "Name of the branch. Its endpoints must be stopped.") {
     CLI::App* added = add_command(timeline, name, description);
     added->add_option("--branch-name,name", options.branch.name, which)->required();
     add_tenant_id(added, options.branch.tenant_id);
     return added;
   };
-  CLI::App* command = add_for_branch("restore", "set a branch back in time; what it was is kept under another name");
+  CLI::App* command = add_for_branch("restore", "Restore a branch to an earlier time or LSN. The previous state is "
+                                            "kept as a branch named NAME_old_N.");
   add_moment(command, "--lsn", options.moment);
-  not_empty(command->add_option("--from", options.from, "take the history of this branch instead of its own"));
+  not_empty(command->add_option("--from", options.from, "Name of another branch to restore from. Default: the branch's own "
+                                            "history."));
   command->callback([&line] {
     if (options.moment.lsn.empty() && options.moment.time.empty() && options.from.empty())
       throw CLI::RequiredError("--at, --lsn or --from");
     line.action = [] { return restore_timeline(options); };
   });
-  command = add_for_branch("reset", "make a branch what its parent is now; what it was is kept under another name");
+  command = add_for_branch("reset", "Reset a branch to the current state of its parent. The previous state is kept "
+                                    "as a branch named NAME_old_N.");
   command->callback([&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
-  command = add_for_branch("delete", "delete a branch with its endpoints, for good");
+  command = add_for_branch("delete", "Permanently delete a branch and its endpoints.");
   command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
-  command = add_for_branch("archive", "put a branch to rest in the object store, with all its history; a start brings it back");
+  command = add_for_branch("archive", "Archive a branch, so that it and its history are stored only in the object "
+                                      "store. Starting an endpoint unarchives it.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, true); }; });
-  command = add_for_branch("unarchive", "bring an archived branch back to the pageserver's disk", "the branch");
+  command = add_for_branch("unarchive", "Load an archived branch back onto the pageserver's local disk.", "Name of the branch.");
   command->callback([&line] { line.action = [] { return set_timeline_archived(options.branch, false); }; });
-  command = add_for_branch("promote", "make a branch stand by itself, so that its ancestor can be deleted", "the branch");
+  command = add_for_branch("promote", "Make a branch independent of its ancestor, so that the ancestor can be "
+                                      "deleted.", "Name of the branch.");
   command->callback([&line] { line.action = [] { return promote_timeline(options.branch); }; });
 
   static std::string id;
-  command = add_command(tenant, "detach", "take a tenant off the pageserver; it stays in the object store");
+  command = add_command(tenant, "detach", "Detach a tenant from its pageserver. Its data stays in the object store.");
   add_tenant_id(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
-  command = add_command(tenant, "attach", "take a tenant from the object store, whichever pageserver had it");
+  command = add_command(tenant, "attach", "Attach a tenant to its pageserver from the object store, even if another "
+                                          "pageserver had it before.");
   add_tenant_id(command, id, "--tenant-id,tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, true); }; });
-  command = add_command(tenant, "delete", "delete a tenant with all its branches and endpoints, for good");
-  command->add_option("--tenant-id,tenant_id", id, "the tenant")->required();
+  command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
+  command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
   command->callback([&line] { line.action = [] { return delete_tenant_command(id); }; });
 }
 
 void add_layer_commands(CommandLine& line) {
   static std::string tenant_id;
   CLI::App* command =
-      add_command(line.app, "fsck", "read and check all layers that the object store has of a tenant; nothing needs to run");
+      add_command(line.app, "fsck", "Read and check all of a tenant's layer files in the object store. The cluster "
+                                    "does not need to be running.");
   add_tenant_id(command, tenant_id);
   command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
 
   static std::vector<std::string> files;
   static bool with_entries = false;
-  command = add_command(*add_group(line.app, "layer", "the pageserver's files"), "dump",
-                        "list what a layer file or a timeline's index holds, and check it");
-  command->add_option("file", files, "layer files or index files")->required();
-  command->add_flag("-e,--entries", with_entries, "list every version: key, LSN, kind, size");
+  command = add_command(*add_group(line.app, "layer", "Inspect the pageserver's layer files."), "dump",
+                        "Print and check the contents of layer files or timeline index files.");
+  command->add_option("file", files, "Paths of the layer files or index files.")->required();
+  command->add_flag("-e,--entries", with_entries, "Also list every entry with its key, LSN, kind and size.");
   command->callback([&line] { line.action = [] { return dump_layers(files, with_entries); }; });
 }
 
@@ -188,14 +213,20 @@ void add_verify_command(CommandLine& line) {
   static VerifyOptions verify;
   static bool records_only = false, pages_only = false;
   CLI::App* command = add_command(line.app, "verify",
-                                  "compare storage with PostgreSQL: each record's page image, each page; exit status 1 if they differ");
-  command->add_option("name", verify.name, "an endpoint (a running one's pages are compared too), or else a branch")->required();
-  command->add_option("--tenant-id", verify.tenant_id, "the tenant of a branch; the default one if not given");
-  command->add_option("--from", verify.from_lsn, "WAL from here on, rounded down; the branch's start if not given");
-  command->add_option("--to", verify.to_lsn, "WAL up to here, pages at it; the branch's end if not given");
-  CLI::Option* records = command->add_flag("--records", records_only, "only the records");
-  command->add_flag("--pages", pages_only, "only the pages")->excludes(records);
-  command->add_flag("--json", verify.as_json, "as JSON");
+                                  "Check that storage rebuilds the same pages as PostgreSQL. Compares WAL replay "
+                                  "with the page images in the WAL, and checks every page. Exits with status 1 if it "
+                                  "finds a difference.");
+  command->add_option("name", verify.name, "Name of an endpoint or a branch. For a running endpoint, its cached "
+                                           "pages are also compared with storage.")->required();
+  command->add_option("--tenant-id", verify.tenant_id, "ID of the tenant, if the name is that of a branch. Default: the "
+                                            "default tenant.");
+  command->add_option("--from", verify.from_lsn, "LSN at which to start checking WAL. It is rounded down. Default: the "
+                                            "start of the branch.");
+  command->add_option("--to", verify.to_lsn, "LSN at which to stop checking WAL, and at which pages are checked. "
+                                            "Default: the end of the branch.");
+  CLI::Option* records = command->add_flag("--records", records_only, "Check only the WAL records.");
+  command->add_flag("--pages", pages_only, "Check only the pages.")->excludes(records);
+  command->add_flag("--json", verify.as_json, "Print the output as JSON.");
   command->callback([&line] {
     line.action = [] {
       verify.records = !pages_only;

@@ -6,62 +6,76 @@ namespace helium::cli {
 
 void add_cluster_commands(CommandLine& line) {
   static InitOptions init;
-  CLI::App* command = add_command(line.app, "init", "create a cluster: its folder and its configuration");
+  CLI::App* command = add_command(line.app, "init", "Create the directory and the configuration of a new cluster.");
   init.config.auth = init.config.pgpass = true;
   command
       ->add_option_function<std::string>("--auth", [](const std::string& word) { init.config.auth = word == "on"; },
-                                         "off: no tokens and no passwords, anybody on this machine may do anything")
+                                         "Whether tokens and passwords are required. With 'off', every user of this "
+                                         "machine has full access.")
       ->check(CLI::IsMember({"on", "off"}))
       ->default_str("on");
-  command->add_flag_callback("--no-pgpass", [] { init.config.pgpass = false; }, "keep cloud_admin's password out of ~/.pgpass");
-  command->add_option("--num-safekeepers", init.safekeeper_count, "how many safekeepers keep the WAL")->capture_default_str();
-  command->add_option("--num-pageservers", init.pageserver_count, "how many pageservers share the tenants")
+  command->add_flag_callback("--no-pgpass", [] { init.config.pgpass = false; }, "Do not write the password of cloud_admin to ~/.pgpass.");
+  command->add_option("--num-safekeepers", init.safekeeper_count, "Number of safekeepers, which store the WAL, from 1 to 9. An odd "
+                                            "number is best.")->capture_default_str();
+  command->add_option("--num-pageservers", init.pageserver_count, "Number of pageservers. Each tenant is stored on one of them.")
       ->check(CLI::Range(1, 64))
       ->capture_default_str();
   command->add_option("--pg-distrib-dir", init.config.pg_distrib_dir,
-                      "directory that holds vNN/bin/postgres, a folder or link per major version from 14 to 18; without "
-                      "it /usr/lib/postgresql, where Debian has them");
-  add_port(command, "--pageserver-port", init.pageserver.port, "page service of pageserver 1; the others follow");
-  add_port(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP of pageserver 1; the others follow");
-  add_port(command, "--safekeeper-port", init.safekeeper_port, "WAL service of safekeeper 1; the others follow");
-  add_port(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP of safekeeper 1; the others follow");
-  add_port(command, "--storage-broker-port", init.config.broker_port, "storage broker");
-  add_port(command, "--storage-broker-http-port", init.config.broker_http_port, "storage broker's status and metrics");
-  add_port(command, "--endpoint-port", init.config.endpoint_port, "first endpoint; its HTTP port is the next one, further endpoints follow in pairs");
+                      "Directory with the PostgreSQL installations. It must contain vNN/bin/postgres for each major "
+                      "version (14 to 18) that you use. Default: Debian's installations in /usr/lib/postgresql.");
+  add_port(command, "--pageserver-port", init.pageserver.port, "Page service port of pageserver 1. Further pageservers use the "
+                                            "following ports.");
+  add_port(command, "--pageserver-http-port", init.pageserver.http_port, "HTTP port of pageserver 1. Further pageservers use the following "
+                                            "ports.");
+  add_port(command, "--safekeeper-port", init.safekeeper_port, "WAL service port of safekeeper 1. Further safekeepers use the "
+                                            "following ports.");
+  add_port(command, "--safekeeper-http-port", init.safekeeper_http_port, "HTTP port of safekeeper 1. Further safekeepers use the following "
+                                            "ports.");
+  add_port(command, "--storage-broker-port", init.config.broker_port, "Port of the storage broker.");
+  add_port(command, "--storage-broker-http-port", init.config.broker_http_port, "HTTP port of the storage broker, for status and metrics.");
+  add_port(command, "--endpoint-port", init.config.endpoint_port, "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
+                                            "Further endpoints use the following pairs of ports.");
   command->add_flag("--check-redo", init.config.check_redo,
-                    "the pageserver compares its redo with the page images of wal_consistency_checking");
+                    "Make the pageserver compare its WAL replay with the page images that wal_consistency_checking "
+                    "writes.");
   command->add_option("--object-store", init.config.object_store,
-                      "directory or s3://BUCKET/PREFIX that layers and finished WAL go to, or 'none': then the daemons' disks "
-                      "keep all; without it, "
-                      "object_store in the cluster's folder");
+                      "Where layer files and completed WAL segments are stored: a directory, s3://BUCKET/PREFIX, or "
+                      "'none' to keep everything on the daemons' local disks. Default: object_store in the cluster "
+                      "directory.");
   add_s3_options(*command, init.config.s3);
   command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
-                      "megabytes of WAL that safekeepers keep for readers that lag, though it is in the object store");
+                      "Megabytes of WAL that a safekeeper keeps on its disk for lagging readers after uploading it "
+                      "to the object store. Default: 1024.");
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
-                      "seconds after which a branch that nobody uses leaves the safekeepers' memory and disks");
+                      "Seconds after which an unused branch is evicted from the safekeepers' memory and disks. "
+                      "Default: 900.");
   command
       ->add_option(
           "--disk-reserve", init.config.disk_reserve_bytes,
-          "free space kept for safekeepers and the control plane, like 5GB; else a fifth of the disk, up to 1GB")
+          "Free disk space reserved for the safekeepers and the control plane, for example 5GB. Default: 20 % of the "
+          "disk, but at most 1GB.")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
   command->add_option("--temp-limit", init.config.temp_limit_bytes,
-                      "disk for each endpoint's temporary files, like 10GB; else a quarter of what is available")
+                      "Maximum disk space for each endpoint's temporary files, for example 10GB. Default: 25 % of "
+                      "the available space.")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->type_name("SIZE");
   add_front_options(command, init.config);
-  add_budgets(command, init.pageserver, "all", "1GB");
+  add_budgets(command, init.pageserver, "no limit", "1GB", "256MB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
   command =
       add_command(line.app, "start",
-                  "start the storage daemons (broker, pageservers, safekeepers), the API, the proxy and the endpoints that ran");
-  command->add_flag("--no-endpoints", without_endpoints, "only the storage daemons");
+                  "Start the cluster: the storage daemons (broker, pageservers and safekeepers), the API, the proxy, "
+                  "and the endpoints that were running before.");
+  command->add_flag("--no-endpoints", without_endpoints, "Start only the storage daemons, without the API, the proxy and the "
+                                            "endpoints.");
   command->callback([&line] { line.action = [] { return start_cluster(!without_endpoints); }; });
 
   static StopMode mode = StopMode::kFast;
-  command = add_command(line.app, "stop", "stop all endpoints and all daemons");
+  command = add_command(line.app, "stop", "Stop all endpoints and daemons of the cluster.");
   add_mode(command, mode);
   command->callback([&line] { line.action = [] { return stop_cluster(mode); }; });
 }
@@ -69,95 +83,108 @@ void add_cluster_commands(CommandLine& line) {
 void add_safekeeper_commands(CommandLine& line) {
   static StopMode mode = StopMode::kFast;
   static SafekeeperOptions options;
-  CLI::App* group = add_group(line.app, "safekeeper", "the safekeepers: start and stop one, look at them, check their files");
-  const auto add_id = [](CLI::App* of) { of->add_option("id", options.id, "which safekeeper")->capture_default_str(); };
+  CLI::App* group = add_group(line.app, "safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
+  const auto add_id = [](CLI::App* of) { of->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str(); };
   const auto add_which = [&](CLI::App* of) {
     add_id(of);
-    of->add_option("--tenant-id", options.tenant_id, "whose branch the name is; the default tenant if not given");
-    of->add_flag("--json", options.as_json, "as JSON");
-    return of->add_option("--timeline", options.timeline, "one timeline: 32 hex digits, or the name of a branch");
+    of->add_option("--tenant-id", options.tenant_id, "ID of the tenant, if --timeline is a branch name. Default: the "
+                                            "default tenant.");
+    of->add_flag("--json", options.as_json, "Print the output as JSON.");
+    return of->add_option("--timeline", options.timeline, "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
   };
-  CLI::App* command = add_command(*group, "start", "start it");
+  CLI::App* command = add_command(*group, "start", "Start a safekeeper.");
   add_id(command);
   command->callback([&line] { line.action = [] { return start_safekeeper(options.id); }; });
-  command = add_command(*group, "stop", "stop it; commits go on while a majority runs");
+  command = add_command(*group, "stop", "Stop a safekeeper. Commits continue as long as a majority of the "
+                                        "safekeepers is running.");
   add_id(command);
   add_mode(command, mode);
   command->callback([&line] { line.action = [] { return stop_safekeeper(options.id, mode); }; });
-  command = add_command(*group, "list", "list safekeepers");
-  command->add_flag("--json", options.as_json, "as JSON");
+  command = add_command(*group, "list", "List all safekeepers.");
+  command->add_flag("--json", options.as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_safekeepers(options.as_json); }; });
-  command = add_command(*group, "status", "tell whether it runs and answers, and how far each timeline is");
+  command = add_command(*group, "status", "Show whether a safekeeper is running, and the WAL positions of its "
+                                          "timelines.");
   add_which(command);
   command->callback([&line] { line.action = [] { return safekeeper_status(options); }; });
-  command = add_command(*group, "dump", "explain the files of one timeline: control file and segments; it may be running");
+  command = add_command(*group, "dump", "Describe the control file and WAL segments of one timeline on a safekeeper. "
+                                        "The safekeeper may be running.");
   add_which(command)->required();
   command->callback([&line] { line.action = [] { return dump_safekeeper(options); }; });
-  command = add_command(*group, "verify", "read all WAL and report the first bad record of each timeline; it may be running");
+  command = add_command(*group, "verify", "Read all WAL on a safekeeper, and report the first invalid record of each "
+                                          "timeline. The safekeeper may be running.");
   add_which(command);
   command->callback([&line] { line.action = [] { return verify_safekeeper(options); }; });
   static SafekeeperAddOptions add;
-  command = add_command(*group, "add", "make and start another safekeeper, a spare one for now");
-  command->add_option("--pg-port", add.pg_port, "port of its WAL service; a free one if not given");
-  command->add_option("--http-port", add.http_port, "port of its HTTP; a free one if not given");
+  command = add_command(*group, "add", "Create and start a spare safekeeper, for use with 'helium safekeeper "
+                                       "replace'.");
+  command->add_option("--pg-port", add.pg_port, "WAL service port of the new safekeeper. Default: a free port.");
+  command->add_option("--http-port", add.http_port, "HTTP port of the new safekeeper. Default: a free port.");
   command->callback([&line] { line.action = [] { return add_safekeeper(add); }; });
   static SafekeeperReplaceOptions replace;
-  command = add_command(*group, "replace", "put one safekeeper in the place of another, which may be lost; commits go on");
-  command->add_option("old", replace.old_id, "the one that leaves, alive or not")->required();
-  command->add_option("new", replace.new_id, "the one that comes; made and started if there is none of that number")->required();
-  command->add_flag("--abort", replace.abort, "undo a replacement that was not finished");
+  command = add_command(*group, "replace", "Replace a safekeeper with another one while commits continue.");
+  command->add_option("old", replace.old_id, "ID of the safekeeper to replace. It does not need to be running.")->required();
+  command->add_option("new", replace.new_id, "ID of the replacement. If no safekeeper has this ID, one is created "
+                                            "and started.")->required();
+  command->add_flag("--abort", replace.abort, "Undo an unfinished replacement.");
   command->callback([&line] { line.action = [] { return replace_safekeeper(replace); }; });
 }
 
 void add_pageserver_commands(CommandLine& line) {
   static StopMode mode = StopMode::kFast;
   static std::optional<uint64_t> id;
-  CLI::App* group = add_group(line.app, "pageserver", "the pageservers: start and stop one, add, drain and remove one");
+  CLI::App* group = add_group(line.app, "pageserver", "Manage the pageservers, which store the pages of all branches.");
   const auto add = [&](const char* name, const char* description, const Action& action) {
     return add_command(*group, name, description)->callback([&line, action] { line.action = action; });
   };
   const auto with_id = [](CLI::App* command) {
-    command->add_option("id", id, "which pageserver; all if not given");
+    command->add_option("id", id, "ID of the pageserver. Default: all pageservers.");
     return command;
   };
   const auto restart = []() -> Status {
     HELIUM_TRY(stop_pageserver(id, mode));
     return start_pageserver(id);
   };
-  with_id(add("start", "start it", [] { return start_pageserver(id); }));
-  add_mode(with_id(add("stop", "stop it; clients wait until it is back", [] { return stop_pageserver(id, mode); })), mode);
-  add_mode(with_id(add("restart", "stop it and start it", restart)), mode);
-  with_id(add("status", "tell whether it runs and answers", [] { return pageserver_status(id); }));
+  with_id(add("start", "Start one or all pageservers.", [] { return start_pageserver(id); }));
+  add_mode(with_id(add("stop", "Stop one or all pageservers. Queries that need an uncached page wait until the "
+                               "pageserver is running again.", [] { return stop_pageserver(id, mode); })), mode);
+  add_mode(with_id(add("restart", "Restart one or all pageservers.", restart)), mode);
+  with_id(add("status", "Show whether one or all pageservers are running and responding.", [] { return pageserver_status(id); }));
   static bool as_json = false;
-  add("list", "list pageservers", [] { return list_pageservers(as_json); })->add_flag("--json", as_json, "as JSON");
+  add("list", "List all pageservers.", [] { return list_pageservers(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
 
   static PageserverConfig added{.port = 0, .http_port = 0};
-  CLI::App* command = add("add", "make and start another pageserver", [] { return add_pageserver(added); });
-  command->add_option("--port", added.port, "port of its page service; a free one if not given");
-  command->add_option("--http-port", added.http_port, "port of its HTTP; a free one if not given");
-  add_budgets(command, added, "as the newest one", "as the newest one");
-  command = add("remove", "stop one that has no tenants, and take it out of the cluster", [] { return remove_pageserver(*id); });
-  command->add_option("id", id, "which pageserver")->required();
+  CLI::App* command = add("add", "Create and start an additional pageserver.", [] { return add_pageserver(added); });
+  command->add_option("--port", added.port, "Page service port of the new pageserver. Default: a free port.");
+  command->add_option("--http-port", added.http_port, "HTTP port of the new pageserver. Default: a free port.");
+  const std::string inherited = "the value of the most recently added pageserver";
+  add_budgets(command, added, inherited, inherited, inherited);
+  command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.", [] { return remove_pageserver(*id); });
+  command->add_option("id", id, "ID of the pageserver.")->required();
 
   static std::optional<uint64_t> to;
-  command = add("drain", "move all its tenants to others; it may be dead", [] { return drain_pageserver(*id, to); });
-  command->add_option("id", id, "which pageserver")->required();
-  command->add_option("--to", to, "where they go; each to the one with the fewest tenants if not given");
+  command = add("drain", "Move all tenants of a pageserver to other pageservers. The pageserver does not need to be "
+                         "running.", [] { return drain_pageserver(*id, to); });
+  command->add_option("id", id, "ID of the pageserver.")->required();
+  command->add_option("--to", to, "ID of the pageserver to move the tenants to. Default: for each tenant, the "
+                                  "pageserver with the fewest tenants.");
   static std::string tenant_id;
-  command = add_command(*line.app.get_subcommand("tenant"), "migrate", "move a tenant to another pageserver; its endpoints go on");
+  command = add_command(*line.app.get_subcommand("tenant"), "migrate", "Move a tenant to another pageserver. Its endpoints keep running.");
   add_tenant_id(command, tenant_id, "--tenant-id,tenant_id");
-  command->add_option("--to", to, "the pageserver")->required();
+  command->add_option("--to", to, "ID of the pageserver to move the tenant to.")->required();
   command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
 }
 
 void add_broker_commands(CommandLine& line) {
   static StopMode mode = StopMode::kFast;
-  CLI::App* group = add_group(line.app, "storage_broker", "the storage broker by itself");
-  add_command(*group, "start", "start it")->callback([&line] { line.action = start_broker; });
-  CLI::App* command = add_command(*group, "stop", "stop it; data keeps flowing between those who know each other");
+  CLI::App* group = add_group(line.app, "storage_broker", "Manage the storage broker, through which pageservers and safekeepers "
+                                            "find each other.");
+  add_command(*group, "start", "Start the storage broker.")->callback([&line] { line.action = start_broker; });
+  CLI::App* command = add_command(*group, "stop", "Stop the storage broker. Daemons that have already found each other "
+                                            "keep exchanging data.");
   add_mode(command, mode);
   command->callback([&line] { line.action = [] { return stop_broker(mode); }; });
-  add_command(*group, "status", "tell whether it runs and answers")->callback([&line] { line.action = broker_status; });
+  add_command(*group, "status", "Show whether the storage broker is running and responding.")->callback([&line] { line.action = broker_status; });
 }
 
 }  // namespace helium::cli

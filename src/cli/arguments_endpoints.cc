@@ -7,19 +7,22 @@ namespace {
 
 void add_cache_size(CLI::App* command, std::string& size) {
   command->add_option("--cache-size", size,
-                      "disk for its cache of pages, like 1GB; 'auto' (the default): a quarter of what is free");
+                      "Disk space for the endpoint's page cache, for example 1GB. 'auto', the default for a new "
+                      "endpoint, uses 25 % of the free space.");
 }
 
 void add_temp_limit(CLI::App* command, std::string& size) {
   command->add_option("--temp-limit", size,
-                      "disk for all its temporary files, like 1GB; 'auto' (the default): as set by 'init'");
+                      "Maximum disk space for the endpoint's temporary files, for example 1GB. 'auto', the default "
+                      "for a new endpoint, uses the limit of 'helium init --temp-limit'.");
 }
 
 void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
   command
       ->add_option("--backpressure", limits,
-                   "at which lag of the pageserver writers begin to be slowed, and are all but stopped, or LAG=off (may be "
-                   "repeated); usually received=64MB:512MB, flushed=1GB:8GB, uploaded=8GB:64GB")
+                   "Slow down writes when the pageserver lags. LAG is 'received', 'flushed' or 'uploaded'. Writes "
+                   "are slowed from SOFT on, and almost stopped at HARD. LAG=off disables a limit. May be repeated. "
+                   "Defaults: received=64MB:512MB, flushed=1GB:8GB, uploaded=8GB:64GB.")
       ->type_name("LAG=SOFT:HARD")
       ->allow_extra_args(false);
 }
@@ -27,24 +30,29 @@ void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
 }  // namespace
 
 void add_endpoint_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "endpoint", "create, change, start, stop and list endpoints (an endpoint is a PostgreSQL server)");
+  CLI::App* group = add_group(line.app, "endpoint", "Manage endpoints. An endpoint is a PostgreSQL server that runs on a "
+                                            "branch.");
   static std::string name;
 
   static EndpointCreateOptions create;
-  CLI::App* command = add_command(*group, "create", "register an endpoint on a branch");
-  command->add_option("name", create.name, "its name")->required();
-  command->add_option("--branch-name", create.branch_name, "the branch")->capture_default_str();
+  CLI::App* command = add_command(*group, "create", "Create an endpoint on a branch, without starting it.");
+  command->add_option("name", create.name, "Name of the new endpoint.")->required();
+  command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")->capture_default_str();
   add_tenant_id(command, create.tenant_id);
-  CLI::Option* at_lsn = not_empty(command->add_option("--lsn", create.moment.lsn, "read-only: the branch as it was at this position "
-                                                                                  "(0/16F9A00), rounded down to the end of a transaction"));
+  CLI::Option* at_lsn = not_empty(command->add_option("--lsn", create.moment.lsn, "Create a read-only endpoint that shows the branch as of this LSN, for "
+                                            "example 0/16F9A00. The LSN is rounded down to the end of a "
+                                            "transaction."));
   CLI::Option* at_time =
-      not_empty(command->add_option("--at", create.moment.time, "read-only: as it was at this time: '2026-11-22 06:00:00+00'"))->excludes(at_lsn);
-  command->add_flag("--hot-standby", create.hot_standby, "read-only: it follows what is written to the branch")->excludes(at_lsn, at_time);
-  command->add_option("--pg-version", create.pg_version, "major version of PostgreSQL; that of the branch if not given");
-  command->add_option("--pg-port", create.pg_port, "port for clients; a free one if not given")->check(CLI::Range(1, 65535).description("PORT"));
-  command->add_option("--http-port", create.http_port, "port for status and metrics; a free one if not given")
+      not_empty(command->add_option("--at", create.moment.time, "Create a read-only endpoint that shows the branch as of this time, "
+                                            "for example '2026-11-22 06:00:00+00'."))->excludes(at_lsn);
+  command->add_flag("--hot-standby", create.hot_standby, "Create a read replica, which follows the changes on the branch.")->excludes(at_lsn, at_time);
+  command->add_option("--pg-version", create.pg_version, "Major version of PostgreSQL. It must match the version of the branch, "
+                                            "which is the default.");
+  command->add_option("--pg-port", create.pg_port, "Port for PostgreSQL clients. Default: a free port.")->check(CLI::Range(1, 65535).description("PORT"));
+  command->add_option("--http-port", create.http_port, "HTTP port for status and metrics. Default: a free port.")
       ->check(CLI::Range(1, 65535).description("PORT"));
-  command->add_option("-c", create.settings, "a PostgreSQL setting that stays with the endpoint, name=value (may be repeated)")
+  command->add_option("-c", create.settings, "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
+                                            "repeated.")
       ->allow_extra_args(false);
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
@@ -52,60 +60,68 @@ void add_endpoint_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return on_the_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
-  command = add_command(*group, "set", "change an endpoint's settings and ports; in force from its next start on");
-  command->add_option("name", set.name, "the endpoint")->required();
-  command->add_option("-c", set.settings, "a PostgreSQL setting, name=value (may be repeated)")->allow_extra_args(false);
-  command->add_option("--unset", set.unset, "the name of a setting that it had (may be repeated)")->allow_extra_args(false);
-  command->add_option("--pg-port,--port", set.pg_port, "port for clients")->check(CLI::Range(1, 65535).description("PORT"));
-  command->add_option("--http-port", set.http_port, "port for status and metrics")->check(CLI::Range(1, 65535).description("PORT"));
+  command = add_command(*group, "set", "Change an endpoint's settings or ports. The changes take effect when the "
+                                       "endpoint next starts.");
+  command->add_option("name", set.name, "Name of the endpoint.")->required();
+  command->add_option("-c", set.settings, "Set a PostgreSQL parameter for the endpoint, as name=value. May be "
+                                          "repeated.")->allow_extra_args(false);
+  command->add_option("--unset", set.unset, "Remove a PostgreSQL parameter that was set with -c. May be repeated.")->allow_extra_args(false);
+  command->add_option("--pg-port,--port", set.pg_port, "New port for PostgreSQL clients.")->check(CLI::Range(1, 65535).description("PORT"));
+  command->add_option("--http-port", set.http_port, "New HTTP port for status and metrics. The endpoint must be stopped.")->check(CLI::Range(1, 65535).description("PORT"));
   add_backpressure(command, set.backpressure);
   add_cache_size(command, set.cache_size);
   add_temp_limit(command, set.temp_limit);
   command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
 
   static bool all = false;
-  command = add_command(*group, "start", "start PostgreSQL for an endpoint; returns when it takes connections");
-  CLI::Option* which = command->add_option("name", name, "the endpoint");
-  CLI::Option* every = command->add_flag("--all", all, "one endpoint of each branch: the one that ran last")->excludes(which);
+  command = add_command(*group, "start", "Start an endpoint, and wait until it accepts connections.");
+  CLI::Option* which = command->add_option("name", name, "Name of the endpoint.");
+  CLI::Option* every = command->add_flag("--all", all, "Start all read-only endpoints, and one read-write endpoint on each "
+                                            "branch: the one that ran most recently.")->excludes(which);
   static bool take_over = false;
-  command->add_flag("--take-over", take_over, "end the endpoint that serves the branch now, if there is one")->excludes(every);
+  command->add_flag("--take-over", take_over, "If another read-write endpoint is running on the branch, stop it and "
+                                            "take over.")->excludes(every);
   static StartWarmth warmth;
   const auto add_warmth = [](CLI::App* to) {
     return std::array{
-        to->add_flag("--cold", warmth.cold, "drop the cache that the last stop has kept; unlogged tables start empty"),
-        to->add_flag("--prewarm", warmth.prewarm, "fetch the blocks that were hot on this branch or its parent")};
+        to->add_flag("--cold", warmth.cold, "Discard the cache that was saved at the last stop. Unlogged tables "
+                                            "start empty."),
+        to->add_flag("--prewarm", warmth.prewarm, "Load the blocks that were recently used on this branch or its parent "
+                                            "into the cache.")};
   };
   for (CLI::Option* flag : add_warmth(command)) flag->excludes(every);
   static bool timing = false;
-  command->add_flag("--timing", timing, "afterwards, say when each step of the start was done")->excludes(every);
+  command->add_flag("--timing", timing, "After the start, print when each of its steps finished, in milliseconds.")->excludes(every);
   command->callback([&line] {
     if (name.empty() && !all) throw CLI::RequiredError("name");
     line.action = [] { return all ? start_all_endpoints() : (timing ? time_start : start_endpoint)(name, take_over, warmth); };
   });
 
   static StopMode mode = StopMode::kFast;
-  command = add_command(*group, "restart", "stop it and start it, with what 'endpoint set' changed");
-  command->add_option("name", name, "the endpoint")->required();
+  command = add_command(*group, "restart", "Restart an endpoint. This applies changes made with 'helium endpoint "
+                                           "set'.");
+  command->add_option("name", name, "Name of the endpoint.")->required();
   add_mode(command, mode);
   add_warmth(command);
   command->callback([&line] { line.action = [] { return restart_endpoint(name, mode, warmth); }; });
 
   static bool destroy = false;
-  command = add_command(*group, "stop", "stop an endpoint");
-  command->add_option("name", name, "the endpoint")->required();
+  command = add_command(*group, "stop", "Stop an endpoint.");
+  command->add_option("name", name, "Name of the endpoint.")->required();
   add_mode(command, mode);
-  command->add_flag("--destroy", destroy, "remove its registration and everything local as well; the branch stays");
+  command->add_flag("--destroy", destroy, "Also delete the endpoint and its local files. The branch and its data are "
+                                          "kept.");
   command->callback([&line] { line.action = [] { return stop_endpoint(name, mode, destroy); }; });
 
   static std::string tenant_id;
   static bool as_json = false;
-  command = add_command(*group, "list", "list endpoints");
-  command->add_option("--tenant-id", tenant_id, "only those of this tenant");
-  command->add_flag("--json", as_json, "as JSON");
+  command = add_command(*group, "list", "List endpoints.");
+  command->add_option("--tenant-id", tenant_id, "List only the endpoints of this tenant. Default: all tenants.");
+  command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_endpoints(tenant_id, as_json); }; });
-  command = add_command(*group, "status", "its state, how far its storage is, and whether writers are slowed");
-  command->add_option("name", name, "the endpoint")->required();
-  command->add_flag("--json", as_json, "as JSON");
+  command = add_command(*group, "status", "Show an endpoint's state, WAL positions, cache usage and backpressure.");
+  command->add_option("name", name, "Name of the endpoint.")->required();
+  command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return endpoint_status(name, as_json); }; });
 }
 

@@ -95,8 +95,8 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 int run(int argc, char** argv) {
   Cluster::on_change = publish_changes;
   CommandLine line;
-  line.app.set_help_flag("-h,--help", "print this help");
-  line.app.set_version_flag("--version", "helium " HELIUM_VERSION);
+  line.app.set_help_flag("-h,--help", "Print this help and exit.");
+  line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
   add_cluster_commands(line);
   add_front_commands(line);
@@ -126,7 +126,7 @@ int run(int argc, char** argv) {
   try {
     status = line.action();
   } catch (const std::filesystem::filesystem_error& error) {
-    status = fail(ErrorCode::kIo, fmt::format("use '{}': {}", error.path1().string(), error.code().message()));
+    status = fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
   }
   if (status) return 0;
   std::fflush(stdout);

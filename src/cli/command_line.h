@@ -3,7 +3,7 @@
 
 namespace helium::cli {
 
-// Returns the exit status: 0 for success, 1 for failure (one line on stderr explains what to do), 2 for wrong usage.
+// Returns the exit status: 0 for success, 1 for failure (the error and its hint go to stderr), 2 for wrong usage.
 int run(int argc, char** argv);
 
 }  // namespace helium::cli

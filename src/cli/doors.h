@@ -13,6 +13,7 @@ struct Door {
   std::string describe() const { return !is_closed ? "not answering" : *is_closed ? "closed" : "open"; }
 };
 
+// Sends a request without a token to each running storage daemon and agent, and returns one result for each.
 inline std::vector<Door> try_doors(const Cluster& cluster) {
   std::vector<Door> doors;
   const auto knock = [&](std::string name, const HostPort& address) {

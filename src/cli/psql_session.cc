@@ -112,8 +112,8 @@ std::string psql_session_options(const std::vector<std::string>& words, int pg_v
     found->has_event_triggers |= !other || other->has_event_triggers;
   }
   if (found->has_overloads) {
-    std::fputs("warning: a role that is no superuser has overloaded a built-in function or operator in schema public "
-               "of a database, so search_path is pg_catalog: write public.NAME for the objects there\n", stderr);
+    std::fputs("warning: a non-superuser role has overloaded a built-in function or operator in schema public of a "
+               "database, so search_path is pg_catalog. Write public.NAME to use objects in that schema.\n", stderr);
   }
   // With an encoding such as SJIS, which the database's owner can set, the server would split statements differently.
   std::string options = "-c client_encoding=" + found->encoding;

@@ -64,9 +64,9 @@ Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
     return text;
   };
   if (options.old_id == options.new_id || options.new_id == 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} cannot be replaced by {}: a new one has a number of its own, "
-                                                 "'helium safekeeper add' gives it one",
-                                                 options.old_id, options.new_id));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("safekeeper {} cannot be replaced by {}", options.old_id, options.new_id),
+                "The replacement needs its own ID. Create one with 'helium safekeeper add'.");
   }
   if (cluster.config.find_safekeeper(options.old_id) == nullptr) {
     return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}: this cluster has {}", options.old_id, name_all()));
@@ -74,16 +74,16 @@ Status make_ready(Cluster& cluster, const SafekeeperReplaceOptions& options) {
   if (options.abort) return {};
   const SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
   if (added != nullptr && added->role == SafekeeperRole::kRetired) {
-    return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is retired, and an acceptor never comes back with another "
-                                                 "memory: make a new one with 'helium safekeeper add'",
-                                                 options.new_id));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
+                "Create a new safekeeper with 'helium safekeeper add'.");
   }
   for (const TenantConfig& tenant : cluster.config.tenants) {
     for (const TimelineConfig& timeline : tenant.timelines) {
       if (!has(timeline.members, options.old_id) || !has(timeline.members, options.new_id)) continue;
-      return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} is a member already, of branch '{}' with {}: name one that "
-                                                   "is not, or make a new one with 'helium safekeeper add'",
-                                                   options.new_id, timeline.branch_name, options.old_id));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("safekeeper {} is already a member of branch '{}', together with safekeeper {}", options.new_id, timeline.branch_name, options.old_id),
+                  "Choose a safekeeper that is not a member, or create one with 'helium safekeeper add'.");
     }
   }
   if (added == nullptr) {
@@ -202,7 +202,7 @@ Status finish_abort(Cluster& cluster, const SafekeeperReplaceOptions& options) {
     if (added != nullptr && !is_used(config, options.new_id)) added->role = SafekeeperRole::kRetired;
     return {};
   }));
-  say("nothing of a replacement is left unfinished");
+  say("no unfinished replacement remains");
   return {};
 }
 
@@ -213,7 +213,7 @@ Status retire(Cluster& cluster, uint64_t id) {
   }));
   HELIUM_ASSIGN(Daemon daemon, safekeeper_daemon(cluster, id));
   if (running_pid(daemon.files.pid_file)) HELIUM_TRY(stop_daemons({std::move(daemon)}, StopMode::kFast));
-  say("safekeeper {} is retired; its folder '{}' can be removed", id, cluster.safekeeper_files(id).folder.string());
+  say("safekeeper {} is retired; its directory '{}' can be removed", id, cluster.safekeeper_files(id).folder.string());
   return {};
 }
 
@@ -229,7 +229,7 @@ Status add_safekeeper(const SafekeeperAddOptions& options) {
   HELIUM_TRY(enlist(cluster, cluster.config, id, options));
   HELIUM_TRY(cluster.store());
   HELIUM_TRY(start_it(cluster, id));
-  say("safekeeper {} is a spare one: put it in the place of another with 'helium safekeeper replace OLD {}'", id, id);
+  say("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
   return {};
 }
 
@@ -247,7 +247,7 @@ Status replace_safekeeper(const SafekeeperReplaceOptions& options) {
     return fail(ErrorCode::kUnavailable, std::move(text));
   }
   if (options.abort) return finish_abort(cluster, options);
-  say("safekeeper {} has taken the place of safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
+  say("safekeeper {} has replaced safekeeper {}, {} timeline{} changed", options.new_id, options.old_id,
       outcome.changed, outcome.changed == 1 ? "" : "s");
   return retire(cluster, options.old_id);
 }

@@ -35,26 +35,30 @@ bool is_advertised_elsewhere(const ClusterConfig& config) {
 Status enable_auth(bool pgpass) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   const bool was_running = !try_doors(cluster).empty();
-  if (!was_running) tell("The cluster does not run: 'helium start' starts it");
+  if (!was_running) tell("The cluster is not running. Run 'helium start' to start it.");
   if (cluster.config.auth) {
     const Result<auth::Keyring> keys = open_keys(cluster);
-    if (keys) say("Authentication is on already");
+    if (keys) say("Authentication is already on");
     if (keys || keys.error().code != ErrorCode::kCorrupt) return keys ? Status() : fail(keys.error());
   }
   if (!cluster.config.auth && is_advertised_elsewhere(cluster.config))
     return fail(ErrorCode::kInvalid,
-                "tokens go to this machine only, and config.json advertises a daemon at another host: take that out first");
+                "cannot enable authentication, because config.json advertises a daemon on another host",
+                "Tokens are sent only to this machine. Remove the advertised address first.");
   const Status stopped = stop_cluster(StopMode::kFast);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
-  if (!stopped) tell("warning: {}", stopped.error().message);  // The cluster did stop, although not cleanly.
+  if (!stopped) tell("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
   HELIUM_TRY(cluster.update([&](ClusterConfig& config) -> Status {
-    if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists, "somebody has started the cluster meanwhile: try again");
+    if (!try_doors(cluster).empty()) return fail(ErrorCode::kExists,
+                        "the cluster was started while authentication was being enabled",
+                        "Run the command again.");
     HELIUM_TRY(reclaim_registrations(cluster));
     config.auth = true;
     config.pgpass = pgpass;
     return create_keys(cluster);
   }));
-  say("Roles without a password cannot log in any more; stock standbys need 'helium auth token --replica NAME'");
+  say("Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
+      "--replica NAME'.");
   return was_running ? start_cluster(true) : Status();
 }
 
@@ -66,10 +70,10 @@ Status rotation_step(Status (auth::Keyring::*step)()) {
 
 Status rotate_keys() {
   HELIUM_TRY(rotation_step(&auth::Keyring::begin_rotation));
-  say("Every process has a token of a new key");
+  say("All processes now have tokens signed with the new key.");
   std::this_thread::sleep_for(std::chrono::seconds(1));  // Let requests in flight finish.
   HELIUM_TRY(rotation_step(&auth::Keyring::end_rotation));
-  say("Earlier keys open nothing any more. Passwords and the tokens of replicas stay as they were");
+  say("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   return {};
 }
 
@@ -91,10 +95,11 @@ Status show_auth(bool as_json) {
   if (as_json) {
     say("{}", out.dump(2));
   } else if (!cluster.config.auth) {
-    say("Authentication is off: anybody on this machine may do anything. 'helium auth enable' turns it on");
+    say("Authentication is off, so every user of this machine has full access. Run 'helium auth enable' to turn it "
+        "on.");
   } else {
     say("Authentication is on\nKey: {}{}\nReplicas: {}", join_names(key_ids),
-        key_ids.size() > 1 ? " (a rotation was cut short: 'helium auth rotate' ends it)" : "", join_names(replicas));
+        key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "", join_names(replicas));
     if (!rows.empty()) fmt::print("{}", format_table({"PROCESS", "TO STRANGERS"}, rows));
   }
   return {};
@@ -119,7 +124,7 @@ Status make_replica_token(const std::string& name, const std::string& tenant_id,
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, branch_name));
   HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
   HELIUM_ASSIGN(const std::string token, keys.add_replica(name, {tenant->id, branch->id}));
-  tell("The password for the WAL of branch '{}' at its safekeepers. It is shown this once:", branch_name);
+  tell("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:", branch_name);
   say("{}", token);
   return {};
 }
@@ -127,7 +132,7 @@ Status make_replica_token(const std::string& name, const std::string& tenant_id,
 Status revoke_replica(const std::string& name) {
   HELIUM_ASSIGN(auth::Keyring keys, keys_here());
   HELIUM_TRY(keys.remove_replica(name));
-  say("The token of replica {} opens nothing any more", name);
+  say("Revoked the token of replica {}", name);
   return {};
 }
 
@@ -136,24 +141,28 @@ Status revoke_replica(const std::string& name) {
 void add_auth_commands(CommandLine& line) {
   static bool no_pgpass = false, as_json = false;
   static std::string replica, tenant_id, branch = "main";
-  CLI::App& group = *add_group(line.app, "auth", "keys, tokens, and cloud_admin's password");
-  add_action(line, group, "enable", "turn authentication on; a cluster that runs is restarted", [] {
+  CLI::App& group = *add_group(line.app, "auth", "Manage authentication: signing keys, tokens, and the password of "
+                                            "cloud_admin.");
+  add_action(line, group, "enable", "Turn on authentication. A running cluster is restarted.", [] {
     return enable_auth(!no_pgpass);
-  })->add_flag("--no-pgpass", no_pgpass, "keep cloud_admin's password out of ~/.pgpass");
-  add_action(line, group, "rotate", "replace the key and the tokens of all processes, while they run", rotate_keys);
-  add_action(line, group, "status", "the key, replicas, and whether each process refuses strangers", [] {
+  })->add_flag("--no-pgpass", no_pgpass, "Do not write the password of cloud_admin to ~/.pgpass.");
+  add_action(line, group, "rotate", "Replace the signing key and the tokens of all processes, without a restart.", rotate_keys);
+  add_action(line, group, "status", "Show the signing keys, the replica tokens, and whether each process rejects "
+                                    "unauthenticated requests.", [] {
     return show_auth(as_json);
-  })->add_flag("--json", as_json, "print JSON");
-  add_action(line, group, "password", "print cloud_admin's password", show_password);
+  })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "password", "Print the password of the superuser cloud_admin.", show_password);
   CLI::App* token =
-      add_action(line, group, "token", "print the token for the daemons' HTTP APIs (Authorization: Bearer), or make a replica's",
+      add_action(line, group, "token", "Print the token for the daemons' HTTP APIs (Authorization: Bearer), or "
+                                       "create a token for an external replica.",
                  [] { return replica.empty() ? show_control_token() : make_replica_token(replica, tenant_id, branch); });
-  CLI::Option* named = not_empty(token->add_option("--replica", replica, "a name for a stock standby or pg_receivewal"));
-  token->add_option("--branch-name", branch, "whose WAL it may read")->capture_default_str()->needs(named);
+  CLI::Option* named = not_empty(token->add_option("--replica", replica, "Create a token with this name, with which a plain PostgreSQL standby "
+                                            "or pg_receivewal can read WAL."));
+  token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")->capture_default_str()->needs(named);
   add_tenant_id(token, tenant_id);
   token->get_option("--tenant-id")->needs(named);
-  add_action(line, group, "revoke", "end a replica's token, and its connections", [] { return revoke_replica(replica); })
-      ->add_option("replica", replica, "its name")
+  add_action(line, group, "revoke", "Revoke a replica's token and close its connections.", [] { return revoke_replica(replica); })
+      ->add_option("replica", replica, "Name of the replica, as given to 'helium auth token --replica'.")
       ->required();
 }
 

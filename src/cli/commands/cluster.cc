@@ -30,9 +30,10 @@ constexpr Timeout kImmediateStopTimeout = std::chrono::seconds(10);
 // init.
 Status check_place(const Cluster& cluster) {
   if (cluster.exists()) {
-    return fail(ErrorCode::kExists, fmt::format("a cluster exists already in '{}', nothing was changed: start it with "
-                                                "'helium start', or remove that folder to begin anew",
-                                                cluster.shown()));
+    return fail(ErrorCode::kExists,
+                fmt::format("a cluster already exists in '{}'", cluster.shown()),
+                "Nothing was changed. Run 'helium start' to start it, or remove the directory to create a new "
+                "cluster.");
   }
   std::error_code error;
   for (fs::directory_iterator entry(cluster.folder(), error), end; !error && entry != end; entry.increment(error)) {
@@ -40,9 +41,9 @@ Status check_place(const Cluster& cluster) {
     const bool is_ours = name == "safekeepers" || name == "object_store" || name == "endpoints" || name == "lock" || name == "config.json.tmp" ||
                          name == "keys" || name.starts_with("pageserver_") || name.starts_with("control.db");
     if (!is_ours) {
-      return fail(ErrorCode::kExists, fmt::format("'{}' is no cluster and not empty (it holds '{}'): choose another folder with "
-                                                  "HELIUM_REPO_DIR",
-                                                  cluster.shown(), name));
+      return fail(ErrorCode::kExists,
+                  fmt::format("directory '{}' is not empty (it contains '{}') and is not a cluster", cluster.shown(), name),
+                  "Set HELIUM_REPO_DIR to another directory.");
     }
   }
   return {};
@@ -79,8 +80,8 @@ void warn_of_taken_ports(const Cluster& cluster) {
   for (const Daemon& daemon : storage_daemons(cluster)) {
     for (const auto& [address, purpose] : daemon.ports) {
       if (is_port_free(address)) continue;
-      tell("note: port {} for {} is taken by {}: this cluster cannot start while that is so; remove '{}' and choose others ('helium "
-           "init --help'), or stop that program", address.port, purpose, describe(find_port_user(address.port)), cluster.shown());
+      tell("note: port {} for {} is taken by {}, so this cluster cannot start. Stop that program, or remove '{}' and "
+           "choose other ports (see 'helium init --help').", address.port, purpose, describe(find_port_user(address.port)), cluster.shown());
       return;
     }
   }
@@ -103,8 +104,7 @@ Status move_taken_broker_ports(Cluster& cluster) {
     if (const std::optional<PortUser> user = find_port_user(port); user && !user->folder.empty()) return free;
     uint16_t candidate = port;
     while (candidate < UINT16_MAX && (port_owner(config, candidate) || !is_port_free({config.host, candidate}))) ++candidate;
-    const std::string reason = free.error().message.substr(0, free.error().message.rfind(": "));
-    say("{}: it takes port {} instead", reason, candidate);
+    say("{}; using port {} instead", free.error().message, candidate);
     port = candidate;
     return cluster.store();
   };
@@ -120,18 +120,24 @@ Status init_cluster(InitOptions options) {
 
   ClusterConfig& config = options.config;
   if (options.safekeeper_count == 0 || options.safekeeper_count > 9) {
-    return fail(ErrorCode::kInvalid, fmt::format("--num-safekeepers {}: choose 1 to 9 (an odd number serves best)", options.safekeeper_count));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("invalid value {} for --num-safekeepers", options.safekeeper_count),
+                "Choose a number from 1 to 9. An odd number is best.");
   }
   const uint32_t last = options.safekeeper_count - 1;
   if (options.safekeeper_port + last > UINT16_MAX || options.safekeeper_http_port + last > UINT16_MAX) {
-    return fail(ErrorCode::kInvalid, "the safekeepers' ports would pass 65535: choose lower ones");
+    return fail(ErrorCode::kInvalid,
+                "the ports of the safekeepers would exceed 65535",
+                "Choose lower ports.");
   }
   config.pageservers.clear();
   config.last_pageserver_id = 0;
   for (uint64_t i = 0; i < options.pageserver_count; ++i) {
     PageserverConfig pageserver = options.pageserver;
     if (std::max(pageserver.port, pageserver.http_port) + i > UINT16_MAX)
-      return fail(ErrorCode::kInvalid, "the pageservers' ports would pass 65535: choose lower ones");
+      return fail(ErrorCode::kInvalid,
+                  "the ports of the pageservers would exceed 65535",
+                  "Choose lower ports.");
     pageserver.port += i;
     pageserver.http_port += i;
     HELIUM_TRY(config.add_pageserver(std::move(pageserver)));

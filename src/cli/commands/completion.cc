@@ -81,12 +81,12 @@ void offer_words(const CLI::App& app, const std::string& typed) {
 void add_completion_command(CommandLine& line) {
   static std::string shell, typed;
   CLI::App* command = add_action(line, line.app, "completion",
-                                 "a script that completes commands and names: source <(helium completion bash)", [&line] {
+                                 "Print a shell completion script. For example, run: source <(helium completion bash)", [&line] {
                                    if (typed.empty()) say("{}", kCompletionScripts.at(shell));
                                    else offer_words(line.app, typed);
                                    return Status();
                                  });
-  command->add_option("shell", shell, "whose script")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+  command->add_option("shell", shell, "Shell to print the script for.")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
   command->add_option("--after", typed)->group("");
 }
 

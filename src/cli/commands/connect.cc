@@ -32,7 +32,8 @@ Result<Endpoint> endpoint_for(Cluster& cluster, const ConnectTarget& target) {
     const auto other = std::ranges::find_if(all, [&](const TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
     if (tenant && other != all.end())
       return fail(ErrorCode::kNotFound,
-                  fmt::format("branch '{}' is not the default tenant's: add --tenant-id {}", target.name, to_string(other->id)));
+                  fmt::format("branch '{}' does not belong to the default tenant", target.name),
+                  fmt::format("Add --tenant-id {}.", to_string(other->id)));
   }
   if (!tenant) return fail(tenant.error());
   const bool wants_default = target.name.empty() && !(*tenant)->timelines.empty();
@@ -70,7 +71,7 @@ uint16_t port_in_use(const Cluster& cluster, const Endpoint& endpoint) {
 
 Status become_psql(ConnectTarget target, std::vector<std::string> words) {
   if (!words.empty() && !words.front().starts_with('-')) {
-    if (words.front().empty()) return fail(ErrorCode::kInvalid, "the name of the branch is empty");
+    if (words.front().empty()) return fail(ErrorCode::kInvalid, "the branch name is empty");
     target.name = words.front();
     words.erase(words.begin());
   }
@@ -98,7 +99,7 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
   for (std::string& word : words) argv.push_back(word.data());
   argv.push_back(nullptr);
   ::execvp(argv[0], argv.data());
-  return fail_errno("run psql (Debian has it in postgresql-client)", errno);
+  return fail_errno("could not run psql (from the Debian package postgresql-client)", errno);
 }
 
 std::string uri_part(std::string_view text) {
@@ -126,16 +127,18 @@ void add_connect_commands(CommandLine& line) {
   static ConnectTarget target;
   static std::string database = "postgres";
   CLI::App* command =
-      add_action(line, line.app, "psql", "psql as cloud_admin on a branch; its endpoint is made and started if need be",
+      add_action(line, line.app, "psql", "Run psql as cloud_admin on a branch. Creates and starts the branch's "
+                                         "endpoint if necessary.",
                  [&line] { return become_psql(target, line.app.get_subcommand("psql")->remaining()); });
-  command->prefix_command()->footer("helium psql [--tenant-id ID] [BRANCH or ENDPOINT] [options of psql]");
+  command->prefix_command()->footer("Full syntax: helium psql [--tenant-id ID] [BRANCH or ENDPOINT] [psql options]");
   add_tenant_id(command, target.tenant_id);
 
   command = add_action(line, line.app, "connection-string",
-                       "the URI of a branch, with cloud_admin's password; starts its endpoint likewise",
+                       "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
+                       "the branch's endpoint if necessary.",
                        [] { return print_connection_string(target, database); });
-  not_empty(command->add_option("branch", target.name, "a branch or an endpoint; the default branch if not given"));
-  command->add_option("-d,--database", database, "the database")->capture_default_str();
+  not_empty(command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
+  command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();
   add_tenant_id(command, target.tenant_id);
 }
 

@@ -57,61 +57,63 @@ void examine_machine(const Cluster& cluster, Findings& found) {
   }
   for (const int version : versions.empty() ? std::set{kDefaultPgVersion} : versions) {
     const Result<fs::path> bin = find_pg_bin_dir(cluster.config.pg_distrib_dir, version);
-    if (found.expect(bin)) found.good(fmt::format("PostgreSQL {} is in '{}'", version, bin->string()));
+    if (found.expect(bin)) found.good(fmt::format("PostgreSQL {} is installed in '{}'", version, bin->string()));
   }
   if (const auto user = choose_user(); found.expect(user) && *user)
     found.good(fmt::format("endpoints run as user '{}'", (*user)->name));
   if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_max < kFewFiles)
-    found.warning(fmt::format("a process may open {} files only: raise 'ulimit -Hn'", files.rlim_max));
+    found.warning(fmt::format("the limit on open files is only {}. Raise it with 'ulimit -Hn'.", files.rlim_max));
   std::error_code error;
   const uint64_t free_bytes = fs::space(cluster.exists() ? cluster.folder() : ".", error).available;
   if (const uint64_t reserve = cluster.exists() ? disk_reserve_at(cluster, cluster.folder()) : 0; free_bytes < reserve)
-    found.warning(fmt::format("only {} of the disk are free, less than the disk reserve of {}, so temporary files and "
-                              "caches cannot grow: free some space, or lower disk_reserve_bytes in config.json",
+    found.warning(fmt::format("only {} of disk space is free, which is less than the disk reserve of {}, so "
+                              "temporary files and caches cannot grow. Free some space, or lower disk_reserve_bytes "
+                              "in config.json.",
                               format_size(free_bytes), format_size(reserve)));
   else if (free_bytes < kFewBytes)
-    found.warning(fmt::format("only {} of the disk are free: on a full one commits wait", format_size(free_bytes)));
-  else if (!error) found.good(fmt::format("{} of the disk are free", format_size(free_bytes)));
+    found.warning(fmt::format("only {} of disk space is free. Commits wait when the disk is full.", format_size(free_bytes)));
+  else if (!error) found.good(fmt::format("{} of disk space is free", format_size(free_bytes)));
 }
 
 void examine_secrets(const Cluster& cluster, Findings& found) {
   if (!cluster.config.auth)
-    return found.warning("authentication is off, anybody on this machine may do anything: 'helium auth enable'");
+    return found.warning("authentication is off, so every user of this machine has full access. Run 'helium auth "
+                         "enable'.");
   if (const Result<auth::Keyring> keys = open_keys(cluster); found.expect(keys)) {
-    if (keys->state().trust.keys.size() > 1) found.warning("a rotation of the key was cut short: 'helium auth rotate'");
+    if (keys->state().trust.keys.size() > 1) found.warning("a key rotation was interrupted. Run 'helium auth rotate' to finish it.");
     else found.good("authentication is on");
   }
   for (const fs::path& path : {cluster.folder(), keys_folder(cluster), cluster.config.pgpass ? pgpass_file() : ""}) {
     std::error_code absent;
     if ((fs::status(path, absent).permissions() & (fs::perms::group_all | fs::perms::others_all)) != fs::perms::none && !absent)
-      found.problem(fmt::format("others may look into '{0}': chmod go-rwx '{0}'", path.string()));
+      found.problem(fmt::format("other users can access '{0}'. Run: chmod go-rwx '{0}'", path.string()));
   }
   for (const Door& door : try_doors(cluster)) {
-    if (door.is_closed == false) found.problem(door.name + " takes requests without a token: restart it");
+    if (door.is_closed == false) found.problem(door.name + " accepts requests without a token. Restart it.");
   }
 }
 
 void examine_daemon(const Daemon& daemon, Findings& found) {
   if (const std::optional<pid_t> pid = find_daemon(daemon)) {
     if (!http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(5))))
-      return found.problem(fmt::format("{} runs, but does not answer: look at '{}'", daemon.name, daemon.files.log_file.string()));
+      return found.problem(fmt::format("{} is running but does not respond. Check its log '{}'.", daemon.name, daemon.files.log_file.string()));
     std::error_code ignored;
     if (fs::read_symlink(fmt::format("/proc/{}/exe", *pid), ignored).string().ends_with(" (deleted)"))
-      return found.warning(daemon.name + " runs a program that was replaced since: restart it");
-    return found.good(daemon.name + " answers");
+      return found.warning(daemon.name + " is running a program file that has since been replaced. Restart it.");
+    return found.good(daemon.name + " is responding");
   }
-  if (has_crashed(daemon)) found.problem(daemon.name + " ended without being stopped: 'helium logs', then 'helium start'");
-  else found.warning(daemon.name + " is stopped: 'helium start'");
+  if (has_crashed(daemon)) found.problem(daemon.name + " exited unexpectedly. Check 'helium logs', then run 'helium start'.");
+  else found.warning(daemon.name + " is stopped. Run 'helium start'.");
   for (const auto& [address, purpose] : daemon.ports) {
     if (is_port_free(address)) continue;
-    found.problem(fmt::format("port {} for {} is taken by {}: {}", address.port, purpose, describe(find_port_user(address.port)),
+    found.problem(fmt::format("port {} for {} is taken by {}. {}", address.port, purpose, describe(find_port_user(address.port)),
                               daemon.remedy));
   }
 }
 
 void examine_data(const Cluster& cluster, Findings& found) {
   if (const auto store = cluster.object_store(); store && !store->is_folder() && found.expect(open_store(*store)))
-    found.good("the object store answers");
+    found.good("the object store is responding");
   for (const auto& [id, trouble] : troubled_tenants(cluster.config)) {
     if (trouble.state != "detached") found.problem(fmt::format("tenant {} is {}: {}", to_string(id), trouble.state, trouble.why));
   }
@@ -149,15 +151,16 @@ void examine_histories(const Cluster& cluster, Findings& found) {
   for (const TenantConfig& tenant : cluster.config.tenants) {
     const auto check_deletion = [&](const TimelineId& timeline, const std::string& what) {
       if (!was_used_after_deletion(cluster, tenant, timeline)) return;
-      found.problem(fmt::format("control.db lists {} as deleted, but it got an endpoint later, so it is not purged: recover it "
-                                "by the API, or destroy its endpoints. See docs/concepts/restored-state.md", what));
+      found.problem(fmt::format("control.db lists {} as deleted, but an endpoint was created on it later, so it is "
+                                "not purged. Recover it through the API, or destroy its endpoints. See "
+                                "docs/concepts/restored-state.md", what));
     };
     check_deletion(TimelineId(), "project " + to_string(tenant.id));
     for (const TimelineConfig& timeline : tenant.timelines) check_deletion(timeline.id, "branch " + timeline.branch.id);
     for (const TimelineConfig& timeline : tenant.timelines) {
       if (!has_outdated_expiry(cluster, timeline.branch)) continue;
-      found.problem(fmt::format("control.db has an expiry for branch {} that was changed later, so it is ignored: set "
-                                "'expires_at' again by the API. See docs/concepts/restored-state.md", timeline.branch.id));
+      found.problem(fmt::format("control.db has an expiry for branch {} that was changed later, so it is ignored. "
+                                "Set 'expires_at' again through the API. See docs/concepts/restored-state.md", timeline.branch.id));
     }
     if (!check_pageserver(cluster.config, tenant.id)) continue;
     for (const TimelineConfig& timeline : tenant.timelines) {
@@ -167,8 +170,8 @@ void examine_histories(const Cluster& cluster, Findings& found) {
       if (!endpoints_on(cluster, {tenant.id, timeline.id}).empty()) {
         found.problem(conflict);
       } else if (std::ranges::count(tenant.timelines, timeline.id, &TimelineConfig::ancestor_id) > 0) {
-        found.warning(fmt::format("{}. If '{}' is only what a restore left over, promote the restored branch and delete "
-                                  "this one instead", conflict, timeline.branch_name));
+        found.warning(fmt::format("{}. If '{}' is only the backup that a restore created, promote the restored "
+                                  "branch and delete the backup instead", conflict, timeline.branch_name));
       } else {
         found.warning(conflict);
       }
@@ -178,19 +181,20 @@ void examine_histories(const Cluster& cluster, Findings& found) {
 
 void examine_endpoint(const Cluster& cluster, const Endpoint& endpoint, Findings& found) {
   if (cluster.config.find_timeline({endpoint.tenant, endpoint.timeline}) == nullptr)
-    return found.problem(fmt::format("endpoint {0} has no branch any more: 'helium endpoint stop {0} --destroy'", endpoint.name));
+    return found.problem(fmt::format("the branch of endpoint {0} no longer exists. Run 'helium endpoint stop {0} "
+                                     "--destroy'.", endpoint.name));
   const ComputeState state = compute_state(cluster, endpoint);
   const std::string text = fmt::format("endpoint {} is {}", endpoint.name, describe_state(cluster, endpoint, state));
   if (state == ComputeState::kStopped || state == ComputeState::kFenced) {
-    if (endpoint.wanted && endpoint.service.sleeps_after_seconds() == 0) found.warning(text + ": 'helium start'");
+    if (endpoint.wanted && endpoint.service.sleeps_after_seconds() == 0) found.warning(text + ". Run 'helium start'.");
     return;
   }
   if (state == ComputeState::kFailed || state == ComputeState::kSilent)
-    return found.problem(fmt::format("{}: 'helium logs {}'", text, endpoint.name));
+    return found.problem(fmt::format("{}. Check 'helium logs {}'.", text, endpoint.name));
   const auto status = nlohmann::json::parse(ask_compute(cluster, endpoint).value_or(""), nullptr, false);
   const std::string waits_for = status.is_object() ? status.value("waiting_for", "") : "";
   if (waits_for.empty()) found.good(text);
-  else found.warning(text + ", and at this moment waits for " + waits_for);
+  else found.warning(text + ", and is currently waiting for " + waits_for);
   for (const std::string& notice : compute_notices(cluster, endpoint))
     found.warning(fmt::format("endpoint {}: {}", endpoint.name, notice));
 }
@@ -198,7 +202,7 @@ void examine_endpoint(const Cluster& cluster, const Endpoint& endpoint, Findings
 Status run_doctor() {
   Findings found;
   HELIUM_ASSIGN(Cluster cluster, Cluster::at_default_place());
-  if (!cluster.exists()) found.warning(fmt::format("there is no cluster in '{}': 'helium init' makes one", cluster.shown()));
+  if (!cluster.exists()) found.warning(fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.shown()));
   const bool is_loaded = cluster.exists() && found.expect(cluster.load());
   examine_machine(cluster, found);
   if (is_loaded) {
@@ -210,13 +214,14 @@ Status run_doctor() {
     for (const Endpoint& endpoint : load_endpoints(cluster)) examine_endpoint(cluster, endpoint, found);
   }
   if (found.problems == 0) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("{} problem{}: see above", found.problems, found.problems == 1 ? "" : "s"));
+  return fail(ErrorCode::kInvalid, fmt::format("found {} problem{}", found.problems, found.problems == 1 ? "" : "s"));
 }
 
 }  // namespace
 
 void add_doctor_command(CommandLine& line) {
-  add_action(line, line.app, "doctor", "look at the machine and the cluster, and say what is to be done", run_doctor);
+  add_action(line, line.app, "doctor", "Check the machine and the cluster for problems, and print how to fix them. "
+                                       "Exits with status 1 if it finds a problem.", run_doctor);
 }
 
 }  // namespace helium::cli

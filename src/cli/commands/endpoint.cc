@@ -25,14 +25,16 @@ using nlohmann::json;
 
 Status check_running_settings(const Cluster& cluster, const Endpoint& endpoint) {
   if (!find_compute(cluster, endpoint)) return {};
-  say("endpoint {} runs with what it had: 'helium endpoint restart {}' puts the change into force", endpoint.name, endpoint.name);
+  say("endpoint {} is still running with its previous settings. Run 'helium endpoint restart {}' to apply the change.", endpoint.name, endpoint.name);
   return {};
 }
 
 // Rejects a port that the user chose if it is in use, because a start on that port would fail.
 Status check_chosen_port(const Cluster& cluster, std::optional<uint16_t> port) {
   if (!port || is_port_free({cluster.config.host, *port})) return {};
-  return fail(ErrorCode::kExists, fmt::format("port {} is taken by {}: choose another", *port, describe(find_port_user(*port))));
+  return fail(ErrorCode::kExists,
+              fmt::format("port {} is taken by {}", *port, describe(find_port_user(*port))),
+              "Choose another port.");
 }
 
 Status add_settings(Endpoint& endpoint, const std::vector<std::string>& texts) {
@@ -50,18 +52,23 @@ Status set_disk_size(std::string_view option, const std::string& text, uint64_t&
   const Result<uint64_t> bytes = text == "auto" ? 0 : parse_size(text);
   if (text != "auto" && (!bytes || *bytes < kLeast || *bytes > INT64_MAX))
     return fail(ErrorCode::kInvalid,
-                fmt::format("{} {}: give a size of 4MB or more, like 1GB, or 'auto'", option, text));
+                fmt::format("invalid value '{}' for {}", text, option),
+                "Specify a size of 4MB or more, such as 1GB, or 'auto'.");
   stored_bytes = *bytes;
   return {};
 }
 
 // Adds backpressure limits to the endpoint. The agent validates their names and values later, in try_endpoint().
 Status add_lag_limits(Endpoint& endpoint, const std::vector<std::string>& texts) {
-  if (!texts.empty() && !endpoint.writes()) return fail(ErrorCode::kInvalid, "a read-only endpoint has no writers to slow: leave --backpressure out");
+  if (!texts.empty() && !endpoint.writes()) return fail(ErrorCode::kInvalid,
+                        "--backpressure does not apply to a read-only endpoint",
+                        "Omit --backpressure.");
   for (const std::string& text : texts) {
     const size_t equals = text.find('=');
     if (equals == text.npos)
-      return fail(ErrorCode::kInvalid, fmt::format("--backpressure {}: name the lag and its limits, like received=64MB:512MB", text));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("invalid value '{}' for --backpressure", text),
+                  "Specify the lag and its limits, for example received=64MB:512MB.");
     endpoint.backpressure[text.substr(0, equals)] = text.substr(equals + 1);
   }
   return {};
@@ -95,15 +102,17 @@ Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(cluster.load());
   const fs::path folder = cluster.endpoints_folder() / options.name;
   if (fs::exists(folder / "endpoint.json")) {
-    return fail(ErrorCode::kExists, fmt::format("endpoint '{0}' exists already: start it with 'helium endpoint start {0}', change it "
-                                                "with 'helium endpoint set {0}', or remove it with 'helium endpoint stop {0} --destroy'",
-                                                options.name));
+    return fail(ErrorCode::kExists,
+                fmt::format("endpoint '{}' already exists", options.name),
+                fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
+                            "remove it with 'helium endpoint stop {0} --destroy'.", options.name));
   }
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   HELIUM_ASSIGN(const TimelineConfig* timeline, find_branch(*tenant, options.branch_name));
   if (options.pg_version && *options.pg_version != timeline->pg_version) {
-    return fail(ErrorCode::kInvalid, fmt::format("branch '{}' is of PostgreSQL {}, not {}: leave --pg-version out", options.branch_name,
-                                                 timeline->pg_version, *options.pg_version));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("branch '{}' uses PostgreSQL {}, not {}", options.branch_name, timeline->pg_version, *options.pg_version),
+                "Omit --pg-version.");
   }
   Endpoint endpoint;
   endpoint.name = options.name;
@@ -129,7 +138,7 @@ Status create_endpoint(Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(check_chosen_port(cluster, options.http_port));
   if (!endpoint.settings.empty() || !options.backpressure.empty()) HELIUM_TRY(try_endpoint(cluster, endpoint));
   if (endpoint.name != endpoint.branch_name && tenant->find_branch(endpoint.name) != nullptr)
-    tell("endpoint '{0}' is on branch '{1}', not on '{0}': --branch-name chooses the branch", endpoint.name, endpoint.branch_name);
+    tell("endpoint '{0}' is on branch '{1}', not on '{0}'. Use --branch-name to choose the branch.", endpoint.name, endpoint.branch_name);
   return store_endpoint(cluster, endpoint);
 }
 
@@ -142,8 +151,9 @@ Status set_endpoint(const EndpointSetOptions& options) {
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
       options.temp_limit.empty() && !options.pg_port && !options.http_port) {
     return fail(ErrorCode::kInvalid,
-                "nothing to change: pass -c name=value, --unset name, --cache-size, --temp-limit, --backpressure, "
-                "--pg-port or --http-port");
+                "nothing to change",
+                "Pass -c name=value, --unset name, --cache-size, --temp-limit, --backpressure, --pg-port or "
+                "--http-port.");
   }
   for (const std::string& name : options.unset) {
     if (endpoint.settings.erase(name) == 0) {
@@ -164,8 +174,9 @@ Status set_endpoint(const EndpointSetOptions& options) {
   if (endpoint.http_port != before.http_port) {
     // Stop and status requests reach a running agent through this port, so it cannot change now.
     if (find_compute(cluster, before)) {
-      return fail(ErrorCode::kInvalid, fmt::format("endpoint '{0}' runs, and its HTTP port cannot change under it: stop it first with "
-                                                   "'helium endpoint stop {0}'", endpoint.name));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("cannot change the HTTP port of endpoint '{}' while it is running", endpoint.name),
+                  fmt::format("Run 'helium endpoint stop {}' first.", endpoint.name));
     }
     HELIUM_TRY(check_chosen_port(cluster, endpoint.http_port));
   }
@@ -178,9 +189,10 @@ Status start_endpoint(const std::string& name, bool take_over, StartWarmth warmt
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
   if (take_over && !endpoint.writes()) {
-    return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only, and is not promoted: make a primary with 'helium endpoint "
-                                                 "create NAME --branch-name {}', and start that with --take-over",
-                                                 name, endpoint.branch_name));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
+                fmt::format("Create a read-write endpoint with 'helium endpoint create NAME --branch-name {}', and "
+                            "start it with --take-over.", endpoint.branch_name));
   }
   return start_one_endpoint(cluster, name, take_over ? WhenServed::kTakeOver : WhenServed::kRefuse, warmth);
 }
@@ -201,11 +213,13 @@ Status start_all_endpoints() {
     }
   }
   if (chosen.empty() && names.empty())
-    return fail(ErrorCode::kNotFound, "there is no endpoint yet: create one with 'helium endpoint create NAME'");
+    return fail(ErrorCode::kNotFound,
+                "there are no endpoints",
+                "Create one with 'helium endpoint create NAME'.");
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
     if (!endpoint.writes()) continue;
     const std::string& other = chosen.at(endpoint.timeline);
-    if (other != endpoint.name) say("endpoint {} is left alone: {} serves branch '{}'", endpoint.name, other, endpoint.branch_name);
+    if (other != endpoint.name) say("endpoint {} is not started, because {} serves branch '{}'", endpoint.name, other, endpoint.branch_name);
   }
   for (const auto& [timeline, name] : chosen) names.push_back(name);
   std::ranges::sort(names);
@@ -233,7 +247,7 @@ Status restart_endpoint(const std::string& name, StopMode mode, StartWarmth warm
   const Status stopped = end_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != kUncleanStop) return stopped;
   const Status started = start_endpoint(name, false, warmth);
-  if (!started && !stopped) say("warning: {}", stopped.error().message);
+  if (!started && !stopped) say("warning: {}", stopped.error().full_text());
   return started ? stopped : started;
 }
 

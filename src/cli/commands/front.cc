@@ -24,7 +24,7 @@ void log_key_command(const Cluster& cluster, std::string_view event, const ApiKe
   const std::vector<Daemon> daemons = front_daemons(cluster);
   const Result<Fd> log = open_file(std::ranges::find(daemons, "control", &Daemon::name)->files.log_file,
                                    O_CREAT | O_WRONLY | O_APPEND);
-  if (!log) return tell("warning: this is not in the log: {}", log.error().full_text());
+  if (!log) return tell("warning: could not write this action to the control plane's log: {}", log.error().full_text());
   const Fd terminal(::dup(STDERR_FILENO));
   ::dup2(log->get(), STDERR_FILENO);
   log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
@@ -55,7 +55,7 @@ Status create_key_command(ApiKey key, const KeyExpiry& expiry) {
   }
   HELIUM_ASSIGN(const std::string text, create_api_key(cluster, key));
   log_key_command(cluster, "created", key);
-  tell("Created API key {} for {}. It is shown this once:", key.id, api_url(cluster.config));
+  tell("Created API key {} for {}. It is shown only once:", key.id, api_url(cluster.config));
   say("{}", text);
   return {};
 }
@@ -85,7 +85,7 @@ Status revoke_key_command(const std::string& id) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const ApiKey key, revoke_api_key(cluster, id));
   log_key_command(cluster, "revoked", key);
-  say("API key {} ('{}') opens nothing any more", key.id, key.name);
+  say("Revoked API key {} ('{}')", key.id, key.name);
   return {};
 }
 
@@ -94,33 +94,37 @@ void add_key_commands(CommandLine& line) {
   static KeyExpiry expiry;
   static bool as_json = false;
   static std::string id;
-  CLI::App& group = *add_group(line.app, "api-key", "keys for the API (docs/guides/api.md)");
-  CLI::App* command = add_action(line, group, "create", "make a key, and print it once",
+  CLI::App& group = *add_group(line.app, "api-key", "Manage keys for the HTTP API. See docs/guides/api.md.");
+  CLI::App* command = add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
                                  [] { return create_key_command(key, expiry); });
-  command->add_option("name", key.name, "whose it is, or what for")->required();
-  command->add_flag("--read-only", key.is_read_only, "it changes nothing, and sees no password");
-  not_empty(command->add_option("--project,--tenant-id", key.project, "it knows of this project alone"));
+  command->add_option("name", key.name, "Name of the key, for example its owner or purpose.")->required();
+  command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
+  not_empty(command->add_option("--project,--tenant-id", key.project, "Restrict the key to this project, given by ID or name. Default: all "
+                                            "projects."));
   CLI::Option* duration =
-      command->add_option("--expires-in", expiry.duration, "it stops working after this time, like 30d");
-  CLI::Option* time = command->add_option("--expires-at", expiry.time, "or at this time, like 2027-01-31T00:00:00Z");
+      command->add_option("--expires-in", expiry.duration, "Duration after which the key expires, for example 30d. Default: the "
+                                            "key never expires.");
+  CLI::Option* time = command->add_option("--expires-at", expiry.time, "Time at which the key expires, for example 2027-01-31T00:00:00Z.");
   not_empty(duration);
   not_empty(time->excludes(duration));
-  add_action(line, group, "list", "list keys", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "as JSON");
-  add_action(line, group, "revoke", "end a key", [] { return revoke_key_command(id); })->add_option("id", id, "its id")->required();
+  add_action(line, group, "list", "List all API keys.", [] { return list_keys_command(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
+  add_action(line, group, "revoke", "Revoke an API key.", [] { return revoke_key_command(id); })->add_option("id", id, "ID of the key, as shown by 'helium api-key list'.")->required();
 }
 
 Status branch_and_start(BranchOptions options, bool starts) {
   const std::string& name = options.branch_name;
   if (name == "list" || name == "ls" || name == "create" || name == "delete") {
-    return fail(ErrorCode::kInvalid, fmt::format("that would make a branch called '{}': 'helium timeline list' and 'helium timeline "
-                                                 "delete NAME' may be what you want", name));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'helium branch' creates a branch, and does not accept '{}' as its name", name),
+                "To list or delete branches, run 'helium timeline list' or 'helium timeline delete NAME'.");
   }
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const TenantConfig* tenant, find_tenant(cluster.config, options.tenant_id));
   if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = default_branch(*tenant).branch_name;
   if (const Result<Endpoint> taken = find_endpoint(cluster, name); starts && taken) {
-    return fail(ErrorCode::kExists, fmt::format("endpoint '{0}' exists already, in tenant {1}: choose another name, or 'helium endpoint start {0}'",
-                                                name, to_string(taken->tenant)));
+    return fail(ErrorCode::kExists,
+                fmt::format("endpoint '{}' already exists in tenant {}", name, to_string(taken->tenant)),
+                fmt::format("Choose another name, or run 'helium endpoint start {}'.", name));
   }
   HELIUM_TRY(branch_timeline(cluster, options));
   if (!starts) return {};
@@ -131,48 +135,54 @@ Status branch_and_start(BranchOptions options, bool starts) {
 void add_branch_command(CommandLine& line) {
   static BranchOptions options{.ancestor_branch_name = ""};
   static bool starts = false;
-  CLI::App* command = add_action(line, line.app, "branch", "make a branch and, with --start, PostgreSQL on it",
+  CLI::App* command = add_action(line, line.app, "branch", "Create a branch, and optionally start an endpoint on it.",
                                  [] { return branch_and_start(options, starts); });
-  command->add_option("name", options.branch_name, "of the branch, and of its endpoint")->required();
-  not_empty(command->add_option("--from", options.ancestor_branch_name, "where it leaves from; the default branch if not given"));
-  command->add_flag("--start", starts, "create an endpoint, and return when it takes connections");
+  command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.")->required();
+  not_empty(command->add_option("--from", options.ancestor_branch_name, "Name of the parent branch. Default: the default branch."));
+  command->add_flag("--start", starts, "Also create and start an endpoint, and wait until it accepts connections.");
   add_moment(command, "--lsn", options.moment);
   add_tenant_id(command, options.tenant_id);
 }
 
 Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
-  if (cluster.has_earlier_format()) return fail(ErrorCode::kInvalid, "config.json still has all of the state: copy that");
+  if (cluster.has_earlier_format()) return fail(ErrorCode::kInvalid,
+                        "this cluster has an earlier format, which stores all of its state in config.json",
+                        "Copy config.json instead.");
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
-    return fail(ErrorCode::kExists, fmt::format("'{}' exists: choose another name", file.string()));
+    return fail(ErrorCode::kExists,
+                fmt::format("file '{}' already exists", file.string()),
+                "Choose another file name.");
   HELIUM_ASSIGN(const Bytes image, cluster.state().image());
   if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
-    return fail(written.error().code, written.error().message + ": name a file in a folder that you may write to");
-  say("Copied the state to '{}': keep it with config.json and keys/ of '{}'", file.string(), cluster.shown());
+    return fail(written.error().code, written.error().message, "Choose a file in a directory that you can write to.");
+  say("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(), cluster.shown());
   return {};
 }
 
 void add_front_daemon_commands(CommandLine& line, const std::string& name, const std::string& description) {
   static StopMode mode = StopMode::kFast;
   CLI::App& group = *add_group(line.app, name, description);
-  const auto add = [&](const char* word, const char* help, Status (*act)(Cluster&, const Daemon&)) {
+  const std::string title = name == "control" ? "the control plane" : "the proxy";
+  const auto add = [&](const char* word, const std::string& help, Status (*act)(Cluster&, const Daemon&)) {
     return add_action(line, group, word, help, [name, act]() -> Status {
       HELIUM_ASSIGN(Cluster cluster, Cluster::open());
       const std::vector<Daemon> daemons = front_daemons(cluster);
       return act(cluster, *std::ranges::find(daemons, name, &Daemon::name));
     });
   };
-  add("start", "start it", [](Cluster& cluster, const Daemon& daemon) { return start_front(cluster, daemon.name); });
-  add_mode(add("stop", "stop it; endpoints go on", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
+  add("start", "Start " + title + ".", [](Cluster& cluster, const Daemon& daemon) { return start_front(cluster, daemon.name); });
+  add_mode(add("stop", "Stop " + title + ". Endpoints keep running.", [](Cluster&, const Daemon& daemon) { return stop_daemons({daemon}, mode); }),
            mode);
-  add("status", "tell whether it runs and answers", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
+  add("status", "Show whether " + title + " is running and responding.", [](Cluster&, const Daemon& daemon) { return print_daemon_status(daemon); });
   if (name == "control") {
     static std::string file;
-    CLI::App* backup = add_action(line, group, "backup", "copy its state while everything runs", [] { return back_up_state(file); });
-    not_empty(backup->add_option("file", file, "a new file")->required());
+    CLI::App* backup = add_action(line, group, "backup", "Write a consistent copy of control.db to a file. The cluster may be "
+                                            "running.", [] { return back_up_state(file); });
+    not_empty(backup->add_option("file", file, "Path of the backup file. It must not exist yet.")->required());
     return;
   }
-  add("restart", "put a new one in its place; no session is dropped", [](Cluster& cluster, const Daemon& daemon) -> Status {
+  add("restart", "Restart the proxy without closing any client session.", [](Cluster& cluster, const Daemon& daemon) -> Status {
     if (!find_daemon(daemon)) return start_front(cluster, daemon.name);
     HELIUM_ASSIGN(const ClusterLock lock, cluster.take_lock());
     return replace_daemon(daemon);
@@ -201,31 +211,34 @@ Status start_front(Cluster& cluster, std::string_view only) {
 
 void add_front_options(CLI::App* init, ClusterConfig& config) {
   const auto add = [&](const std::string& prefix, FrontPorts& front, const std::string& what) {
-    init->add_option(prefix + "-host", front.host, "address of " + what + "; 0.0.0.0 lets other machines in")
+    init->add_option(prefix + "-host", front.host, "Address on which " + what + " listens. Use 0.0.0.0 to accept connections from other machines.")
         ->capture_default_str();
     init->add_option_function<uint16_t>(
             prefix + "-port", [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
-            what + "; its status and metrics have the next port")
+            "Port of " + what + ". The next port serves its status and metrics.")
         ->check(CLI::Range(1, 65534).description("PORT"))
         ->default_str(std::to_string(front.port));
   };
   add("--api", config.control.listen, "the API");
   add("--proxy", config.proxy.listen, "the proxy");
-  not_empty(init->add_option("--domain", config.proxy.domain, "endpoints have the host names ID.DOMAIN"))->capture_default_str();
+  not_empty(init->add_option("--domain", config.proxy.domain, "DNS domain of the endpoints. The host name of an endpoint is "
+                                            "ID.DOMAIN."))->capture_default_str();
   CLI::Option* cert =
-      init->add_option("--tls-cert", config.proxy.tls_cert, "the proxy's certificate for *.DOMAIN; without it, its own");
+      init->add_option("--tls-cert", config.proxy.tls_cert, "Path of the proxy's TLS certificate for *.DOMAIN. Default: a "
+                                            "certificate that the proxy generates.");
   cert->check(CLI::ExistingFile)
-      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "its key")->check(CLI::ExistingFile)->needs(cert));
+      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "Path of the private key for --tls-cert.")->check(CLI::ExistingFile)->needs(cert));
 }
 
 void add_front_commands(CommandLine& line) {
   static bool as_json = false;
-  add_action(line, line.app, "status", "one page about everything: addresses, daemons, endpoints, lag and disk",
-             [] { return cluster_status(as_json); })->add_flag("--json", as_json, "as JSON");
+  add_action(line, line.app, "status", "Show an overview of the cluster: addresses, disk space, daemons, projects, "
+                                       "endpoints and problems.",
+             [] { return cluster_status(as_json); })->add_flag("--json", as_json, "Print the output as JSON.");
   add_branch_command(line);
   add_key_commands(line);
-  add_front_daemon_commands(line, "control", "the control plane by itself: it serves the API, and wakes endpoints");
-  add_front_daemon_commands(line, "proxy", "the proxy by itself");
+  add_front_daemon_commands(line, "control", "Manage the control plane, which serves the API and wakes endpoints.");
+  add_front_daemon_commands(line, "proxy", "Manage the proxy, which routes client connections to endpoints.");
 }
 
 }  // namespace helium::cli

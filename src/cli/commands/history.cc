@@ -56,13 +56,13 @@ Status tidy_branch(const ClusterConfig& config, const TenantTimelineId& id, cons
       tell("branch '{}': {} of layers ...", timeline.branch_name, size);
       continue;
     }
-    say("branch '{}': {} of layers, {} before; its history begins at {}", timeline.branch_name, size,
+    say("branch '{}': {} of layers (previously {}); its history begins at {}", timeline.branch_name, size,
         format_size(number_field(before, "physical_bytes")), to_string(oldest));
     break;
   }
   if (const uint64_t had_bytes = number_field(wal_before, "wal_bytes"); had_bytes > 0) {
     HELIUM_ASSIGN(const json wal, stored_wal(config, id));
-    say("branch '{}': {} of WAL, {} before", timeline.branch_name, format_size(number_field(wal, "wal_bytes")), format_size(had_bytes));
+    say("branch '{}': {} of WAL (previously {})", timeline.branch_name, format_size(number_field(wal, "wal_bytes")), format_size(had_bytes));
   }
   return {};
 }
@@ -128,7 +128,7 @@ Status show_sizes(const BranchName& which, bool as_json) {
         return {};
       });
   if (!done && rows.empty()) return done;
-  if (!wal) tell("cannot tell how much WAL is kept: {}", wal.error().message);
+  if (!wal) tell("could not determine how much WAL is retained: {}", wal.error().full_text());
   if (as_json) say("{}", list.dump(2));
   else fmt::print("{}", format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
@@ -137,9 +137,10 @@ Status show_sizes(const BranchName& which, bool as_json) {
 Status evict_timeline(const BranchName& which) {
   return for_branches(
       which, [&](const ClusterConfig& config, const TenantTimelineId& id, const TimelineConfig& timeline) -> Status {
-        const Notice notice("the object store to have all layers");
+        const Notice notice("all layers to be uploaded to the object store");
         HELIUM_TRY(call_pageserver(config, "PUT", timeline_path(id) + "/evict", nullptr, kBulkTimeout));
-        say("the layers of branch '{}' have left the pageserver's disk; reads bring them back", timeline.branch_name);
+        say("evicted the layers of branch '{}' from the pageserver's disk; they are downloaded again when they are "
+            "read", timeline.branch_name);
         return {};
       });
 }
@@ -150,7 +151,8 @@ Status fsck_tenant(const std::string& tenant_id) {
   const auto store = cluster.object_store();
   if (!store)
     return fail(ErrorCode::kInvalid,
-                "this cluster has no object store: 'helium layer dump FILE...' checks files of the pageserver's disk");
+                "this cluster has no object store",
+                "Run 'helium layer dump FILE...' to check the files on the pageserver's disk.");
   std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).folder.string(), "--fsck",
                                      to_string(tenant->id)};
   append_arguments(*store, arguments);

@@ -28,8 +28,9 @@ Result<std::vector<Endpoint>> stopped_endpoints(const Cluster& cluster, const Te
   });
   for (const Endpoint& endpoint : endpoints) {
     if (!find_compute(cluster, endpoint)) continue;
-    return fail(ErrorCode::kInvalid, fmt::format("endpoint '{0}' runs on branch '{1}': stop it with 'helium endpoint stop {0}'",
-                                                 endpoint.name, endpoint.branch_name));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("endpoint '{}' is running on branch '{}'", endpoint.name, endpoint.branch_name),
+                fmt::format("Stop it with 'helium endpoint stop {}'.", endpoint.name));
   }
   return endpoints;
 }
@@ -41,8 +42,9 @@ Status check_may_go(const Cluster& cluster, const TenantConfig& tenant, const Ti
 
 Status check_not_moving(const TenantConfig& tenant) {
   if (!tenant.moving_to) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("tenant {0} is moving: finish that first, with 'helium tenant migrate {0} --to {1}'",
-                                               to_string(tenant.id), *tenant.moving_to));
+  return fail(ErrorCode::kInvalid,
+              fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
+              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id), *tenant.moving_to));
 }
 
 // Deletes `path` at the pageserver, then destroys the endpoints. The pageserver comes first because it may reject the
@@ -66,7 +68,7 @@ Result<std::set<std::string>> ask_to_promote(Cluster& cluster, const BranchName&
   HELIUM_ASSIGN(const TimelineConfig* branch, find_branch(*tenant, which.name));
   HELIUM_TRY(wait_until_current(cluster.config, tenant->id, *branch));
   const auto answer = put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + "/promote");
-  if (!answer) return fail(answer.error().code, answer.error().message + ". The promotion may have begun: give the command again");
+  if (!answer) return fail(add_hint(answer.error(), "The promotion may have started. Run the command again."));
   return answer->value("branches", std::set<std::string>());
 }
 
@@ -100,16 +102,18 @@ Status delete_timeline_command(const BranchName& which) {
   }
   if (!children.empty())
     return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{}' stays as long as its branches do: {}. Delete them, or make them stand by themselves "
-                            "with 'helium timeline promote NAME'",
-                            which.name, join_names(children)));
+                fmt::format("cannot delete branch '{}', because it has child branches: {}", which.name, join_names(children)),
+                "Delete them first, or make them independent with 'helium timeline promote NAME'.");
   const auto is_other = [&](const TimelineConfig& each) { return each.id != id.timeline && each.branch.is_listed(); };
   if (std::ranges::none_of(tenant->timelines, is_other)) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is the tenant's last branch: 'helium tenant delete {}' deletes both",
-                                                 which.name, to_string(id.tenant)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("cannot delete '{}', because it is the tenant's last branch", which.name),
+                fmt::format("Run 'helium tenant delete {}' to delete the tenant and the branch.", to_string(id.tenant)));
   }
   if (branch->branch.id == tenant->project.default_branch)
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is the default branch: make another one that first, by the API", which.name));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("cannot delete '{}', because it is the default branch", which.name),
+                "First make another branch the default through the API.");
   HELIUM_ASSIGN(const std::vector<Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
   HELIUM_TRY(delete_with_endpoints(cluster, timeline_path(id), endpoints));
   if (!branch->members.empty()) cluster.config.deletions.push_back(id);
@@ -129,7 +133,7 @@ Status promote_timeline(const BranchName& which) {
   HELIUM_ASSIGN(const std::set<std::string> its_branches, ask_to_promote(cluster, which));
   TenantConfig* tenant = *find_tenant(cluster.config, which.tenant_id);
   const TimelineConfig* branch = tenant->find_branch(which.name);
-  const char* how = branch->ancestor_id ? ", with the history that led to it" : " already";
+  const char* how = branch->ancestor_id ? "now independent, and includes the history that it inherited" : "already independent";
   std::vector<std::string> moved;
   for (TimelineConfig& each : tenant->timelines) {
     if (&each != branch && (each.ancestor_id == branch->id || !its_branches.contains(to_string(each.id)))) continue;
@@ -138,8 +142,8 @@ Status promote_timeline(const BranchName& which) {
     if (each.ancestor_id) moved.push_back(each.branch_name);
   }
   HELIUM_TRY(cluster.store());
-  say("Branch '{}' stands by itself{}", which.name, how);
-  if (!moved.empty()) say("Branches that left that history are its own now: {}", join_names(moved));
+  say("Branch '{}' is {}", which.name, how);
+  if (!moved.empty()) say("These branches were created from that history, and are now its children: {}", join_names(moved));
   return {};
 }
 
@@ -154,8 +158,8 @@ Status set_timeline_archived(const BranchName& which, bool archived) {
   }
   HELIUM_TRY(put_and_wait(cluster, timeline_path({tenant->id, branch->id}) + (archived ? "/archive" : "/unarchive")));
   say("Branch '{}' {}", which.name,
-      archived ? "rests in the object store; its history stays as it is until it is started or unarchived"
-               : "is on the pageserver's disk again");
+      archived ? "is archived in the object store. Its history is retained until it is started or unarchived"
+               : "is unarchived, and is on the pageserver's disk again");
   return {};
 }
 
@@ -200,7 +204,8 @@ Status set_tenant_attached(const std::string& tenant_id, bool attached) {
                                     kBulkTimeout);
   if (!done && (attached || done.error().code != ErrorCode::kNotFound)) return fail(done.error());
   say("tenant {} is {}", to_string(tenant->id),
-      attached ? "attached" : "in the object store only: 'helium tenant attach' brings it back");
+      attached ? "attached" : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
+                              "attach it again");
   return {};
 }
 
@@ -216,11 +221,13 @@ Status restore_timeline(const RestoreOptions& options) {
   const std::string parent = parent_name_of(*tenant, *branch), backup = free_name(*tenant, name, "old");
   if (options.to_parent && parent == name) {
     return fail(ErrorCode::kInvalid,
-                fmt::format("branch '{0}' has no parent: 'helium timeline restore {0} --at TIME' sets it back", name));
+                fmt::format("branch '{}' has no parent", name),
+                fmt::format("To restore an earlier state, run 'helium timeline restore {} --at TIME'.", name));
   }
   if (options.to_parent && tenant->find_branch(parent) == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("branch '{0}' was made from '{1}', which is gone: 'helium timeline restore {0} --from "
-                                                  "BRANCH' sets it to another one", name, parent));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("branch '{}' was created from '{}', which no longer exists", name, parent),
+                fmt::format("To restore it from another branch, run 'helium timeline restore {} --from BRANCH'.", name));
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const TimelineConfig* from, find_branch(*tenant, from_name));
@@ -240,7 +247,7 @@ Status restore_timeline(const RestoreOptions& options) {
   now.branch_name = name;
   now.parent_name = parent;
   HELIUM_TRY(cluster.store());
-  say("Branch '{}' is now what '{}' was at Lsn {}. What it was before is kept as '{}'", name, from_name, to_string(now.start_lsn),
+  say("Branch '{}' now has the state of '{}' at Lsn {}. Its previous state is kept as '{}'", name, from_name, to_string(now.start_lsn),
       backup);
   return {};
 }

@@ -55,8 +55,9 @@ Result<std::map<std::string, LogReader>> choose_logs(const Cluster& cluster, con
       if (endpoint.branch_name == wanted || endpoint.branch_id == wanted) is_known |= choose(endpoint.name);
     if (is_known) continue;
     const auto known = std::views::keys(logs);
-    return fail(ErrorCode::kNotFound, fmt::format("there is no log '{}', nor an endpoint on such a branch: there are {}", wanted,
-                                                  join_names(std::vector<std::string>(known.begin(), known.end()))));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no log named '{}', and no endpoint on a branch of that name", wanted),
+                fmt::format("The available logs are {}.", join_names(std::vector<std::string>(known.begin(), known.end()))));
   }
   return chosen;
 }
@@ -100,11 +101,12 @@ Status show_logs(const LogsOptions& options) {
 void add_logs_command(CommandLine& line) {
   static LogsOptions options;
   CLI::App* command =
-      add_action(line, line.app, "logs", "the logs of daemons and endpoints, merged by time", [] { return show_logs(options); });
+      add_action(line, line.app, "logs", "Print the logs of daemons and endpoints, merged in time order.", [] { return show_logs(options); });
   command->add_option("name", options.names,
-                      "pageserver, safekeeper, safekeeper/2, an endpoint, main/postgres, a branch, …; all if not given");
-  command->add_option("-n,--lines", options.lines, "how many of the last lines")->capture_default_str();
-  command->add_flag("-f,--follow", options.follows, "go on with lines as they come");
+                      "Logs to print: a daemon (pageserver, safekeeper, safekeeper/2), an endpoint (main, "
+                      "main/postgres) or a branch. Default: all logs.");
+  command->add_option("-n,--lines", options.lines, "Number of most recent lines to print.")->capture_default_str();
+  command->add_flag("-f,--follow", options.follows, "Keep printing new lines as they are logged.");
 }
 
 }  // namespace helium::cli

@@ -36,13 +36,17 @@ Result<uint16_t> choose_pageserver_port(const Cluster& cluster, uint16_t wanted,
   };
   if (wanted != 0) {
     const std::optional<std::string> user = user_of(wanted);
-    if (user) return fail(ErrorCode::kExists, fmt::format("port {} is taken by {}: choose another", wanted, *user));
+    if (user) return fail(ErrorCode::kExists,
+                        fmt::format("port {} is taken by {}", wanted, *user),
+                        "Choose another port.");
     return wanted;
   }
   for (uint16_t port = last + 1; port != 0; ++port) {
     if (port != besides && port != cluster.config.endpoint_port && !user_of(port)) return port;
   }
-  return fail(ErrorCode::kNotFound, fmt::format("no port above {} is free: pass --port and --http-port", last));
+  return fail(ErrorCode::kNotFound,
+              fmt::format("there is no free port above {}", last),
+              "Pass --port and --http-port.");
 }
 
 // Migrates a tenant off the pageserver `drained`. Without `to`, an interrupted migration continues to its original
@@ -127,11 +131,14 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const PageserverConfig pageserver, cluster.config.find_pageserver(id));
   if (cluster.config.pageservers.size() == 1)
-    return fail(ErrorCode::kInvalid, "a cluster needs a pageserver: make another first, with 'helium pageserver add'");
+    return fail(ErrorCode::kInvalid,
+                "cannot remove the cluster's only pageserver",
+                "Add another one first with 'helium pageserver add'.");
   for (TenantConfig& tenant : cluster.config.tenants) {
     if (tenant.needs_pageserver(id)) {
-      return fail(ErrorCode::kInvalid, fmt::format("pageserver {0} has tenant {1}: 'helium pageserver drain {0}' moves its tenants away",
-                                                   id, to_string(tenant.id)));
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
+                  fmt::format("Run 'helium pageserver drain {}' to move its tenants.", id));
     }
     tenant.left_at.erase(id);
   }
@@ -139,21 +146,23 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(stop_daemons({daemon}, StopMode::kImmediate));
   std::erase(cluster.config.pageservers, pageserver);
   HELIUM_TRY(cluster.store());
-  say("pageserver {} has left the cluster; nothing uses its folder '{}' any more", id, daemon.files.folder.string());
+  say("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id, daemon.files.folder.string());
   return {};
 }
 
 Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());
   HELIUM_TRY(cluster.config.find_pageserver(id));
-  if (to == id) return fail(ErrorCode::kInvalid, fmt::format("--to {} is the pageserver that is drained: name another", id));
+  if (to == id) return fail(ErrorCode::kInvalid,
+                        fmt::format("cannot drain pageserver {} to itself", id),
+                        "Pass another pageserver to --to.");
   if (to) HELIUM_TRY(check_pageserver(cluster.config, *to));
   else HELIUM_TRY(choose_pageserver(cluster.config, id));
   Status first;
   for (const TenantConfig& tenant : std::vector(cluster.config.tenants)) {
     if (tenant.needs_pageserver(id)) keep_first(first, move_away(cluster, tenant, id, to));
   }
-  if (first) say("pageserver {0} has no tenants: 'helium pageserver remove {0}' takes it out of the cluster", id);
+  if (first) say("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
   return first;
 }
 

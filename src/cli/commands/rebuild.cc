@@ -33,9 +33,9 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   for (const Endpoint& endpoint : load_endpoints(cluster))
     for (const TimelineConfig* branch : branches)
       if (endpoint.timeline == branch->id && compute_state(cluster, endpoint) == ComputeState::kRunning)
-        return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' runs on branch '{}', and has pages that may change: stop it with "
-                                                     "'helium endpoint stop {}'",
-                                                     endpoint.name, branch->branch_name, endpoint.name));
+        return fail(ErrorCode::kInvalid,
+                    fmt::format("cannot rebuild while endpoint '{}' is running on branch '{}'", endpoint.name, branch->branch_name),
+                    fmt::format("Stop it with 'helium endpoint stop {}'.", endpoint.name));
   std::vector<Lsn> had;
   nlohmann::json order{{"safekeepers", nlohmann::json::array()}};
   for (const TimelineConfig* branch : branches) {
@@ -49,7 +49,7 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   HELIUM_TRY(order_rebuild(cluster.config, {tenant->id, root->id}, order.dump()));
   for (size_t i = 0; i < branches.size(); ++i) {
     HELIUM_TRY(follow_ingest(cluster.config, {tenant->id, branches[i]->id}, branches[i]->branch_name, had[i]));
-    say("branch '{}' was made anew from its WAL, {} to {}", branches[i]->branch_name, to_string(branches[i]->start_lsn),
+    say("branch '{}' was rebuilt from its WAL, {} to {}", branches[i]->branch_name, to_string(branches[i]->start_lsn),
         to_string(had[i]));
   }
   return {};

@@ -188,9 +188,9 @@ Status safekeeper_status(const SafekeeperOptions& options) {
   }
   seen.timelines = std::move(timelines);
   if (only && seen.timelines.empty() && seen.status == "running") {
-    return fail(ErrorCode::kNotFound, fmt::format("timeline {} is not at safekeeper {}: 'helium safekeeper status {}' shows those "
-                                                  "that are",
-                                                  to_string(*only), options.id, options.id));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("safekeeper {} does not have timeline {}", options.id, to_string(*only)),
+                fmt::format("Run 'helium safekeeper status {}' to list its timelines.", options.id));
   }
   if (options.as_json) {
     say("{}", to_json(cluster, *cluster.config.find_safekeeper(options.id), seen).dump(2));

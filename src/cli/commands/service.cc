@@ -77,7 +77,7 @@ Environment={}
 ExecStart={} service run
 Restart=on-failure
 RestartSec=5
-# It stops the others in their order; should it die itself, they go on.
+# The main process stops the daemons in the right order. If it crashes, they keep running.
 KillMode=process
 OOMPolicy=continue
 TimeoutStopSec=180
@@ -94,26 +94,32 @@ Result<fs::path> usual_unit_folder() {
   if (::geteuid() == 0) return "/etc/systemd/system";
   if (const char* config = std::getenv("XDG_CONFIG_HOME"); config && *config) return fs::path(config) / "systemd/user";
   if (const char* home = std::getenv("HOME")) return fs::path(home) / ".config/systemd/user";
-  return fail(ErrorCode::kInvalid, "HOME is not set: name the unit's folder with --dir");
+  return fail(ErrorCode::kInvalid,
+              "could not choose a directory for the unit file, because HOME is not set",
+              "Specify the directory with --dir.");
 }
 
 Status install_service(const std::string& name, const std::string& chosen_folder) {
   HELIUM_TRY(check_name("service", name));
   HELIUM_ASSIGN(const Cluster place, Cluster::at_default_place());
   if (struct stat status {}; ::stat(place.folder().c_str(), &status) == 0 && status.st_uid != ::geteuid())
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is another user's: run this command as that user", place.shown()));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'{}' belongs to another user", place.shown()),
+                "Run this command as that user.");
   HELIUM_ASSIGN(const Cluster cluster, Cluster::open());
   HELIUM_ASSIGN(const std::string unit, make_unit(cluster));
   HELIUM_ASSIGN(const fs::path folder, chosen_folder.empty() ? usual_unit_folder() : fs::absolute(chosen_folder));
   const fs::path file = folder / (name + ".service");
   if (!read_text_file(file).value_or(unit).starts_with(unit.substr(0, unit.find('\n'))))
-    return fail(ErrorCode::kExists, fmt::format("'{}' is not this cluster's: choose another --name, or remove it", file.string()));
+    return fail(ErrorCode::kExists,
+                fmt::format("unit file '{}' exists and does not belong to this cluster", file.string()),
+                "Choose another --name, or remove the file.");
   ::umask(0022);
   HELIUM_TRY(make_folders(folder));
   HELIUM_TRY(write_durable(file, as_bytes(unit)));
   const bool is_root = ::geteuid() == 0;
-  say("Wrote '{0}'. To run the cluster by it, now and after each boot:\n  helium stop && {1} daemon-reload && {1} enable --now "
-      "{2}{3}",
+  say("Wrote '{0}'. To run the cluster as this service, now and after each boot:\n  helium stop && {1} daemon-reload "
+      "&& {1} enable --now {2}{3}",
       file.string(), is_root ? "systemctl" : "systemctl --user", name, is_root ? "" : " && loginctl enable-linger");
   return {};
 }
@@ -122,12 +128,15 @@ Status install_service(const std::string& name, const std::string& chosen_folder
 
 void add_service_commands(CommandLine& line) {
   static std::string name = "helium", folder;
-  CLI::App& group = *add_group(line.app, "service", "the cluster under systemd, or in a container");
-  CLI::App* install = add_action(line, group, "install", "write a systemd unit: the system's as root, else the user's",
+  CLI::App& group = *add_group(line.app, "service", "Run the cluster under systemd or in a container.");
+  CLI::App* install = add_action(line, group, "install", "Write a systemd unit file for the cluster: a system unit if run as "
+                                            "root, and a user unit otherwise.",
                                  [] { return install_service(name, folder); });
-  install->add_option("--name", name, "of the unit")->capture_default_str();
-  install->add_option("--dir", folder, "another folder for it");
-  add_action(line, group, "run", "start the cluster, restart daemons that crash, and stop it at SIGTERM", run_service);
+  install->add_option("--name", name, "Name of the unit, without '.service'.")->capture_default_str();
+  install->add_option("--dir", folder, "Directory for the unit file. Default: /etc/systemd/system for root, and "
+                                       "~/.config/systemd/user for other users.");
+  add_action(line, group, "run", "Run the cluster in the foreground: start it, restart daemons that crash, and stop "
+                                 "it on SIGTERM.", run_service);
 }
 
 }  // namespace helium::cli

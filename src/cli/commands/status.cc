@@ -40,17 +40,17 @@ double seconds_of(const json& value) { return value.is_number() ? value.get<doub
 
 void print_cache(json& cache) {
   const bool is_over = cache["size_bytes"] > cache["budget_bytes"];
-  say("cache        {} of blocks in {} on the disk, {} its budget of {}", shown_size(cache["present_bytes"]),
+  say("cache        {} of blocks, using {} of disk space, {} its budget of {}", shown_size(cache["present_bytes"]),
       shown_size(cache["size_bytes"]), is_over ? "beyond" : "within", shown_size(cache["budget_bytes"]));
   const auto stays = [](const json& bytes, const std::string& why) {
-    if (bytes > 0) say("must stay    {} {}", shown_size(bytes), why);
+    if (bytes > 0) say("pinned       {} {}", shown_size(bytes), why);
   };
   json& staying = cache["staying_bytes"];
   stays(staying["unlogged"], "of unlogged relations");
   stays(staying["maps"], "of free space maps, visibility maps and SLRUs");
   stays(staying["kept"], "that WAL does not describe (index builds, sequences)");
   stays(staying["held"], "until transactions end; the oldest has virtualxid " + shown(cache["oldest_virtualxid"]));
-  if (cache["stalled"] == true) stays(cache["unstored_bytes"], "until the pageserver is known to have them, which is overdue");
+  if (cache["stalled"] == true) stays(cache["unstored_bytes"], "until the pageserver confirms that it has them, which is overdue");
   const double hits = cache.value("hits", 0.0), reads = hits + cache.value("misses", 0.0);
   if (reads > 0) say("hit ratio    {:.1f} % of {:.0f} blocks read since the start", 100 * hits / reads, reads);
   if (cache["fetches"] == 0) return;
@@ -72,9 +72,9 @@ void print_backpressure(json& pressure) {
     say("writers      slowed by {:.1f} ms for each MB of WAL: the pageserver has not {} {} of it",
         1000 * seconds_of(pressure["delay_seconds_per_mb"]), cause, shown_size(pressure[cause]["lag_bytes"]));
   } else {
-    say("writers      not slowed{}", pressure["received"]["lsn"].is_null() ? ": the pageserver does not say how far it is" : "");
+    say("writers      not slowed{}", pressure["received"]["lsn"].is_null() ? ": the pageserver has not reported its position" : "");
   }
-  say("held back    {:.1f} s since the start", seconds_of(pressure["waited_seconds"]));
+  say("throttled    {:.1f} s since the start", seconds_of(pressure["waited_seconds"]));
   std::vector<std::vector<std::string>> rows;
   for (const char* name : {"received", "flushed", "uploaded"}) {
     json& lag = pressure[name];
@@ -92,7 +92,7 @@ void print_position(json& status) {
     say("WAL          replayed up to {}, received up to {}, committed up to {}", shown(status["lsn"]), shown(standby["received_lsn"]),
         shown(standby["commit_lsn"]));
     say("lag          {:.1f} s, {}{}", seconds_of(standby["lag_seconds"]), shown_size(standby["lag_bytes"]),
-        standby["safekeeper"].is_null() ? " at least: it follows no safekeeper" : ", following safekeeper " + shown(standby["safekeeper"]));
+        standby["safekeeper"].is_null() ? " or more, not connected to a safekeeper" : ", following safekeeper " + shown(standby["safekeeper"]));
     say("feedback     {}", shown(standby["feedback"]));
   } else {
     say("reads at     {}", shown(status["lsn"]));
@@ -104,7 +104,7 @@ void print_warmth(json& start, json& prewarm) {
   if (start["warm"] == true) say("start        warm, with {} of blocks", shown_size(start["adopted_bytes"]));
   else say("start        cold: {}", shown(start["why_cold"]));
   if (prewarm["state"] == "none") return;
-  say("prewarm      {}: {} of {} blocks", prewarm["state"] == "full" ? "ended, the cache is full enough" : shown(prewarm["state"]),
+  say("prewarm      {}: {} of {} blocks", prewarm["state"] == "full" ? "stopped at the cache's limit" : shown(prewarm["state"]),
       shown(prewarm["done_blocks"]), shown(prewarm["listed_blocks"]));
 }
 

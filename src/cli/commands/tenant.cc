@@ -58,7 +58,9 @@ Result<TenantConfig*> add_tenant(ClusterConfig& config, const TenantCreateOption
     HELIUM_ASSIGN(tenant.id, parse_tenant_id(options.tenant_id));
   }
   if (config.find_tenant(tenant.id) != nullptr) {
-    return fail(ErrorCode::kExists, fmt::format("tenant {} exists already: leave --tenant-id out to get a new id", to_string(tenant.id)));
+    return fail(ErrorCode::kExists,
+                fmt::format("tenant {} already exists", to_string(tenant.id)),
+                "Omit --tenant-id to generate a new ID.");
   }
   HELIUM_ASSIGN(const TimelineId timeline_id, choose_timeline_id(config, options.timeline_id));
   HELIUM_ASSIGN(tenant.pageserver, options.pageserver ? *options.pageserver : choose_pageserver(config));
@@ -117,7 +119,7 @@ Status list_tenants(bool as_json) {
   std::vector<std::vector<std::string>> rows;
   auto troubled = troubled_tenants(cluster.config);
   for (const TenantConfig& tenant : cluster.config.tenants) {
-    if (tenant.project.deleted) troubled[tenant.id] = {"deleted", "the API can recover it, until it is purged"};
+    if (tenant.project.deleted) troubled[tenant.id] = {"deleted", "it can be recovered through the API until it is purged"};
     const bool is_default = cluster.config.default_tenant == tenant.id;
     std::set<int> versions;
     for (const TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
@@ -181,9 +183,10 @@ Status finish_interrupted_branch(Cluster& cluster, const TenantId& tenant_id, co
   HELIUM_TRY(finish_creation(cluster, tenant_id, id));
   const TimelineConfig* timeline = cluster.config.find_tenant(tenant_id)->find_timeline(id);
   if (timeline->ancestor_id == ancestor_id && timeline->start_lsn == wanted) return {};
-  return fail(ErrorCode::kExists, fmt::format("branch '{0}' exists, as of {1}: its creation was interrupted and is finished now; choose "
-                                              "another --branch-name for one as of {2}",
-                                              timeline->branch_name, to_string(timeline->start_lsn), to_string(wanted)));
+  return fail(ErrorCode::kExists,
+              fmt::format("branch '{}' already exists: an interrupted command began to create it at {}, and it is "
+                          "now finished", timeline->branch_name, to_string(timeline->start_lsn)),
+              fmt::format("To create a branch at {}, choose another --branch-name.", to_string(wanted)));
 }
 
 }  // namespace
@@ -191,7 +194,9 @@ Status finish_interrupted_branch(Cluster& cluster, const TenantId& tenant_id, co
 Status add_branch(Cluster& cluster, const TenantTimelineId& id, const std::string& name, const BranchPoint& point,
                   std::optional<TimelineId> replaced) {
   TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
-  if (tenant.project.deleted) return fail(kNotAllowed, "the tenant is deleted: recover it first, by the API");
+  if (tenant.project.deleted) return fail(kNotAllowed,
+                        "the tenant is deleted",
+                        "Recover it through the API first.");
   const TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(check_may_have_children(ancestor));
   HELIUM_ASSIGN(Catalog catalog, load_catalog(cluster, ancestor.id));

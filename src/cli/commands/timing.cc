@@ -20,7 +20,7 @@ Status time_start(const std::string& name, bool take_over, StartWarmth warmth) {
   const auto begun = floor<milliseconds>(system_clock::now());
   const Status started = start_endpoint(name, take_over, warmth);
   const Timestamp answered = floor<microseconds>(system_clock::now());
-  std::multimap<Timestamp, std::string> steps{{answered, "helium    has its answer"}};
+  std::multimap<Timestamp, std::string> steps{{answered, "helium    received the response"}};
   for (auto& [whose, log] : logs) {
     for (const std::string& each : log.read()) {
       const LogLine line = read_log_line(each);

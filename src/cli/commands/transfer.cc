@@ -93,7 +93,7 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
   HELIUM_TRY(pause_import());
   HELIUM_ASSIGN(std::string text, read_text_file(folder.path / "report"));
   if (status == 0) return text;
-  return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed, or its disk is full: import again", kTransferProgram) : text);
+  return fail(ErrorCode::kInvalid, text.empty() ? fmt::format("{} was killed or ran out of disk space", kTransferProgram) : text);
 }
 
 // Makes root the owner of the staged directories, and checks that they hold only regular files with one link that root
@@ -102,14 +102,15 @@ Result<std::string> stage_import(const ClusterConfig& config, const ImportFolder
 // cannot change after the check.
 Status take_copy_back(const fs::path& path) {
   struct stat status {};
-  if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("look at '{}'", path.string()), errno);
+  if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
   if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
   if (!S_ISDIR(status.st_mode)) {
-    return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL has left '{}', which is no plain file of its own: do not trust this source",
-                                                 path.string()));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the imported copy contains '{}', which is not a regular file owned only by PostgreSQL", path.string()),
+                "Do not trust this source.");
   }
   if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
-    return fail_errno(fmt::format("take '{}' back", path.string()), errno);
+    return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
   std::error_code error;
   for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error)) HELIUM_TRY(take_copy_back(it->path()));
   if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
@@ -121,7 +122,7 @@ Status store_import(const ClusterConfig& config, const TenantTimelineId& id) {
   for (int polls = 1;; ++polls) {
     HELIUM_TRY(pause_import());
     const Result<json> state = call_pageserver(config, "GET", import_path(id));
-    if (!state) return fail(state.error().code, state.error().message + "; import again");
+    if (!state) return fail(add_hint(state.error(), "Run the import again."));
     if (state->value("state", "") == "done") return {};
     if (state->contains("error")) return fail(ErrorCode::kInvalid, state->value("error", ""));
     if (polls % kImportPollsPerLine != 0) continue;
@@ -162,7 +163,8 @@ Status run_import(Cluster& cluster, const ImportFolder& folder, const ImportOpti
   HELIUM_ASSIGN(const TimelineConfig timeline, name_import(cluster, folder.id, options.branch_name, catalog));
   say("Imported timeline '{}' (PostgreSQL {}) at Lsn {} for tenant: {}, as branch '{}'", to_string(timeline.id), timeline.pg_version,
       to_string(timeline.start_lsn), to_string(folder.id.tenant), timeline.branch_name);
-  say("{1}Settings were not imported: 'helium endpoint create {0} --branch-name {0}{2}' takes them as -c name=value", timeline.branch_name,
+  say("{1}Settings were not imported. Pass them as -c name=value to 'helium endpoint create {0} --branch-name "
+      "{0}{2}'.", timeline.branch_name,
       notes, options.tenant_id.empty() ? "" : " --tenant-id " + options.tenant_id);
   return {};
 }
@@ -176,7 +178,7 @@ Status end_import_at_pageserver(Cluster& cluster, const TenantTimelineId& id) {
     const Result<json> known = call_pageserver(cluster.config, "DELETE", import_path(id));
     if (!known && known.error().code == ErrorCode::kNotFound) break;
     HELIUM_TRY(known);
-    if (polls == kPollsForCancel) return fail(ErrorCode::kTimeout, "the pageserver still uploads it");
+    if (polls == kPollsForCancel) return fail(ErrorCode::kTimeout, "the pageserver is still uploading the import");
     if (polls > 0) std::this_thread::sleep_for(kImportPoll);
   }
   if (tenant->find_timeline(id.timeline) != nullptr) return {};
@@ -193,8 +195,8 @@ void clear_import(Cluster& cluster, const ImportFolder& folder) {
   std::error_code error;
   fs::remove_all(ended ? folder.path : folder.path / "pgdata", error);
   if (ended && !error) return;
-  tell("What is left of import {} ({}) goes at the next import or 'helium start' ...", to_string(folder.id.timeline),
-       ended ? error.message() : ended.error().message);
+  tell("Could not clean up import {} ({}). The next import or 'helium start' will retry ...", to_string(folder.id.timeline),
+       ended ? error.message() : ended.error().full_text());
 }
 
 }  // namespace

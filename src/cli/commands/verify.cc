@@ -16,6 +16,7 @@
 #include "common/http/client.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/now.h"
+#include "control/clients/pageserver_call.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 
@@ -50,14 +51,16 @@ Result<Target> find_target(Cluster& cluster, const VerifyOptions& options) {
     tenant = cluster.config.find_tenant(endpoint->tenant);
     timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint->timeline);
     if (timeline == nullptr)
-      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which this cluster does not have",
+      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this "
+                                            "cluster",
                                                     endpoint->name, to_string(endpoint->timeline)));
-    if (!endpoint->writes()) tell("endpoint '{}' is read-only: the storage of its branch is verified, its cache is not", endpoint->name);
+    if (!endpoint->writes()) tell("endpoint '{}' is read-only, so only the storage of its branch is verified, and "
+                                  "not its cache", endpoint->name);
     else if (compute_state(cluster, *endpoint) == ComputeState::kRunning) target.running = endpoint;
   } else {
     HELIUM_ASSIGN(tenant, find_tenant(cluster.config, options.tenant_id));
     auto branch = find_branch(*tenant, options.name);
-    if (!branch) return fail(std::move(branch).error().context("there is no endpoint of that name, and of branches"));
+    if (!branch) return fail(std::move(branch).error().context("there is no endpoint or branch of that name"));
     timeline = *branch;
   }
   target.id = {tenant->id, timeline->id};
@@ -74,12 +77,12 @@ Status await_range(const ClusterConfig& config, const Target& target, const Veri
   const std::string& name = target.branch.branch_name;
   const Result<Lsn> now = resolve_now(config, target.id.tenant, target.branch);
   if (!now) {
-    tell("the safekeepers cannot tell where branch '{}' ends (see 'helium status'): what the pageserver has is verified, and "
-         "later commits may be left out", name);
+    tell("could not get the end of branch '{}' from the safekeepers (see 'helium status'). Only the WAL that the "
+         "pageserver has is verified, so later commits may be left out", name);
     return {};
   }
   Status arrived = follow_ingest(config, target.id, name, std::min(wanted, *now));
-  if (!arrived && arrived.error().code == ErrorCode::kTimeout) arrived.error().message += "; --to LSN verifies a part";
+  if (!arrived && arrived.error().code == ErrorCode::kTimeout) return fail(add_hint(arrived.error(), "Use --to LSN to verify a part of the branch."));
   return arrived;
 }
 
@@ -105,7 +108,7 @@ Result<json> verify_storage(const ClusterConfig& config, const Target& target, c
   for (int polls = 1;; ++polls) {
     const json state = json::parse(text);
     const std::string phase = state.value("state", "");
-    if (phase == "canceled") return fail(ErrorCode::kCanceled, "canceled");
+    if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
     if (interrupted.exchange(false)) HELIUM_TRY(cancel_verification(config, target.id));
     if (polls % kPollsPerLine == 0) show_progress(state);
@@ -133,7 +136,7 @@ Result<json> verify_compute(const Cluster& cluster, const Endpoint& endpoint) {
   watcher.join();
   if (!answer) return fail(Error(answer.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
   json report = json::parse(*answer, nullptr, false);
-  if (!report.is_object()) return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' gave no report", endpoint.name));
+  if (!report.is_object()) return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' returned an invalid verification report", endpoint.name));
   return report;
 }
 
@@ -147,11 +150,11 @@ void print_records(const json& state) {
                     number(count, "unchecked")});
   rows.push_back({"all", number(records, "compared"), number(records, "differences"), number(records, "refused"),
                   number(records, "unchecked")});
-  say("{} records of WAL from {} to {}; pages after them, compared with the records' own images:", number(records, "records_read"),
+  say("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:", number(records, "records_read"),
       state["from_lsn"].get<std::string>(), state["to_lsn"].get<std::string>());
   fmt::print("{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
   if (records.value("compared", uint64_t{0}) == 0)
-    say("This WAL has no images to compare with: run the endpoint with -c wal_consistency_checking=all");
+    say("This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
   say("");
 }
 
@@ -160,7 +163,7 @@ void print_pages(const json& state) {
   Rows rows;
   for (const auto& [fork, count] : pages["by_fork"].items()) rows.push_back({fork, count.dump()});
   for (const auto& [folder, count] : pages["slru"].items()) rows.push_back({folder, count.dump()});
-  say("Stored pages at {}, rebuilt and looked at, {} differ:", state["to_lsn"].get<std::string>(), number(pages, "differences"));
+  say("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(), number(pages, "differences"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
   say("");
 }
@@ -169,7 +172,7 @@ void print_compute(const json& report, const std::string& name) {
   Rows rows;
   for (const auto& [fork, count] : report["by_fork"].items()) rows.push_back({fork, count.dump()});
   rows.push_back({"SLRU", number(report, "slru_pages_compared")});
-  say("Pages of compute '{}' against storage's at {}, {} differ; {} sizes compared:", name, report["lsn"].get<std::string>(),
+  say("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name, report["lsn"].get<std::string>(),
       number(report, "differences"), number(report, "fork_sizes_compared"));
   fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
   say("");
@@ -219,8 +222,9 @@ Status verify_command(const VerifyOptions& options) {
   }
   if (failed) return fail(ErrorCode::kIo, fmt::format("verify branch '{}': {}", target.branch.branch_name, storage.value("error", "")));
   if (differences == 0) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("verify '{}': {} differences: keep the cluster as it is and see docs/operations/verify.md",
-                                               options.name, differences));
+  return fail(ErrorCode::kCorrupt,
+              fmt::format("verification of '{}' found {} differences", options.name, differences),
+              "Leave the cluster unchanged, and see docs/operations/verify.md.");
 }
 
 }  // namespace helium::cli

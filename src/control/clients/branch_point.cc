@@ -20,13 +20,14 @@ constexpr auto kIngestStuck = std::chrono::seconds(60);  // Ingest counts as sta
 // Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
 Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
   const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
-  const Notice notice(fmt::format("the pageserver to read WAL up to {}", to_string(lsn)));
+  const Notice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
   while (true) {
     HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
     if (timeline.readable_lsn >= lsn) return {};
     if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(ErrorCode::kTimeout, fmt::format("the pageserver has read WAL up to {} only, not to {}: try again later",
-                                                   to_string(timeline.readable_lsn), to_string(lsn)));
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("the pageserver has ingested WAL only up to {}, but {} is needed", to_string(timeline.readable_lsn), to_string(lsn)),
+                  "Try again later.");
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }
@@ -35,7 +36,9 @@ Status wait_for_ingest(const ClusterConfig& config, const TenantTimelineId& id, 
 Result<Lsn> lsn_at(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline, const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
   if (time > std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now())) {
-    return fail(ErrorCode::kInvalid, fmt::format("{} has not come yet: is the zone right?", format_timestamp(time)));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("time {} is in the future", format_timestamp(time)),
+                "Check the time zone.");
   }
   HELIUM_TRY(wait_until_current(config, tenant, timeline));
   std::string in_url = format_timestamp(time);
@@ -61,9 +64,9 @@ Status follow_ingest(const ClusterConfig& config, const TenantTimelineId& id, co
       moved = time;
     }
     if (time - moved > kIngestStuck)
-      return fail(ErrorCode::kTimeout, fmt::format("branch '{}' stays at {} of {}{}: its WAL is still there, see the pageserver's log",
-                                                   name, to_string(last), to_string(upto),
-                                                   now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"));
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("the pageserver's ingest of branch '{}' is stalled at {} of {}{}", name, to_string(last), to_string(upto), now.ingest_error.empty() ? "" : " (" + now.ingest_error + ")"),
+                  "The WAL is not lost. Check the pageserver's log.");
     if (time - told > std::chrono::seconds(1)) {
       told = time;
       fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
@@ -104,8 +107,8 @@ Result<BranchPoint> choose_branch_point(const ClusterConfig& config, const Tenan
     HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     if (lsn > now) {
       return fail(ErrorCode::kInvalid,
-                  fmt::format("LSN {} lies ahead of branch '{}', which ends at {}: name an earlier one",
-                                                   to_string(named), ancestor.branch_name, to_string(now)));
+                  fmt::format("LSN {} is after the end of branch '{}', which ends at {}", to_string(named), ancestor.branch_name, to_string(now)),
+                  "Choose an earlier LSN.");
     }
   }
   HELIUM_TRY(wait_for_ingest(config, id, lsn));

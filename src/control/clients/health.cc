@@ -103,8 +103,8 @@ TimelineHealth judge_timeline(const TimelineSample& first, const TimelineSample&
     const std::string& error = latest.ingest->error;
     health.findings.push_back(
         {HealthFinding::Kind::kIngestStalled, true,
-         fmt::format("ingest is stalled: the pageserver stays at {} although WAL is committed up to {}{} (see 'helium "
-                     "logs pageserver')", to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
+         fmt::format("ingest is stalled: the pageserver remains at {} although WAL is committed up to {}{} (see "
+                     "'helium logs pageserver')", to_string(latest.ingest->last_record_lsn), to_string(latest.commit_lsn()),
                      error.empty() ? "" : ": " + error)});
   }
   return health;

@@ -74,14 +74,14 @@ std::string conflict_text(const ClusterConfig& config, const TenantId& tenant, c
   const std::string what =
       verdict.commit_lsn > verdict.safekeepers_end_lsn
           ? fmt::format("their WAL ends at {}, but WAL up to {} was committed", end, to_string(verdict.commit_lsn))
-          : fmt::format("their WAL up to {} is of another history than WAL that was committed earlier", end);
+          : fmt::format("their WAL up to {} belongs to another history than WAL that was committed earlier", end);
   const std::string loss =
       verdict.commit_lsn > pageserver.last_record_lsn
           ? fmt::format("That LOSES the commits after {}, which reach at least to {}", kept, to_string(verdict.commit_lsn))
           : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost", kept);
-  return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Put their newest directories "
-                     "back if you have them. Otherwise stop the branch's endpoints and continue from what the pageserver has "
-                     "with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
+  return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Restore their newest "
+                     "directories if you have them. Otherwise stop the branch's endpoints, and continue from the "
+                     "pageserver's data with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
                      timeline.branch_name, what, kept, tenant_option(config, tenant), loss, kRestoredStatePage);
 }
 
@@ -89,13 +89,13 @@ std::string unregistered_text(const ClusterConfig& config, const TenantId& tenan
   const std::string id = info.value("timeline_id", ""), ancestor_id = info.value("ancestor_timeline_id", "");
   const TenantConfig* tenant = config.find_tenant(tenant_id);
   const TimelineConfig* ancestor = tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
-  std::string hint = "Register its ancestor first, or put the newest control.db back";
+  std::string hint = "Register its ancestor first, or restore the newest control.db";
   if (ancestor != nullptr) {
     hint = fmt::format("Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
                        "--ancestor-start-lsn {}{}'", id, ancestor->branch_name, info.value("ancestor_lsn", ""),
                        tenant_option(config, tenant_id));
   } else if (ancestor_id.empty()) {
-    hint = tenant != nullptr ? "Put the newest control.db back"
+    hint = tenant != nullptr ? "Restore the newest control.db"
                              : fmt::format("Register it with 'helium tenant create --tenant-id {} --timeline-id {} --pg-version {}'",
                                            to_string(tenant_id), id, number_field(info, "pg_version"));
   }
@@ -122,9 +122,9 @@ void compare_timeline_lists(const ClusterConfig& config, uint64_t pageserver_id,
   if (tenant == nullptr || tenant->project.is_purging) return;
   for (const TimelineConfig& timeline : tenant->timelines) {
     if (stored.contains(timeline.id) || timeline.creation || timeline.branch.is_purging) continue;
-    messages.push_back(fmt::format("the pageserver does not have branch '{0}' (timeline {1}). If it was deleted, run 'helium "
-                                   "timeline delete {0}{2}'. Otherwise the pageserver and the object store were put back to "
-                                   "an earlier state. {3}", timeline.branch_name, to_string(timeline.id),
+    messages.push_back(fmt::format("the pageserver does not have branch '{0}' (timeline {1}). If it was deleted, run "
+                                   "'helium timeline delete {0}{2}'. Otherwise the pageserver and the object store "
+                                   "were put back to an earlier state. {3}", timeline.branch_name, to_string(timeline.id),
                                    tenant_option(config, tenant_id), kRestoredStatePage));
   }
 }
@@ -207,10 +207,10 @@ Status check_one_history(const ClusterConfig& config, const TenantId& tenant, co
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
   return fail(ErrorCode::kExists,
-              fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not fetched it from "
-                          "safekeeper {}. Run 'helium safekeeper stop {}', start the endpoint, and then start that safekeeper "
-                          "again. {}", timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id,
-                          verdict.stale.front(), kRestoredStatePage));
+              fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not "
+                          "fetched it from safekeeper {}", timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id),
+              fmt::format("Run 'helium safekeeper stop {}', start the endpoint, and then start that safekeeper "
+                          "again. {}.", verdict.stale.front(), kRestoredStatePage));
 }
 
 Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& tenant, const TimelineConfig& timeline) {
@@ -223,8 +223,8 @@ Result<Lsn> resolve_checked_now(const ClusterConfig& config, const TenantId& ten
   HELIUM_ASSIGN(const Lsn again, resolve_now(config, tenant, with_assumed_members(config, timeline)));
   if (pageserver->known_commit_lsn <= again) return again;
   return fail(ErrorCode::kUnavailable,
-              fmt::format("the safekeepers that answer lack committed WAL of branch '{}': try again, or run 'helium doctor'",
-                          timeline.branch_name));
+              fmt::format("the responding safekeepers lack committed WAL of branch '{}'", timeline.branch_name),
+              "Try again, or run 'helium doctor'.");
 }
 
 std::string describe_unregistered_timeline(const ClusterConfig& config, const TenantTimelineId& id) {

@@ -43,8 +43,8 @@ struct Answer {
 struct Mailbox {
   Mutex mutex;
   CondVar arrived;
-  std::vector<Answer> answers;
-  std::map<uint64_t, size_t> outstanding;
+  std::vector<Answer> answers GUARDED_BY(mutex);
+  std::map<uint64_t, size_t> outstanding GUARDED_BY(mutex);  // The number of pending requests, by safekeeper id.
 };
 
 // For tests. Kills the process with SIGKILL after a given number of membership messages.
@@ -79,7 +79,11 @@ class Host {
         moved_at = Clock::now();
         report();
       } else if (!change_.is_over()) {
-        if (Clock::now() - moved_at > kStandstillMax) return fail(ErrorCode::kTimeout, standstill());
+        if (Clock::now() - moved_at > kStandstillMax) {
+          return fail(ErrorCode::kTimeout, standstill(),
+                      "No data is lost, and commits continue. Start the safekeepers that do not respond, and run the "
+                      "same command again.");
+        }
         pause();
       }
       seen = now;
@@ -108,9 +112,9 @@ class Host {
       }
     }
     MutexLock lock(mailbox_->mutex);
-    const auto has = [&](size_t count) { return mailbox_->answers.size() >= count; };
-    mailbox_->arrived.wait_for(lock, kAnswerTimeout, [&] { return has(begun) || has(begun / 2 + 1); });
-    mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&] { return has(begun); });
+    const auto has = [&](size_t count) REQUIRES(mailbox_->mutex) { return mailbox_->answers.size() >= count; };
+    mailbox_->arrived.wait_for(lock, kAnswerTimeout, [&]() REQUIRES(mailbox_->mutex) { return has(begun) || has(begun / 2 + 1); });
+    mailbox_->arrived.wait_for(lock, kLastMemberGrace, [&]() REQUIRES(mailbox_->mutex) { return has(begun); });
     lock.unlock();
     take_answers();
   }
@@ -230,10 +234,10 @@ class Host {
     reported_ = line;
   }
   std::string standstill() const {
-    std::string text = fmt::format("nothing moved for {} s while {}: {}", kStandstillMax.count(),
+    std::string text = fmt::format("the membership change made no progress for {} s while {}: {}", kStandstillMax.count(),
                                    to_string(change_.state()), change_.waits_for());
     for (const auto& [id, error] : last_errors_) text += fmt::format("; safekeeper {}: {}", id, error);
-    return text + ". Nothing is lost, commits go on; start the safekeepers that do not answer and give the same command again";
+    return text;
   }
   void pause() const {
     const auto shortest = change_.was_outbid() ? 50 : 10;

@@ -113,16 +113,15 @@ Result<Lsn> resolve_now(const ClusterConfig& config, const TenantId& tenant, con
         continue;
       }
       return fail(ErrorCode::kUnavailable,
-                  fmt::format("{} of {} safekeepers answer for branch '{}', too few to know its end: start the others "
-                              "with 'helium safekeeper start ID', or name a position with --ancestor-start-lsn",
-                              answers.size(), ids.size(), timeline.branch_name));
+                  fmt::format("could not determine the end of branch '{}': only {} of {} safekeepers respond", timeline.branch_name, answers.size(), ids.size()),
+                  "Start the others with 'helium safekeeper start ID', or specify an LSN with --ancestor-start-lsn.");
     }
     aim = decision.target;
     const Clock::time_point now = Clock::now();
     if (now - begin > kResolveTimeout) {
-      return fail(ErrorCode::kTimeout, fmt::format("no majority of safekeepers came to hold {} of branch '{}': look "
-                                                   "at their logs, or name a position with --ancestor-start-lsn",
-                                                   to_string(decision.target.lsn), timeline.branch_name));
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("timed out waiting for a majority of the safekeepers to reach {} on branch '{}'", to_string(decision.target.lsn), timeline.branch_name),
+                  "Check their logs, or specify an LSN with --ancestor-start-lsn.");
     }
     if (now - last_order > kCatchUpAfter) {
       order_catch_up(config, id, decision, answers);

@@ -19,6 +19,13 @@ Result<nlohmann::json> call_pageserver(const ClusterConfig& config, std::string_
 Result<nlohmann::json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method,
                                        const std::string& path, const nlohmann::json& body = nullptr,
                                        Timeout timeout = kCreateTimeout);
+// Returns `error` with the sentence `hint` appended to the hint that it already has.
+inline Error add_hint(Error error, std::string_view hint) {
+  error.hint += (error.hint.empty() ? "" : " ") + std::string(hint);
+  return error;
+}
+
+// Returns the LSN in a field of a response, or kInvalid if the field is missing or malformed.
 Result<Lsn> lsn_field(const nlohmann::json& object, const char* name);
 uint64_t number_field(const nlohmann::json& object, const char* name);  // Returns 0 if the field is missing.
 

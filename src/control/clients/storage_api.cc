@@ -23,12 +23,13 @@ namespace {
 using nlohmann::json;
 
 constexpr Timeout kQuickTimeout = std::chrono::seconds(2);
-constexpr std::string_view kStartRemedy = ": start it with 'helium start'";
+constexpr std::string_view kStartRemedy = "Start it with 'helium start'.";
 constexpr auto kStragglerGrace = std::chrono::milliseconds(50);
 
 Error foreign_answer(const HostPort& server, std::string_view what) {
-  return Error{ErrorCode::kInvalid, fmt::format("what answers at {} is not {}: is the port taken by something else?",
-                                                to_string(server), what)};
+  return Error{.code = ErrorCode::kInvalid,
+               .message = fmt::format("the server at {} is not {}", to_string(server), what),
+               .hint = "Check whether another program uses that port."};
 }
 
 Result<json> call(const HostPort& server, std::string_view what, std::string_view method, const std::string& path,
@@ -40,8 +41,8 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
   if (!answer) {
     Error error = std::move(answer).error();
     if (!response) {
-      error.message = fmt::format("{} does not answer at {} ({}){}", what, to_string(server), error.message,
-                                  error.code == ErrorCode::kUnavailable ? remedy : "");
+      error.message = fmt::format("{} does not respond at {} ({})", what, to_string(server), error.message);
+      if (error.code == ErrorCode::kUnavailable) error.hint = remedy;
     }
     // Helium's daemons explain their errors, so a bare status with an HTML page comes from another program.
     if (error.message.starts_with("HTTP status ")) return fail(foreign_answer(server, what));
@@ -69,7 +70,7 @@ std::string text_or_empty(const json& object, const char* name) {
 Result<PageserverTimeline> decode_timeline(const json& answer) {
   PageserverTimeline timeline;
   if (!answer.is_object() || !answer.contains("timeline_id") || !answer["timeline_id"].is_string()) {
-    return fail(ErrorCode::kInvalid, "the pageserver's answer names no timeline_id");
+    return fail(ErrorCode::kInvalid, "the pageserver's response has no timeline_id");
   }
   HELIUM_ASSIGN(timeline.id, parse_timeline_id(answer["timeline_id"].get<std::string>()));
   if (answer.value("state", "") == "Broken")
@@ -88,7 +89,7 @@ Result<PageserverTimeline> decode_timeline(const json& answer) {
 }
 
 Result<SafekeeperTimeline> decode_safekeeper_timeline(uint64_t safekeeper_id, const json& answer) {
-  if (!answer.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's answer is no object");
+  if (!answer.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's response is not a JSON object");
   SafekeeperTimeline timeline;
   timeline.safekeeper_id = safekeeper_id;
   timeline.log_term = number_field(answer, "log_term");
@@ -137,10 +138,10 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
   struct Round {
     Mutex mutex;
     CondVar changed;
-    std::vector<Answer> answers;
-    size_t finished = 0;
+    std::vector<Answer> answers GUARDED_BY(mutex);
+    size_t finished GUARDED_BY(mutex) = 0;
   };
-  const Notice notice("a majority of the safekeepers to answer");
+  const Notice notice("a majority of the safekeepers to respond");
   const auto round = std::make_shared<Round>();
   for (const uint64_t member : members) {
     const auto hear = [round, member, ask] {
@@ -154,9 +155,9 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
     else hear();
   }
   MutexLock lock(round->mutex);
-  const auto all_finished = [&] { return round->finished == members.size(); };
-  const auto has_majority = [&] { return round->answers.size() > members.size() / 2; };
-  round->changed.wait(lock, [&] { return all_finished() || has_majority(); });
+  const auto all_finished = [&]() REQUIRES(round->mutex) { return round->finished == members.size(); };
+  const auto has_majority = [&]() REQUIRES(round->mutex) { return round->answers.size() > members.size() / 2; };
+  round->changed.wait(lock, [&]() REQUIRES(round->mutex) { return all_finished() || has_majority(); });
   round->changed.wait_for(lock, kStragglerGrace, all_finished);
   return round->answers;
 }
@@ -166,7 +167,7 @@ std::vector<Answer> ask_all(const std::vector<uint64_t>& members, Ask ask) {
 Result<json> call_pageserver(const ClusterConfig& config, uint64_t pageserver_id, std::string_view method, const std::string& path,
                              const json& body, Timeout timeout) {
   HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
-  const Notice notice(config.pageserver_name(pageserver_id) + " to answer");
+  const Notice notice(config.pageserver_name(pageserver_id) + " to respond");
   return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout, kStartRemedy);
 }
@@ -182,7 +183,7 @@ Result<json> call_pageserver(const ClusterConfig& config, std::string_view metho
 
 Result<Lsn> lsn_field(const json& object, const char* name) {
   if (!object.contains(name) || !object[name].is_string()) {
-    return fail(ErrorCode::kInvalid, fmt::format("the answer has no field '{}': {}", name, object.dump().substr(0, 200)));
+    return fail(ErrorCode::kInvalid, fmt::format("the response has no field '{}': {}", name, object.dump().substr(0, 200)));
   }
   return parse_lsn(object[name].get<std::string>());
 }
@@ -204,7 +205,8 @@ std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) 
     if (!list || !list->is_array()) continue;
     for (const TenantConfig& tenant : config.tenants) {
       if (tenant.pageserver != pageserver.id || tenant.timelines.empty() || tenant.timelines.front().creation) continue;
-      troubled[tenant.id] = {"detached", "the pageserver does not have it; 'helium tenant attach' takes it from the object store"};
+      troubled[tenant.id] = {"detached", "the pageserver does not have it. Run 'helium tenant attach' to load it "
+                                         "from the object store"};
     }
     for (const json& item : *list) {
       const auto id = parse_tenant_id(text_or_empty(item, "id"));
@@ -215,7 +217,8 @@ std::map<TenantId, TenantTrouble> troubled_tenants(const ClusterConfig& config) 
   }
   for (const TenantConfig& tenant : config.tenants) {
     if (!tenant.moving_to) continue;
-    troubled[tenant.id] = {"moving", fmt::format("if that was interrupted, 'helium tenant migrate {} --to {}' goes on",
+    troubled[tenant.id] = {"moving", fmt::format("if the migration was interrupted, run 'helium tenant migrate {} --to "
+                                            "{}' to resume it",
                                                  to_string(tenant.id), *tenant.moving_to)};
   }
   return troubled;
@@ -234,7 +237,7 @@ UnusualTimelines unusual_timelines(const ClusterConfig& config, const TenantId& 
 
 Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, uint64_t pageserver_id) {
   HELIUM_ASSIGN(const PageserverConfig pageserver, config.find_pageserver(pageserver_id));
-  const Notice notice(config.pageserver_name(pageserver_id) + " to answer");
+  const Notice notice(config.pageserver_name(pageserver_id) + " to respond");
   ClusterIdentity its;
   HELIUM_TRY(call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
                   kQuickTimeout, kStartRemedy, &its));
@@ -246,7 +249,9 @@ Result<ClusterIdentity> check_pageserver(const ClusterConfig& config, const Tena
 }
 
 Result<uint64_t> choose_pageserver(const ClusterConfig& config, std::optional<uint64_t> except) {
-  Error why{ErrorCode::kNotFound, "there is no other pageserver: 'helium pageserver add' makes one"};
+  Error why{.code = ErrorCode::kNotFound,
+            .message = "there is no other pageserver",
+            .hint = "Add one with 'helium pageserver add'."};
   for (const uint64_t id : config.emptiest_pageservers()) {
     if (id == except) continue;
     const Result<ClusterIdentity> answer = check_pageserver(config, id);
@@ -323,8 +328,8 @@ Status check_safekeeper_majority(const ClusterConfig& config) {
     if (std::ranges::find(reachable, id) == reachable.end()) silent.push_back(std::to_string(id));
   }
   return fail(ErrorCode::kUnavailable,
-              fmt::format("no majority of safekeepers, {} of {} answer (silent: {}): start them with 'helium start'",
-                          reachable.size(), config.active_safekeepers().size(), join_names(silent)));
+              fmt::format("no majority of safekeepers is available: {} of {} respond (not responding: {})", reachable.size(), config.active_safekeepers().size(), join_names(silent)),
+              "Start them with 'helium start'.");
 }
 
 Status create_on_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id, const TenantId& tenant,

@@ -34,7 +34,7 @@ Result<TenantId> tenant_called(const ClusterConfig& config, const std::string& t
   }
   if (meant.size() == 1) return meant.front();
   return fail(ErrorCode::kInvalid, meant.empty() ? id.error().message + ", or the name of a project"
-                                                 : fmt::format("{} projects are called '{}': name one by its id", meant.size(), text));
+                                                 : fmt::format("{} projects are named '{}', so the tenant ID is required", meant.size(), text));
 }
 
 }  // namespace
@@ -45,15 +45,20 @@ Result<TenantConfig*> find_tenant(ClusterConfig& config, const std::string& text
     HELIUM_ASSIGN(id, tenant_called(config, text));
   }
   if (!id && config.tenants.empty()) {
-    return fail(ErrorCode::kNotFound, "there is no tenant yet: create one with 'helium tenant create --set-default'");
+    return fail(ErrorCode::kNotFound,
+                "there is no tenant yet",
+                "Create one with 'helium tenant create --set-default'.");
   }
   if (!id) {
     return fail(ErrorCode::kNotFound,
-                "no tenant is the default one: pass --tenant-id, or choose one with 'helium tenant set-default TENANT_ID'");
+                "no default tenant is set",
+                "Pass --tenant-id, or run 'helium tenant set-default TENANT_ID'.");
   }
   TenantConfig* tenant = config.find_tenant(*id);
   if (tenant == nullptr) {
-    return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {}: 'helium tenant list' shows those that there are", to_string(*id)));
+    return fail(ErrorCode::kNotFound,
+                fmt::format("there is no tenant {}", to_string(*id)),
+                "Run 'helium tenant list' to see all tenants.");
   }
   return tenant;
 }
@@ -69,20 +74,25 @@ Result<const TimelineConfig*> find_branch(const TenantConfig& tenant, const std:
   for (const TimelineConfig& timeline : tenant.timelines) names.push_back(timeline.branch_name);
   const std::vector<std::string> meant = similar_words(branch_name, names);
   return fail(ErrorCode::kNotFound,
-              fmt::format("tenant {} has no branch '{}' (branches: {}){}", to_string(tenant.id), branch_name, join_names(names),
-                          meant.empty() ? fmt::format(": 'helium timeline branch --branch-name {}' makes one", branch_name)
-                                        : fmt::format(": did you mean {}?", join_alternatives(meant))));
+              fmt::format("tenant {} has no branch '{}' (branches: {})", to_string(tenant.id), branch_name,
+                          join_names(names)),
+              meant.empty() ? fmt::format("Create it with 'helium timeline branch --branch-name {}'.", branch_name)
+                            : fmt::format("Did you mean {}?", join_alternatives(meant)));
 }
 
 Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::string& text) {
   if (text.empty()) return random_id<TimelineId>();
   HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(text));
   if (std::ranges::count(config.deletions, id, &TenantTimelineId::timeline) > 0) {
-    return fail(ErrorCode::kExists, fmt::format("timeline {} was deleted: leave --timeline-id out to get a new id", text));
+    return fail(ErrorCode::kExists,
+                fmt::format("timeline {} was deleted, and its ID cannot be reused", text),
+                "Omit --timeline-id to generate a new ID.");
   }
   for (const TenantConfig& tenant : config.tenants) {
     if (tenant.find_timeline(id) != nullptr) {
-      return fail(ErrorCode::kExists, fmt::format("timeline {} exists already: leave --timeline-id out to get a new id", text));
+      return fail(ErrorCode::kExists,
+                  fmt::format("timeline {} already exists", text),
+                  "Omit --timeline-id to generate a new ID.");
     }
   }
   return id;
@@ -91,8 +101,9 @@ Result<TimelineId> choose_timeline_id(const ClusterConfig& config, const std::st
 Status check_new_branch_name(const TenantConfig& tenant, const std::string& branch_name) {
   HELIUM_TRY(check_name("branch", branch_name));
   if (tenant.find_branch(branch_name) != nullptr) {
-    return fail(ErrorCode::kExists, fmt::format("tenant {} has a branch '{}' already: choose another name",
-                                                to_string(tenant.id), branch_name));
+    return fail(ErrorCode::kExists,
+                fmt::format("tenant {} already has a branch '{}'", to_string(tenant.id), branch_name),
+                "Choose another name.");
   }
   return {};
 }
@@ -103,7 +114,7 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
     timeline.members = cluster.config.active_safekeepers();
     HELIUM_TRY(cluster.store());
   }
-  const Notice notice(fmt::format("the safekeepers to take branch '{}'", timeline.branch_name));
+  const Notice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
   const ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> asked;
   for (const uint64_t id : timeline.members) {
@@ -123,8 +134,8 @@ Status create_at_safekeepers(Cluster& cluster, const TenantId& tenant, TimelineC
   }
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
-              fmt::format("only {} of {} safekeepers have timeline {}: {}; start them with 'helium start'",
-                          timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error));
+              fmt::format("only {} of {} safekeepers have created timeline {}: {}", timeline.confirmed_by.size(), timeline.members.size(), to_string(timeline.id), first_error),
+              "Start the others with 'helium start'.");
 }
 
 std::vector<HostPort> wal_addresses(const ClusterConfig& config, const TimelineConfig& timeline) {
@@ -149,7 +160,7 @@ bool is_refusal(const Error& error) {
 Result<PageserverTimeline> create_at_pageserver(const ClusterConfig& config, const TenantConfig& tenant, const TimelineConfig& timeline) {
   const TenantTimelineId id{tenant.id, timeline.id};
   if (timeline.ancestor_id) {
-    const Notice notice("the pageserver to make the branch");
+    const Notice notice("the pageserver to create the branch");
     const TimelineConfig* ancestor = tenant.find_timeline(*timeline.ancestor_id);
     BranchPoint point{*timeline.ancestor_id, timeline.creation->ancestor_lsn, timeline.creation->exact, {}};
     if (ancestor != nullptr && point.exact) point.safekeepers = wal_addresses(config, *ancestor);
@@ -173,8 +184,8 @@ Status finish_creation(Cluster& cluster, const TenantId& tenant_id, const Timeli
       HELIUM_TRY(cluster.store());
       return fail(created.error());
     }
-    return fail(created.error().code, fmt::format("{}; branch '{}' stays unfinished until 'helium start'",
-                                                  created.error().message, timeline->branch_name));
+    return fail(created.error().code, created.error().message,
+                fmt::format("Branch '{}' stays unfinished. Run 'helium start' to finish it.", timeline->branch_name));
   }
   timeline->start_lsn = created->start_lsn;
   if (!timeline->ancestor_id) {
@@ -192,7 +203,7 @@ Status finish_deletions(Cluster& cluster) {
   for (const SafekeeperConfig& safekeeper : config.safekeepers) {
     const auto is_told = [&](const TenantTimelineId& id) { return delete_on_safekeeper(config, safekeeper.id, id).has_value(); };
     if (safekeeper.role == SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, is_told)) continue;
-    tell("safekeeper {} keeps WAL of deleted branches until it is started", safekeeper.id);
+    tell("safekeeper {} does not respond, so it keeps the WAL of deleted branches until it is started", safekeeper.id);
     all_were_told = false;
   }
   if (!all_were_told) return {};

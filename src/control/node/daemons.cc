@@ -111,7 +111,7 @@ Error with_log(std::string message, const DaemonFiles& files, uintmax_t log_from
   if (const std::string words = last_words(tail); !words.empty()) {
     message = words.starts_with("endpoint ") ? words : message + ": " + words;
   } else if (tail.empty()) {
-    message += fmt::format(" (its log '{}' says nothing)", files.log_file.string());
+    message += fmt::format(" (it wrote nothing to its log '{}')", files.log_file.string());
   } else {
     message += fmt::format("; the last lines of '{}':\n{}", files.log_file.string(), tail);
     message.erase(message.find_last_not_of('\n') + 1);
@@ -132,7 +132,7 @@ Daemon broker_daemon(const Cluster& cluster) {
   daemon.files = cluster.broker_files();
   daemon.ports = {{config.broker(), "the storage broker"}, {config.broker_http(), "the storage broker's HTTP"}};
   daemon.status = config.broker_http();
-  daemon.remedy = fmt::format("stop that program, or change the storage broker's port in '{}/config.json'", cluster.shown());
+  daemon.remedy = fmt::format("Stop that program, or change the storage broker's port in '{}/config.json'.", cluster.shown());
   add_cluster(cluster, daemon);
   return daemon;
 }
@@ -164,7 +164,7 @@ Daemon pageserver_daemon(const Cluster& cluster, const PageserverConfig& pageser
   daemon.arguments.push_back(fmt::format("--disk-reserve-bytes={}", disk_reserve_at(cluster, daemon.files.folder) / 2));
   daemon.ports = {{pages, name}, {http, name + "'s HTTP"}};
   daemon.status = http;
-  daemon.remedy = fmt::format("stop that program, or change the pageserver's port in '{}/config.json'", cluster.shown());
+  daemon.remedy = fmt::format("Stop that program, or change the pageserver's port in '{}/config.json'.", cluster.shown());
   add_cluster(cluster, daemon);
   return daemon;
 }
@@ -205,9 +205,9 @@ Result<Daemon> safekeeper_daemon(const Cluster& cluster, uint64_t id) {
   daemon.status = http;
   // Memberships record the safekeepers' addresses, so the port can change only while there are no tenants.
   daemon.remedy = config.tenants.empty()
-                      ? fmt::format("stop that program, or change the safekeeper's port in '{}/config.json'", cluster.shown())
-                      : fmt::format("stop that program, or put another safekeeper in the place of this one: 'helium safekeeper "
-                                    "replace {} NEW'", id);
+                      ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.", cluster.shown())
+                      : fmt::format("Stop that program, or replace this safekeeper with 'helium safekeeper replace "
+                                    "{} NEW'.", id);
   add_cluster(cluster, daemon);
   return daemon;
 }
@@ -242,19 +242,19 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
     const Readiness readiness = answer ? is_ready(*answer) : Readiness::kNotYet;
     if (readiness == Readiness::kReady && !has_exited(pid)) return {};
     if (answer && waits_for != nullptr) wait_news.look(name, waits_for(*answer));
-    if (has_exited(pid)) return fail(with_log(name + " ended while it started", files, log_from));
+    if (has_exited(pid)) return fail(with_log(name + " exited during startup", files, log_from));
     if (readiness == Readiness::kFailed) {
       // Wait for the exit, because the process logs the reason last.
       while (!has_exited(pid) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(pause);
       return fail(with_log(name + " failed to start", files, log_from));
     }
     if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(with_log(fmt::format("{} does not answer at {} after {} s", name, to_string(status),
+      return fail(with_log(fmt::format("{} does not respond at {} after {} s", name, to_string(status),
                                        std::chrono::duration_cast<std::chrono::seconds>(timeout).count()),
                            files, log_from));
     }
     if (!said && std::chrono::steady_clock::now() >= begin + kDaemonSilence) {
-      tell("Waiting for {} to answer at {} (its log: '{}') ...", name, to_string(status), files.log_file.string());
+      tell("Waiting for {} to respond at {} (its log: '{}') ...", name, to_string(status), files.log_file.string());
       said = true;
     }
     std::this_thread::sleep_for(pause);
@@ -310,23 +310,24 @@ Status replace_daemon(Daemon daemon) {
   const std::optional<pid_t> old = find_daemon(daemon);
   if (!old) return start_daemons({daemon});
   const std::string aside = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
-  if (::rename(daemon.files.pid_file.c_str(), aside.c_str()) != 0) return fail_errno("put the pid file aside", errno);
+  if (::rename(daemon.files.pid_file.c_str(), aside.c_str()) != 0) return fail_errno("rename the pid file", errno);
   daemon.arguments.push_back("--take-over");
   Fd ready_pipe;  // The port cannot show readiness, because the old process responds on it.
   const Result<Started> started = launch(daemon, &ready_pipe);
   pollfd word{ready_pipe.get(), POLLIN, 0};
   if (started && ::poll(&word, 1, static_cast<int>(kStartTimeout.count())) == 1 && (word.revents & POLLIN) != 0) {
     ::unlink(aside.c_str());
-    say("{} started, pid: {}; the one before it (pid: {}) ends with its last session", daemon.name, started->pid, *old);
+    say("{} started, pid: {}; the previous process (pid: {}) exits when its last session ends", daemon.name, started->pid, *old);
     return {};
   }
   if (started) ::kill(started->pid, SIGKILL);
   ::rename(aside.c_str(), daemon.files.pid_file.c_str());
   if (!started) return fail(started.error());
-  return fail(with_log(fmt::format("the new {} did not start, the old one goes on", daemon.name), daemon.files, started->log_from));
+  return fail(with_log(fmt::format("the new {} did not start, and the old one is still running", daemon.name), daemon.files, started->log_from));
 }
 
 Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
+  const Timeout timeout = mode == StopMode::kFast ? kStopTimeout : kKillTimeout;
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
     find_daemon(daemon);  // Recreates the pid file if it was lost.
@@ -338,11 +339,12 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
     if (!signalled[i]) {
       wait_until_stopped(daemon.files.pid_file, Timeout(0));  // Removes a stale pid file.
       say("{} is not running", daemon.name);
-    } else if (wait_until_stopped(daemon.files.pid_file, mode == StopMode::kFast ? kStopTimeout : kKillTimeout, daemon.name)) {
+    } else if (wait_until_stopped(daemon.files.pid_file, timeout, daemon.name)) {
       say("{} stopped", daemon.name);
     } else if (status) {
-      status = fail(ErrorCode::kTimeout, fmt::format("{} did not end within {} s: look at '{}', or stop it with -m immediate",
-                                                     daemon.name, kStopTimeout.count() / 1000, daemon.files.log_file.string()));
+      status = fail(ErrorCode::kTimeout, fmt::format("{} did not stop within {} s", daemon.name, timeout.count() / 1000),
+                    fmt::format("Check its log '{}'{}.", daemon.files.log_file.string(),
+                                mode == StopMode::kFast ? ", or stop it with -m immediate" : ""));
     }
   }
   return status;
@@ -350,12 +352,15 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
 
 Status print_daemon_status(const Daemon& daemon) {
   const std::optional<pid_t> pid = find_daemon(daemon);
-  if (!pid) return fail(ErrorCode::kUnavailable, fmt::format("{} is not running: start it with 'helium start'", daemon.name));
+  if (!pid) return fail(ErrorCode::kUnavailable,
+                        fmt::format("{} is not running", daemon.name),
+                        "Start it with 'helium start'.");
   const Result<std::string> answer =
       http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   if (!answer) {
-    return fail(ErrorCode::kUnavailable, fmt::format("{} runs (pid: {}), but does not answer at {}: look at '{}'", daemon.name,
-                                                     *pid, to_string(daemon.status), daemon.files.log_file.string()));
+    return fail(ErrorCode::kUnavailable,
+                fmt::format("{} is running (pid: {}), but does not respond at {}", daemon.name, *pid, to_string(daemon.status)),
+                fmt::format("Check its log '{}'.", daemon.files.log_file.string()));
   }
   say("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, to_string(daemon.ports.front().first),
       to_string(daemon.status));

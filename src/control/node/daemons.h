@@ -26,7 +26,7 @@ struct Daemon {
   DaemonFiles files;
   std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
   HostPort status;                                      // Responds to /v1/status once the daemon is ready.
-  std::string remedy;                                   // Advice for the user if another program uses one of the ports.
+  std::string remedy;                                   // The hint for the error that one of the ports is in use.
   bool is_dispensable = false;  // True for one of several pageservers, because other tenants do not need it.
   std::function<Status(std::vector<std::string>& argv)> admit;  // If set, called before each launch to add credentials.
 };

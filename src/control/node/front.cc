@@ -17,7 +17,7 @@ Daemon front_daemon(const Cluster& cluster, const std::string& name, const Front
   // The proxy has no keys to verify tokens, so its status port is on loopback only.
   daemon.status = {name == "proxy" ? "127.0.0.1" : cluster.config.host, front.http_port};
   daemon.ports = {{address, name}, {daemon.status, name + "'s metrics"}};
-  daemon.remedy = fmt::format("stop that program, or change the port under \"{}\" in '{}/config.json'", name, cluster.shown());
+  daemon.remedy = fmt::format("Stop that program, or change the port under \"{}\" in '{}/config.json'.", name, cluster.shown());
   return daemon;
 }
 
@@ -54,7 +54,7 @@ Status move_taken_front_ports(Cluster& cluster) {
       front.http_port += 2;
     }
     if (front.port == before) continue;
-    say("the ports of {} are taken: it takes port {} instead of {}", daemon.name, front.port, before);
+    say("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
     HELIUM_TRY(cluster.store());
   }
   return {};

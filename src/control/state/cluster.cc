@@ -53,10 +53,12 @@ Result<Cluster> Cluster::at_default_place() {
   std::string shown = chosen != nullptr && *chosen != '\0' ? chosen : ".helium";
   std::error_code error;
   fs::path folder = fs::absolute(shown, error).lexically_normal();
-  if (error) return fail(ErrorCode::kIo, fmt::format("find '{}': {}", shown, error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not resolve path '{}': {}", shown, error.message()));
   if (!folder.has_filename()) folder = folder.parent_path();  // Strip a trailing slash.
   if (::access((folder / "config.json").c_str(), F_OK) != 0 && errno == EACCES)
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is another user's: run helium as its owner, perhaps with sudo", shown));
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'{}' belongs to another user", shown),
+                "Run helium as its owner, for example with sudo.");
   return Cluster(std::move(folder), std::move(shown));
 }
 
@@ -64,8 +66,8 @@ Result<Cluster> Cluster::open() {
   HELIUM_ASSIGN(Cluster cluster, at_default_place());
   if (!cluster.exists()) {
     return fail(ErrorCode::kNotFound,
-                fmt::format("there is no cluster in '{}': create one with 'helium init', or point HELIUM_REPO_DIR at one",
-                            cluster.shown()));
+                fmt::format("there is no cluster in '{}'", cluster.shown()),
+                "Create one with 'helium init', or set HELIUM_REPO_DIR to the directory of a cluster.");
   }
   HELIUM_TRY(cluster.load());
   return cluster;
@@ -79,16 +81,18 @@ Result<ClusterLock> Cluster::take_lock() const {
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + kLockTimeout;
   bool said = false;
+  // Serializes the threads of this process, so that only one of them polls the file lock.
   static std::timed_mutex threads;
   std::unique_lock turn(threads, std::chrono::system_clock::now() + kLockTimeout);
   while (flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", shown_), errno);
     if (std::chrono::steady_clock::now() >= deadline) {
       return fail(ErrorCode::kTimeout,
-                  fmt::format("another helium command keeps '{}' locked: wait for it to end, or stop it", shown_));
+                  "timed out waiting for the cluster lock",
+                  fmt::format("Another helium command has locked '{}'. Wait for it to finish, or stop it.", shown_));
     }
     if (!said && std::chrono::steady_clock::now() >= begin + std::chrono::seconds(1)) {
-      tell("Waiting for another helium command that works on '{}' ...", shown_);
+      tell("Waiting for another helium command that has locked '{}' ...", shown_);
       said = true;
     }
     std::this_thread::sleep_for(std::chrono::microseconds(said ? 5000 : 500));
@@ -166,7 +170,9 @@ Status Cluster::store() {
     HELIUM_TRY(open_state(true));
     HELIUM_TRY(state_->load(left));
     if (!left.tenants.empty())
-      return fail(ErrorCode::kExists, fmt::format("'{}/control.db' has tenants: bring config.json back", shown_));
+      return fail(ErrorCode::kExists,
+                  "control.db has tenants, but config.json is missing",
+                  fmt::format("Restore '{}/config.json' from a backup.", shown_));
   }
   give_ids_and_times(config);
   HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {})));
@@ -203,12 +209,13 @@ DaemonFiles Cluster::endpoint_files(const std::string& name) const {
 Result<fs::path> sibling_program(std::string_view name) {
   std::error_code error;
   const fs::path self = fs::read_symlink("/proc/self/exe", error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("find our own program: {}", error.message()));
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of this program: {}", error.message()));
   fs::path program = self.parent_path() / name;
   if (!fs::exists(program, error)) {
     return fail(ErrorCode::kNotFound,
-                fmt::format("the program '{}' is missing beside '{}': build it with 'cmake --build --preset release'",
-                            name, self.string()));
+                fmt::format("the program '{}' is missing", name),
+                fmt::format("It must be in the same directory as '{}'. Build it with 'cmake --build --preset "
+                            "release'.", self.string()));
   }
   return program;
 }

@@ -46,6 +46,7 @@ class Cluster {
   // Writes the changes made to `config` since load(), and the staged documents. Does not take the lock. Assigns ids and
   // creation times to new tenants and branches.
   Status store();
+  // Rereads config.json and control.db into `config`, discarding changes that were not stored.
   Status load();
   // Like load(), but for callers that do not hold the lock, and in a time that does not grow with the number of
   // branches. It relies on the rule that the tenants in `config` are modified only under the lock.
@@ -54,10 +55,12 @@ class Cluster {
   bool has_earlier_format() const { return file_text_.contains("\"tenants\":"); }
   // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
+  // Queues a document, which the next store() writes in the same commit as the other changes.
   void stage(Document document) { staged_.push_back(std::move(document)); }
   // Called after each commit of this process. Set it at the start of main().
   static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
 
+  // These functions return the directory, pid file and log file of a process. They do no I/O.
   DaemonFiles pageserver_files(uint64_t id) const;
   DaemonFiles safekeeper_files(uint64_t id) const;
   DaemonFiles broker_files() const;

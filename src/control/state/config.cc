@@ -81,13 +81,13 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
   config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
   for (const json& each : in.at("format_version") == 1 ? json::array({in.at("pageserver")}) : in.at("pageservers")) {
     const auto id = each.at("id").get<uint64_t>();
-    if (config.find_pageserver(id)) throw Malformed(fmt::format("there are two pageservers {}", id));
+    if (config.find_pageserver(id)) throw Malformed(fmt::format("pageserver {} is listed twice", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
                                   decode_advertised(each), each.value("disk_budget", ""), each.value("memory_budget", ""),
                                   each.value("job_budget", "")});
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
-  if (config.pageservers.empty()) throw Malformed("there is no pageserver");
+  if (config.pageservers.empty()) throw Malformed("no pageserver is configured");
 }
 
 TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
@@ -112,7 +112,7 @@ SafekeeperRole decode_role(const std::string& name) {
   for (const auto& [role, its_name] : kRoles) {
     if (name == its_name) return role;
   }
-  throw Malformed(fmt::format("a safekeeper's role is '{}': active, spare or retired are known", name));
+  throw Malformed(fmt::format("invalid safekeeper role '{}': it must be active, spare or retired", name));
 }
 
 SafekeeperConfig decode_safekeeper(const json& in) {
@@ -208,7 +208,7 @@ Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
     if (!budget.empty()) HELIUM_TRY(parse_size(budget));
   }
   if (!pageserver.disk_budget.empty() && object_store == "none")
-    return fail(ErrorCode::kInvalid, "--disk-budget needs an object store, for what leaves the disk");
+    return fail(ErrorCode::kInvalid, "--disk-budget requires an object store, to which layers can be evicted");
   pageserver.id = ++last_pageserver_id;
   pageservers.push_back(std::move(pageserver));
   return {};
@@ -329,7 +329,8 @@ Status check_ports_differ(const ClusterConfig& config) {
     const auto [place, is_new] = owners.emplace(port, owner);
     if (is_new) continue;
     return fail(ErrorCode::kInvalid,
-                fmt::format("port {} would serve both {} and {}: choose another for one", port, place->second, owner));
+                fmt::format("port {} is assigned to both {} and {}", port, place->second, owner),
+                "Choose another port for one of them.");
   }
   return {};
 }
@@ -367,8 +368,9 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
     if (const int version = in.at("format_version").get<int>(); version > kConfigFormatVersion) {
-      return fail(ErrorCode::kTooNew, fmt::format("format_version {} is newer than this program's {}: update helium",
-                                                  version, kConfigFormatVersion));
+      return fail(ErrorCode::kTooNew,
+                  fmt::format("format_version {} is too new: this program supports up to {}", version, kConfigFormatVersion),
+                  "Update helium.");
     }
     return decode_or_throw(in);
   } catch (const std::exception& error) {

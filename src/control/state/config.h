@@ -208,6 +208,7 @@ struct ClusterConfig {
   const TenantConfig* find_tenant(const TenantId& id) const;
   TimelineConfig* find_timeline(const TenantTimelineId& id);
   const TimelineConfig* find_timeline(const TenantTimelineId& id) const;
+  // Removes the tenant from this configuration, and unsets the default tenant if it was that one.
   void forget_tenant(TenantId id);
 };
 

@@ -31,21 +31,25 @@ Status create_keys(const Cluster& cluster) {
   const std::string password = chosen != nullptr && *chosen != '\0' ? chosen : auth::random_password();
   if (std::ranges::any_of(password, [](char c) { return c < ' ' || c > '~'; }))
     return fail(ErrorCode::kInvalid,
-                "HELIUM_ADMIN_PASSWORD must be printable ASCII: change it, or unset it to get a random password");
+                "HELIUM_ADMIN_PASSWORD must contain only printable ASCII characters",
+                "Change it, or unset it to get a random password.");
   HELIUM_TRY(auth::Keyring::create(keys_folder(cluster), password));
-  tell("Authentication is on. 'helium auth password' shows cloud_admin's password{}.",
+  tell("Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
        cluster.config.pgpass
-           ? fmt::format("; each endpoint's start puts it into '{}', where psql finds it", pgpass_file().string())
+           ? fmt::format(". Starting an endpoint also writes it to '{}', where psql finds it", pgpass_file().string())
            : "");
   return {};
 }
 
 Result<auth::Keyring> open_keys(const Cluster& cluster) {
-  if (!cluster.config.auth) return fail(ErrorCode::kInvalid, "authentication is off: turn it on with 'helium auth enable'");
+  if (!cluster.config.auth) return fail(ErrorCode::kInvalid,
+                        "authentication is off",
+                        "Turn it on with 'helium auth enable'.");
   Result<auth::Keyring> keys = auth::Keyring::open(keys_folder(cluster));
   if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
   return fail(ErrorCode::kCorrupt,
-              keys.error().message + ": put the cluster's keys back, or make new ones with 'helium auth enable'");
+              keys.error().message,
+              "Restore the cluster's keys from a backup, or create new ones with 'helium auth enable'.");
 }
 
 void become_control(const Cluster& cluster) {

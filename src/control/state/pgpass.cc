@@ -60,7 +60,7 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
   const std::filesystem::path file =
       // Resolve symlinks, so that the write does not replace a link.
       std::filesystem::weakly_canonical(std::filesystem::absolute(pgpass_file(), error), error);
-  if (error) return fail_errno("find it", error.value());
+  if (error) return fail_errno("resolve the path of the password file", error.value());
   HELIUM_ASSIGN(const Fd folder, open_file(file.parent_path(), O_RDONLY | O_DIRECTORY));
   // Wait at most about a second, because any user who can read the directory could hold its lock forever.
   for (int ms = 0; ms < 1000 && ::flock(folder.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++ms)
@@ -68,7 +68,7 @@ Status change_pgpass(const std::function<std::string(const std::string&)>& chang
   std::string before;
   if (struct stat status {}; ::lstat(file.c_str(), &status) == 0) {
     if (!S_ISREG(status.st_mode) || status.st_uid != ::geteuid())
-      return fail(ErrorCode::kInvalid, "it is no plain file of this user");
+      return fail(ErrorCode::kInvalid, "the password file is not a regular file owned by this user");
     HELIUM_ASSIGN(before, read_text_file(file));
   }
   const std::string after = change(before);

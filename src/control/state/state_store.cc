@@ -70,14 +70,16 @@ void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optiona
 Status StateStore::open(const std::filesystem::path& file, bool may_create) {
   if (std::error_code ignored; !may_create && !std::filesystem::exists(file, ignored))
     return fail(ErrorCode::kCorrupt,
-                fmt::format("'{}' is missing, which has the tenants and branches: bring it back", file.string()));
+                "control.db, which stores the tenants and branches, is missing",
+                fmt::format("Restore '{}' from a backup.", file.string()));
   HELIUM_TRY(db_.open(file, may_create));
   return db_.transaction(may_create, [&]() -> Status {
     int64_t version = 0;
     HELIUM_TRY(db_.run("PRAGMA user_version", {}, [&](SqlRow row) { version = row.number(); }));
     if (version > kStateFormatVersion)
       return fail(ErrorCode::kTooNew,
-                  fmt::format("'{}' is of format {}, newer than this program's: update helium", file.string(), version));
+                  fmt::format("control.db has format version {}, which is too new for this program", version),
+                  fmt::format("Update helium to read '{}'.", file.string()));
     return version == 0 && may_create ? create_tables() : Status();
   });
 }
@@ -137,7 +139,7 @@ Status StateStore::read_changes(std::optional<StateChanges>& changes) {
     HELIUM_TRY(db_.run(kTenants.select, {known}, read_tenant));
     HELIUM_TRY(db_.run(kTimelines.select, {known}, read_timeline));
   }
-  if (!damage.empty()) return fail(ErrorCode::kCorrupt, fmt::format("control.db has a value of '{}' that cannot be read", damage));
+  if (!damage.empty()) return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", damage));
   revision_ = newest;
   return {};
 }
@@ -147,7 +149,9 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, const std::v
   HELIUM_TRY(db_.transaction(true, [&]() -> Status {
     int64_t newest = 0;
     HELIUM_TRY(db_.run("SELECT revision FROM cluster", {}, [&](SqlRow row) { newest = row.number(); }));
-    if (newest != revision_) return fail(ErrorCode::kExists, "another command has changed the cluster meanwhile: try again");
+    if (newest != revision_) return fail(ErrorCode::kExists,
+                        "another command changed the cluster at the same time",
+                        "Try again.");
     HELIUM_TRY(write_documents(documents));
     return write_changes(config, changes);
   }));
@@ -203,7 +207,9 @@ Result<Bytes> StateStore::image() {
   HELIUM_TRY(db_.transaction(false, [&]() -> Status {
     std::string verdict;
     HELIUM_TRY(db_.run("PRAGMA quick_check(1)", {}, [&](SqlRow row) { verdict = row.text(); }));
-    if (verdict != "ok") return fail(ErrorCode::kCorrupt, fmt::format("control.db is damaged ({}): keep your last copy", verdict));
+    if (verdict != "ok") return fail(ErrorCode::kCorrupt,
+                        fmt::format("control.db is damaged ({})", verdict),
+                        "Keep your most recent backup.");
     HELIUM_ASSIGN(copy, db_.image());
     return {};
   }));

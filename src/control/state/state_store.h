@@ -54,6 +54,7 @@ class StateStore {
   Result<std::vector<Document>> list(const std::string& kind, const std::string& owner, int64_t limit = -1,
                                      int64_t below = std::numeric_limits<int64_t>::max());
   Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
+  // Writes the documents in one commit, replacing those with the same kind and id.
   Status put(const std::vector<Document>& documents);
   // Removes the documents whose JSON field `field` holds a number less than `least`.
   Status remove_below(const std::string& kind, const std::string& field, int64_t least);

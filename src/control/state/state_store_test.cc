@@ -140,7 +140,7 @@ TEST_F(StateTest, DamageAndLossAreNeverAnEmptyCluster) {
   stored_cluster();
   EXPECT_THAT(error_after("UPDATE tenants SET pageserver = 3"), testing::HasSubstr("no pageserver 3"));
   EXPECT_THAT(error_after("UPDATE timelines SET members = '1 x'"), testing::HasSubstr("members"));
-  EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("update helium"));
+  EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("too new"));
   std::filesystem::remove(folder_ / "control.db");
   EXPECT_FALSE(Cluster::open());
 }

@@ -224,11 +224,11 @@ def test_commands_tell_read_only_endpoints_from_primaries(cluster):
     main.sql("UPDATE t SET n = 2")
     static, standby = static_at(cluster, main.lsn(), start=False), standby_of(cluster, "a_standby", start=False)
     create = ("endpoint", "create", "x")
-    assert "lies ahead" in cluster.refused(*create, "--lsn", "9/0")
+    assert "is after the end of branch" in cluster.refused(*create, "--lsn", "9/0")
     assert "excludes" in cluster.run(*create, "--lsn", first, "--hot-standby", check=False).stderr
     assert "promote_trigger_file" in cluster.refused(*create, "--hot-standby", "-c", "promote_trigger_file=/tmp/x")
-    assert "no writers" in cluster.refused(*create, "--hot-standby", "--backpressure", "received=off")
-    assert "is not promoted" in cluster.refused("endpoint", "start", "a_standby", "--take-over")
+    assert "does not apply to a read-only endpoint" in cluster.refused(*create, "--hot-standby", "--backpressure", "received=off")
+    assert "cannot take over its branch" in cluster.refused("endpoint", "start", "a_standby", "--take-over")
 
     cluster.helium("endpoint", "start", "--all")
     cluster.stop()
@@ -238,11 +238,11 @@ def test_commands_tell_read_only_endpoints_from_primaries(cluster):
     assert "is read-only" in cluster.run("verify", "a_standby").stderr
 
     main.stop()
-    assert "'a_standby' runs" in cluster.refused("timeline", "restore", "main", "--lsn", first)
+    assert "'a_standby' is running" in cluster.refused("timeline", "restore", "main", "--lsn", first)
     standby.stop()
     cluster.helium("timeline", "restore", "main", "--lsn", first)
     assert listed(cluster)["then"]["branch_name"] == "main_old_1"
-    assert "'then' runs" in cluster.refused("timeline", "archive", "main_old_1")
+    assert "'then' is running" in cluster.refused("timeline", "archive", "main_old_1")
     standby.start()
     assert numbers(standby) == [1]
     for number in "123":

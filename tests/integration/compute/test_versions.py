@@ -236,7 +236,7 @@ def test_versions_live_side_by_side(make_cluster_with):
     assert [timeline["pg_version"] for timeline in json_of(cluster, "timeline", "list")] == [oldest, newest, newest]
     assert {each["name"]: each["pg_version"] for each in json_of(cluster, "endpoint", "list")} == {
         "main": oldest, "new": newest, "copy": newest}
-    assert f"is of PostgreSQL {newest}, not {oldest}" in cluster.refused(
+    assert f"uses PostgreSQL {newest}, not {oldest}" in cluster.refused(
         "endpoint", "create", "other", "--branch-name", "copy", "--pg-version", str(oldest))
 
 

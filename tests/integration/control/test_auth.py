@@ -267,7 +267,7 @@ def test_rotation_ends_old_tokens_and_no_session(shared, main):
             # at this step only some holders have new tokens
             step = len(list((shared.repo / "keys" / "holders").iterdir())) + 3
             assert shared.run("auth", "rotate", check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
-            assert "cut short" in shared.helium("auth", "status")
+            assert "rotation was interrupted" in shared.helium("auth", "status")
             shared.helium("auth", "rotate")
             assert [each.rest() for each in stolen] == [b"", b""]
         finally:

@@ -86,7 +86,7 @@ def test_a_port_that_an_outgoing_connection_has_is_waited_for(make_cluster):
 
 def test_a_command_that_waits_says_for_whom(cluster):
     cluster.endpoint().sql("CREATE TABLE t ()")
-    for daemons, command, words in [(["pageserver"], ["timeline", "size"], "the pageserver to answer"),
+    for daemons, command, words in [(["pageserver"], ["timeline", "size"], "the pageserver to respond"),
                                     (["sk1", "sk2"], ["timeline", "branch", "--branch-name", "b"], "the safekeepers to agree")]:
         for daemon in daemons:
             os.kill(cluster.pid(daemon), signal.SIGSTOP)
@@ -329,7 +329,7 @@ def test_a_damaged_configuration_is_told(make_cluster):
     config.write_text(config.read_text()[:100])
     assert "config.json" in cluster.refused("start")
     config.write_text('{"format_version": 99}')
-    assert "update helium" in cluster.refused("start")
+    assert "Update helium" in cluster.refused("start")
 
 
 def test_forbidden_settings_are_refused_with_a_reason(cluster):

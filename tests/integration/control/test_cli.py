@@ -56,7 +56,7 @@ def test_init_touches_nothing_where_a_cluster_exists(make_cluster):
     cluster = make_cluster(start=False)
     cluster.init()
     before = {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
-    assert "exists already" in cluster.refused("init", "--num-safekeepers", "5")
+    assert "already exists" in cluster.refused("init", "--num-safekeepers", "5")
     assert before == {path: path.read_bytes() for path in cluster.repo.rglob("*") if path.is_file()}
 
 
@@ -111,18 +111,18 @@ def test_names_that_do_not_exist_or_exist_already(cluster):
     refused = cluster.refused
     assert "endpoints: main" in refused("endpoint", "start", "nope")
     assert "did you mean 'main'?" in refused("endpoint", "start", "mian")
-    assert "did you mean 'main'?" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "mian")
-    assert "exists already" in refused("endpoint", "create", "main")
+    assert "Did you mean 'main'?" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "mian")
+    assert "already exists" in refused("endpoint", "create", "main")
     assert "branches: main" in refused("endpoint", "create", "other", "--branch-name", "nope")
     assert "'/'" in refused("endpoint", "create", "../evil")
-    assert "has a branch 'main' already" in refused("timeline", "branch", "--branch-name", "main")
+    assert "already has a branch 'main'" in refused("timeline", "branch", "--branch-name", "main")
     assert "no branch 'nope'" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-branch-name", "nope")
     assert "LSN" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "zero")
-    assert "ahead" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "FF/0")
+    assert "is after the end of branch" in refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "FF/0")
     refused("timeline", "branch", "--branch-name", "x", "--ancestor-start-lsn", "0/28")
     assert "tenant id" in refused("timeline", "list", "--tenant-id", "abc")
     assert "there is no tenant" in refused("timeline", "list", "--tenant-id", "0" * 31 + "1")
-    assert "exists already" in refused("tenant", "create", "--tenant-id", cluster.tenant_id)
+    assert "already exists" in refused("tenant", "create", "--tenant-id", cluster.tenant_id)
     assert "not supported" in refused("tenant", "create", "--pg-version", "9")
     assert "this cluster has 1, 2 and 3" in refused("safekeeper", "start", "4")
     assert "not a setting" in refused("endpoint", "create", "x", "-c", "work_mem")
@@ -159,7 +159,7 @@ def test_settings_stay_with_the_endpoint(cluster):
     for setting, said in refused.items():
         for command in (["create", "second"], ["set", "main"]):
             message = cluster.refused("endpoint", *command, "-c", setting)
-            assert said in message and message.count("\n") <= 1, message
+            assert said in message and message.partition("hint: ")[0].count("\n") <= 1, message
     assert not (cluster.repo / "endpoints" / "second").exists()
     # An error that only shows at startup is detected before the take-over. The first endpoint keeps running and remains
     # the one that 'helium start' starts.

@@ -110,7 +110,7 @@ def test_another_users_cluster_is_refused_with_a_sentence(folder):
     program = shutil.copy(BIN / "helium", folder)
     for command in ("status", "doctor"):
         result = subprocess.run([program, command], cwd=folder, user="nobody", capture_output=True, text=True, env={})
-        assert result.returncode == 1 and "another user's" in result.stderr
+        assert result.returncode == 1 and "belongs to another user" in result.stderr
 
 
 def test_the_unit_is_one_for_systemd_and_replaces_no_other(served, folder):
@@ -136,6 +136,6 @@ def test_a_terminal_gets_colours(folder, no_colour, begins):
 def test_a_start_tells_when_each_step_was_done(cluster):
     cluster.endpoint().stop()
     steps = re.findall(r"^ *(\d+) ms  (.*)$", cluster.helium("endpoint", "start", "main", "--timing"), re.M)
-    marks = ["compute_ctl started", "INFO elected", "starting PostgreSQL", "has its answer"]
+    marks = ["compute_ctl started", "INFO elected", "starting PostgreSQL", "received the response"]
     assert [mark for _, step in steps for mark in marks if mark in step] == marks, "in order, and nothing of the start before"
     assert int(steps[0][0]) < int(steps[-1][0])

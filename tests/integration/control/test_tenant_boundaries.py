@@ -83,11 +83,11 @@ def test_the_cause_of_a_failed_start_goes_to_the_log_only(api, main):
 
 def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
     key, branches = project_key(api, main), f"{main.project}/branches"
-    assert "lies ahead" in key.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
+    assert "is after the end of branch" in key.refused(400, "POST", branches, main.order(parent_lsn="FF/0"))
     for wrong in ({"parent_lsn": "0/10"}, {"parent_lsn": "x"}, {"parent_timestamp": "2001-01-01T00:00:00Z"},
                   {"parent_timestamp": "2101-01-01T00:00:00Z"}):
         message = key.refused(400, "POST", branches, main.order(False, **wrong))
-        assert re.search("window of history|is not an LSN|has not come yet", message), message
+        assert re.search("window of history|is not an LSN|is in the future", message), message
         assert_public(message)
     assert "already exists" in key.refused(409, "POST", branches, main.order(name="main"))
     for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"),

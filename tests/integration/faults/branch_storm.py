@@ -218,10 +218,10 @@ class Storm:
 
     def reset(self, branch):
         """The first branch and a branch whose parent was deleted cannot be reset, so they take another one's state."""
-        result = self.replace_timeline(branch, "reset", may_be_refused="has no parent|which is gone")
+        result = self.replace_timeline(branch, "reset", may_be_refused="has no parent|which no longer exists")
         if result is None:
             result = self.replace_timeline(branch, "restore", "--from", self.rng.choice(self.branches).name, limit=False)
-        source, kept = re.search(r"is now what '(\S+)' was .* kept as '(\S+)'", result).groups()
+        source, kept = re.search(r"now has the state of '(\S+)' at .* kept as '(\S+)'", result).groups()
         branch.databases = clone(self.named(kept if source == branch.name else source).databases)
         return result
 

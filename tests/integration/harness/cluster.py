@@ -203,7 +203,7 @@ class Cluster:
         return self.run(*arguments, **options).stdout
 
     def refused(self, *arguments, status=1):
-        """Runs a command that must fail with a one-line error message. Returns that line."""
+        """Runs a command that must fail with a one-line error message and an optional hint. Returns both."""
         result = self.run(*arguments, check=False)
         assert result.returncode == status, f"helium {arguments}: status {result.returncode}, {result.stderr}"
         lines = result.stderr.rstrip("\n").split("\n")
@@ -211,6 +211,8 @@ class Cluster:
             lines.pop(0)
         first, *rest = lines or [""]
         assert first.startswith("error: "), result.stderr
+        if rest and rest[-1].startswith("hint: "):
+            rest.pop()
         assert not rest or "last lines of" in first, result.stderr
         return "\n".join(lines) + "\n"
 

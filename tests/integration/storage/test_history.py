@@ -82,7 +82,7 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     main.sql("DROP TABLE t")
     assert parse_lsn(first_lsn) < parse_lsn(cluster.helium("timeline", "lsn-at", second))
     assert "zone" in cluster.refused("timeline", "lsn-at", "2026-11-22 06:00:00")
-    assert "has not come yet" in cluster.refused("timeline", "lsn-at", "9999-01-01 00:00:00Z")
+    assert "is in the future" in cluster.refused("timeline", "lsn-at", "9999-01-01 00:00:00Z")
     assert "window of history" in cluster.refused("timeline", "lsn-at", "2001-01-01 00:00:00Z")
     cluster.helium("timeline", "branch", "--branch-name", "dev", "--at", first)
     dev = cluster.endpoint("dev")
@@ -119,14 +119,14 @@ def test_a_promoted_branch_outlives_its_ancestor_with_its_past_and_its_older_sib
     heir.sql("CREATE TABLE own AS SELECT 7 AS x")
     assert "timeline promote" in cluster.refused("timeline", "delete", "main")
 
-    assert cluster.helium("timeline", "promote", "heir").endswith("its own now: older\n")
+    assert cluster.helium("timeline", "promote", "heir").endswith("now its children: older\n")
     assert "already" in cluster.helium("timeline", "promote", "heir")
     largest = max((cluster.repo / "object_store").glob(f"tenants/*/layers/{heir_id}/*"), key=lambda path: path.stat().st_size)
     assert largest.stat().st_nlink == 2, "nothing is copied"
     assert (heir.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
     for name in ("younger", "main"):
         cluster.helium("timeline", "delete", name)
-    assert "made from 'main', which is gone" in cluster.refused("timeline", "reset", "older")
+    assert "created from 'main', which no longer exists" in cluster.refused("timeline", "reset", "older")
     cluster.lose_pageserver_disk()
     cluster.helium("timeline", "branch", "--branch-name", "past", "--ancestor-branch-name", "heir", "--at", past)
     assert "no differences" in cluster.helium("verify", "heir")

@@ -88,7 +88,7 @@ def test_a_living_safekeeper_is_replaced_under_load(cluster):
     writer = Writer(endpoint)
     time.sleep(2)
     output = cluster.helium("safekeeper", "replace", "3", "4")
-    assert "safekeeper 4 has taken the place of safekeeper 3" in output
+    assert "safekeeper 4 has replaced safekeeper 3" in output
     check_members(cluster, [1, 2, 4])
     before = len(writer.acknowledged)
     wait_until(lambda: len(writer.acknowledged) > before + 5, 20, "commits after the change")
@@ -280,5 +280,5 @@ def test_orders_that_make_no_sense_are_refused(cluster):
     assert "there is no safekeeper 9" in cluster.refused("safekeeper", "replace", "9", "4")
     assert "cannot be replaced by 3" in cluster.refused("safekeeper", "replace", "3", "3")
     endpoint = cluster.endpoint()
-    assert "is a member already" in cluster.refused("safekeeper", "replace", "3", "2")
+    assert "is already a member" in cluster.refused("safekeeper", "replace", "3", "2")
     assert endpoint.value("SELECT 1") == 1

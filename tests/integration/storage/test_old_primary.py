@@ -116,7 +116,7 @@ def test_a_reset_by_command_is_refused_while_the_old_primary_exists(cluster):
     cluster.branch("dev")
     with stopped(cluster.endpoint("dev").agent_pid):
         for command in ["reset", "dev"], ["restore", "dev", "--from", "main"]:
-            assert "endpoint 'dev' runs" in cluster.refused("timeline", *command)
+            assert "endpoint 'dev' is running" in cluster.refused("timeline", *command)
 
 
 @pytest.mark.long

@@ -258,7 +258,7 @@ def test_a_dead_pageserver_is_replaced_and_takes_nothing_back(two):
         two.helium("pageserver", "add")
         two.helium("pageserver", "drain", "1")
     assert two.placement() == {1: 0, 2: 2, 3: 1}
-    assert "does not answer" in two.refused("tenant", "migrate", "--to", "1")
+    assert "does not respond" in two.refused("tenant", "migrate", "--to", "1")
     two.branch("kid")
     two.helium("pageserver", "stop")
     before = two.objects()

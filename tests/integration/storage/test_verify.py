@@ -90,7 +90,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert status == 1 and report["storage"]["differences"] == 0, report
     assert [each["what"] for each in report["compute"]["first_differences"]] == [f"{t} (postgres.t) block 2"], report
     error = cluster.run("verify", "main", "--pages", check=False)
-    assert error.returncode == 1 and "verify 'main': 1 differences" in error.stderr, error.stderr
+    assert error.returncode == 1 and "verification of 'main' found 1 differences" in error.stderr, error.stderr
     assert f"DIFFERS {t} (postgres.t) block 2, page: first difference at byte 8172" in error.stdout, error.stdout
     endpoint.stop()
 

@@ -126,7 +126,7 @@ def test_an_export_holds_its_lsn_and_is_whole_or_does_not_start(cluster, folder)
     assert not (target / "PG_VERSION").exists()
     assert "unfinished export" in cluster.refused("timeline", "export", "--to", str(target))
     assert "not an empty directory" in cluster.refused("timeline", "export", "--to", str(folder))
-    assert "lies ahead" in cluster.refused("timeline", "export", "--to", "x", "--lsn", "FF/0")
+    assert "is after the end of branch" in cluster.refused("timeline", "export", "--to", "x", "--lsn", "FF/0")
 
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "compact", "--images")

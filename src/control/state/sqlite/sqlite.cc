@@ -62,10 +62,12 @@ void Sqlite::close() {
 Error Sqlite::last_error() const {
   const int code = sqlite3_errcode(db_);
   if (code == SQLITE_FULL || sqlite3_extended_errcode(db_) == SQLITE_IOERR_SHMSIZE || code == SQLITE_READONLY)
-    return {ErrorCode::kNoSpace, fmt::format("write '{}': the disk is full or read-only: make room on it", file_)};
+    return {.code = ErrorCode::kNoSpace,
+            .message = fmt::format("could not write '{}': the disk is full or read-only", file_),
+            .hint = "Free some space on the disk."};
   const bool is_damaged = code == SQLITE_CORRUPT || code == SQLITE_NOTADB;
   return {is_damaged ? ErrorCode::kCorrupt : code == SQLITE_BUSY ? ErrorCode::kTimeout : ErrorCode::kIo,
-          fmt::format("use '{}': {}", file_, sqlite3_errmsg(db_))};
+          fmt::format("could not access '{}': {}", file_, sqlite3_errmsg(db_))};
 }
 
 Status Sqlite::run(const std::string& sql, const std::vector<SqlValue>& values, const std::function<void(SqlRow)>& each_row) {
