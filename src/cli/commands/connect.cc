@@ -8,6 +8,7 @@
 
 #include "cli/arguments.h"
 #include "cli/psql_session.h"
+#include "common/base/percent_encoding.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
@@ -102,12 +103,7 @@ Status become_psql(ConnectTarget target, std::vector<std::string> words) {
   return fail_errno("could not run psql (from the Debian package postgresql-client)", errno);
 }
 
-std::string uri_part(std::string_view text) {
-  std::string part;
-  for (const unsigned char c : text)
-    part += std::isalnum(c) || c == '_' || c == '-' ? std::string(1, c) : fmt::format("%{:02X}", c);
-  return part;
-}
+std::string uri_part(std::string_view text) { return percent_encode(text, "-_"); }
 
 Status print_connection_string(const ConnectTarget& target, const std::string& database) {
   HELIUM_ASSIGN(Cluster cluster, Cluster::open());

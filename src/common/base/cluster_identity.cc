@@ -1,7 +1,8 @@
 #include "common/base/cluster_identity.h"
 
-#include <charconv>
 #include <filesystem>
+
+#include "common/base/percent_encoding.h"
 
 namespace helium {
 namespace {
@@ -42,34 +43,9 @@ Status check_same_cluster(const ClusterIdentity& ours, const ClusterIdentity& th
 }
 
 std::string encode_folder(std::string_view folder) {
-  constexpr char kDigits[] = "0123456789ABCDEF";
-  std::string text;
-  for (const char c : folder) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (byte > 0x20 && byte < 0x7F && c != '%') {
-      text += c;
-    } else {
-      text += '%';
-      text += kDigits[byte >> 4];
-      text += kDigits[byte & 15];
-    }
-  }
-  return text;
+  return percent_encode(folder, R"(!"#$&'()*+,-./:;<=>?@[\]^_`{|}~)");
 }
 
-std::string decode_folder(std::string_view text) {
-  std::string folder;
-  for (size_t i = 0; i < text.size(); ++i) {
-    unsigned byte = 0;
-    if (text[i] == '%' && i + 2 < text.size() &&
-        std::from_chars(text.data() + i + 1, text.data() + i + 3, byte, 16).ptr == text.data() + i + 3) {
-      folder += static_cast<char>(byte);
-      i += 2;
-    } else {
-      folder += text[i];
-    }
-  }
-  return folder;
-}
+std::string decode_folder(std::string_view text) { return percent_decode(text).value_or(std::string(text)); }
 
 }  // namespace helium

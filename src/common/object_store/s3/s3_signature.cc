@@ -8,6 +8,7 @@
 #include "common/base/check.h"
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
+#include "common/base/percent_encoding.h"
 #include "common/base/sha256.h"
 
 namespace helium::s3 {
@@ -17,19 +18,6 @@ constexpr uint64_t kDigestPieceBytes = 256 << 10;
 
 std::string hex_of(const Sha256::Digest& sum) { return hex({reinterpret_cast<const uint8_t*>(sum.data()), sum.size()}); }
 Sha256::Digest hmac(ByteView key, std::string_view text) { return HmacSha256(key).add(as_bytes(text)).finish(); }
-
-std::string percent_encoded(std::string_view text, std::string_view kept = "-._~") {
-  std::string out;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (std::isalnum(byte) || kept.contains(c)) {
-      out += c;
-    } else {
-      out += fmt::format("%{:02X}", byte);
-    }
-  }
-  return out;
-}
 
 }  // namespace
 
@@ -58,11 +46,11 @@ std::string content_md5(std::string_view body) {
 
 std::string encode_query(const Fields& query) {
   std::string out;
-  for (const auto& [name, value] : query) out += fmt::format("{}{}={}", out.empty() ? "" : "&", name, percent_encoded(value));
+  for (const auto& [name, value] : query) out += fmt::format("{}{}={}", out.empty() ? "" : "&", name, percent_encode(value));
   return out;
 }
 
-std::string encode_path(std::string_view path) { return percent_encoded(path, "-._~/"); }
+std::string encode_path(std::string_view path) { return percent_encode(path, "-._~/"); }
 
 void sign(Request& request, const Keys& keys, std::string_view region, std::time_t now) {
   std::tm utc{};

@@ -8,6 +8,8 @@
 #include <memory>
 #include <utility>
 
+#include "common/base/percent_encoding.h"
+
 namespace helium::cluster {
 
 int64_t SqlRow::number() { return sqlite3_column_int64(statement_, next_++); }
@@ -24,8 +26,7 @@ Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
   if (opened) return may_create ? run("PRAGMA journal_mode = WAL") : opened;
   // There is no space for the WAL index, but a reader can keep it in memory.
   if (opened.error().code == ErrorCode::kNoSpace) {
-    std::string uri = "file:";
-    for (const unsigned char c : file_) uri += fmt::format("%{:02X}", c);
+    const std::string uri = "file:" + percent_encode(file_);
     if (open_as(uri + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)) return {};
   }
   close();
