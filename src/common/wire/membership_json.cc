@@ -2,8 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <limits>
 #include <nlohmann/json.hpp>
+
+#include "common/wire/json_reader.h"
 
 namespace helium::wire {
 namespace {
@@ -28,109 +29,52 @@ json to_json(const Membership& membership) {
           {"previous", list_to_json(membership.previous)}};
 }
 
-// Reads the fields of a JSON object. status() reports the first field that was missing or malformed.
-class Reader {
- public:
-  explicit Reader(const json& object) : object_(object) {
-    if (!object.is_object()) note("the body is no JSON object");
-  }
+// Returns an unset id if the field is empty or missing.
+ChangerId read_changer(JsonReader& in) {
+  if (in.get_or<std::string>("changer", "").empty()) return {};
+  return {in.parsed("changer", [](std::string_view text) { return parse_id_bytes("changer id", text); })};
+}
 
-  template <typename T>
-  T number(const char* name) {
-    const json* value = find(name);
-    if (value != nullptr && value->is_number_unsigned() && value->get<uint64_t>() <= std::numeric_limits<T>::max()) {
-      return value->get<T>();
-    }
-    note(fmt::format("field '{}' is missing or no number of that size", name));
-    return T{};
-  }
-  bool flag(const char* name) {
-    const json* value = find(name);
-    if (value != nullptr && value->is_boolean()) return value->get<bool>();
-    note(fmt::format("field '{}' is missing or not true or false", name));
-    return false;
-  }
-  std::string text(const char* name) {
-    const json* value = find(name);
-    if (value != nullptr && value->is_string()) return value->get<std::string>();
-    note(fmt::format("field '{}' is missing or no text", name));
-    return {};
-  }
-  Lsn lsn(const char* name) { return take(name, parse_lsn(text(name))); }
-  // Returns an unset id if the field is empty or missing.
-  ChangerId changer() {
-    const json* value = find("changer");
-    if (value == nullptr || !value->is_string() || value->get<std::string>().empty()) return {};
-    return {take("changer", parse_id_bytes("changer id", value->get<std::string>()))};
-  }
-  Membership membership() {
-    const json* value = find("membership");
-    return read_membership(value == nullptr ? json() : *value);
-  }
-  Membership read_membership(const json& value) {
-    Reader in(value);
-    Membership membership{in.number<uint32_t>("generation"), in.list("members"), in.list("new_members"),
-                          in.list("previous")};
-    if (!in.status()) {
-      note("membership: " + in.status().error().message);
-    } else if (!is_valid_membership(membership)) {
-      note("the membership is invalid: each member belongs into a list once, and a joint one has no 'previous'");
-    }
-    return membership;
-  }
-  TermHistory history(const char* name) {
-    TermHistory history;
-    const json* value = find(name);
-    if (value == nullptr || !value->is_array()) note(fmt::format("field '{}' is missing or no list", name));
-    for (size_t i = 0; status_ && i < value->size(); ++i) {
-      Reader entry((*value)[i]);
-      const uint64_t term = entry.number<uint64_t>("term");
-      history.push_back({term, entry.lsn("lsn")});
-      if (!entry.status()) note(fmt::format("{}: {}", name, entry.status().error().message));
-    }
-    if (status_ && !is_valid_history(history)) note(fmt::format("field '{}' is no term history", name));
-    return history;
-  }
-  const Status& status() const { return status_; }
+std::vector<Member> read_member_list(JsonReader& in, const char* name) {
+  std::vector<Member> members;
+  if (!in.has(name)) return members;  // Empty lists may be left out.
+  in.read_objects(name, [&](JsonReader& member) {
+    if (members.size() == kMaxMembers) member.reject(fmt::format("the list has more than {} members", kMaxMembers));
+    members.push_back({member.get<uint64_t>("id"), member.get<std::string>("host"), member.get<uint16_t>("pg_port"),
+                       member.get<uint16_t>("http_port")});
+  });
+  return members;
+}
 
- private:
-  const json* find(const char* name) const {
-    if (!object_.is_object()) return nullptr;
-    const auto found = object_.find(name);
-    return found == object_.end() ? nullptr : &*found;
+Membership read_membership(JsonReader& in) {
+  Membership membership{in.get<uint32_t>("generation"), read_member_list(in, "members"),
+                        read_member_list(in, "new_members"), read_member_list(in, "previous")};
+  if (in.status() && !is_valid_membership(membership)) {
+    in.reject("invalid membership: a list must name each member once, and a joint membership must not have 'previous'");
   }
-  template <typename T>
-  T take(const char* name, Result<T> parsed) {
-    if (parsed) return *parsed;
-    note(fmt::format("field '{}': {}", name, parsed.error().message));
-    return T{};
-  }
-  std::vector<Member> list(const char* name) {
-    std::vector<Member> members;
-    const json* value = find(name);
-    if (value == nullptr) return members;  // empty lists may be left out
-    if (!value->is_array() || value->size() > kMaxMembers) note(fmt::format("field '{}' is no list of members", name));
-    for (size_t i = 0; status_ && i < value->size(); ++i) {
-      Reader member((*value)[i]);
-      members.push_back({member.number<uint64_t>("id"), member.text("host"), member.number<uint16_t>("pg_port"),
-                         member.number<uint16_t>("http_port")});
-      if (!member.status()) note(fmt::format("{}: {}", name, member.status().error().message));
-    }
-    return members;
-  }
-  void note(std::string text) {
-    if (status_) status_ = fail(ErrorCode::kInvalid, std::move(text));
-  }
+  return membership;
+}
 
-  const json& object_;
-  Status status_;
-};
+Membership read_membership_field(JsonReader& in) {
+  Membership membership;
+  in.read_object("membership", [&](JsonReader& object) { membership = read_membership(object); });
+  return membership;
+}
+
+TermHistory read_term_history(JsonReader& in) {
+  TermHistory history;
+  in.read_objects("term_history", [&](JsonReader& entry) {
+    history.push_back({entry.get<uint64_t>("term"), entry.parsed("lsn", parse_lsn)});
+  });
+  if (in.status() && !is_valid_history(history)) in.reject("field 'term_history' is not a valid term history");
+  return history;
+}
 
 template <typename T, typename Read>
 Result<T> decode(std::string_view text, Read read) {
-  const json object = json::parse(text, nullptr, false);
-  Reader in(object);
-  T value = read(in, object);
+  HELIUM_ASSIGN(const json object, parse_json_object(text));
+  JsonReader in(object);
+  T value = read(in);
   HELIUM_TRY(in.status());
   return value;
 }
@@ -174,42 +118,42 @@ std::string encode_json(const MembershipReply& reply) {
 }
 
 Result<Membership> decode_membership_json(std::string_view text) {
-  return decode<Membership>(text, [](Reader& in, const json& object) { return in.read_membership(object); });
+  return decode<Membership>(text, read_membership);
 }
 
 Result<PrepareRequest> decode_prepare_json(std::string_view text) {
-  return decode<PrepareRequest>(text, [](Reader& in, const json&) {
-    return PrepareRequest{.generation = in.number<uint32_t>("generation"), .changer = in.changer()};
+  return decode<PrepareRequest>(text, [](JsonReader& in) {
+    return PrepareRequest{.generation = in.get<uint32_t>("generation"), .changer = read_changer(in)};
   });
 }
 
 Result<AcceptRequest> decode_accept_json(std::string_view text) {
-  return decode<AcceptRequest>(text, [](Reader& in, const json&) {
-    return AcceptRequest{.membership = in.membership(), .changer = in.changer()};
+  return decode<AcceptRequest>(text, [](JsonReader& in) {
+    return AcceptRequest{.membership = read_membership_field(in), .changer = read_changer(in)};
   });
 }
 
 Result<FillRequest> decode_fill_json(std::string_view text) {
-  return decode<FillRequest>(text, [](Reader& in, const json&) {
-    return FillRequest{.generation = in.number<uint32_t>("generation"),
-                       .term = in.number<uint64_t>("term"),
-                       .log_term = in.number<uint64_t>("log_term"),
-                       .flush_lsn = in.lsn("flush_lsn")};
+  return decode<FillRequest>(text, [](JsonReader& in) {
+    return FillRequest{.generation = in.get<uint32_t>("generation"),
+                       .term = in.get<uint64_t>("term"),
+                       .log_term = in.get<uint64_t>("log_term"),
+                       .flush_lsn = in.parsed("flush_lsn", parse_lsn)};
   });
 }
 
 Result<MembershipReply> decode_membership_reply_json(std::string_view text) {
-  return decode<MembershipReply>(text, [](Reader& in, const json&) {
-    return MembershipReply{.safekeeper_id = in.number<uint64_t>("safekeeper_id"),
-                           .membership = in.membership(),
-                           .promised_generation = in.number<uint32_t>("promised_generation"),
-                           .changer = in.changer(),
-                           .filling = in.flag("filling"),
-                           .term = in.number<uint64_t>("term"),
-                           .log_term = in.number<uint64_t>("log_term"),
-                           .flush_lsn = in.lsn("flush_lsn"),
-                           .commit_lsn = in.lsn("commit_lsn"),
-                           .history = in.history("term_history")};
+  return decode<MembershipReply>(text, [](JsonReader& in) {
+    return MembershipReply{.safekeeper_id = in.get<uint64_t>("safekeeper_id"),
+                           .membership = read_membership_field(in),
+                           .promised_generation = in.get<uint32_t>("promised_generation"),
+                           .changer = read_changer(in),
+                           .filling = in.get<bool>("filling"),
+                           .term = in.get<uint64_t>("term"),
+                           .log_term = in.get<uint64_t>("log_term"),
+                           .flush_lsn = in.parsed("flush_lsn", parse_lsn),
+                           .commit_lsn = in.parsed("commit_lsn", parse_lsn),
+                           .history = read_term_history(in)};
   });
 }
 

@@ -70,7 +70,7 @@ TEST(MembershipJson, MessagesComeBackAndWhatIsWrongIsNamed) {
   ASSERT_TRUE(back.has_value()) << back.error().message;
   EXPECT_EQ(encode_json(*back), encode_json(reply));
 
-  EXPECT_EQ(decode_prepare_json("[]").error().message, "the body is no JSON object");
+  EXPECT_EQ(decode_prepare_json("[]").error().message, "the body is not a JSON object");
   EXPECT_NE(decode_prepare_json("{}").error().message.find("'generation'"), std::string::npos);
   EXPECT_NE(decode_accept_json(R"({"membership":{"generation":0,"members":[]}})").error().message.find("invalid"),
             std::string::npos);

@@ -8,6 +8,7 @@
 #include <set>
 
 #include "common/base/pg_version.h"
+#include "common/wire/json_reader.h"
 
 namespace helium::compute {
 namespace {
@@ -19,23 +20,21 @@ std::unexpected<Error> bad(std::string_view field, std::string_view problem) {
   return fail(ErrorCode::kInvalid, fmt::format("endpoint.json: \"{}\" {}", field, problem));
 }
 
-Result<std::string> text_field(const json& object, const char* field) {
-  const auto it = object.find(field);
-  if (it == object.end()) return bad(field, "is missing");
-  if (!it->is_string()) return bad(field, "must be a string");
-  return it->get<std::string>();
+template <typename T>
+Result<T> spec_field(const json& object, const char* field) {
+  Result<T> value = wire::json_field<T>(object, field);
+  if (!value) return fail(std::move(value).error().context("endpoint.json"));
+  return value;
 }
 
+Result<std::string> text_field(const json& object, const char* field) { return spec_field<std::string>(object, field); }
+
 std::string text_field_or(const json& object, const char* field, std::string fallback) {
-  const auto it = object.find(field);
-  return it != object.end() && it->is_string() ? it->get<std::string>() : fallback;
+  return text_field(object, field).value_or(std::move(fallback));
 }
 
 Result<uint64_t> number_field(const json& object, const char* field, uint64_t min, uint64_t max) {
-  const auto it = object.find(field);
-  if (it == object.end()) return bad(field, "is missing");
-  if (!it->is_number_unsigned()) return bad(field, "must be a non-negative number");
-  const uint64_t value = it->get<uint64_t>();
+  HELIUM_ASSIGN(const uint64_t value, spec_field<uint64_t>(object, field));
   if (value < min || value > max) return bad(field, fmt::format("must be between {} and {}", min, max));
   return value;
 }
@@ -150,8 +149,7 @@ Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char*
 }
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
-  const json object = json::parse(text, nullptr, false);
-  if (!object.is_object()) return fail(ErrorCode::kInvalid, "endpoint.json: not a JSON object");
+  HELIUM_ASSIGN(const json object, wire::parse_json_object(text, "endpoint.json"));
 
   EndpointSpec spec;
   spec.cluster = {text_field_or(object, "cluster_id", ""), text_field_or(object, "cluster_folder", "")};

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "common/http/server.h"
+#include "common/wire/json_reader.h"
 #include "pageserver/format.h"
 #include "pageserver/tenant/tenants.h"
 
@@ -23,16 +24,10 @@ inline http::Response answer(Result<json> body, int status = 200) {
   return http::error_response(body.error());
 }
 
-inline Result<json> parse_body(const http::Request& request) {
-  json body = json::parse(request.body, nullptr, false);
-  if (!body.is_object()) return fail(ErrorCode::kInvalid, "the body must be a JSON object");
-  return body;
-}
+inline Result<json> parse_body(const http::Request& request) { return wire::parse_json_object(request.body); }
 
 inline Result<std::string> text_field(const json& body, const char* name) {
-  if (!body.contains(name) || !body[name].is_string())
-    return fail(ErrorCode::kInvalid, fmt::format("the body needs a text field '{}'", name));
-  return body[name].get<std::string>();
+  return wire::json_field<std::string>(body, name);
 }
 
 inline Result<TenantTimelineId> ids_of(const http::Request& request) {

@@ -4,10 +4,10 @@
 
 #include <algorithm>
 #include <charconv>
-#include <limits>
 #include <nlohmann/json.hpp>
 
 #include "common/base/pg_version.h"
+#include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
 
 namespace helium::safekeeper {
@@ -81,63 +81,6 @@ json to_json(const Timeline& timeline) {
           {"readers", readers}};
 }
 
-// Reads the fields of a request body. Remembers the first missing or malformed field as an error that names it.
-class Fields {
- public:
-  explicit Fields(const json& object) : object_(object) {}
-
-  template <typename T>
-  T get(const char* name) {
-    const auto found = object_.find(name);
-    if (found == object_.end()) {
-      note(fmt::format("field '{}' is missing", name));
-      return T{};
-    }
-    return convert<T>(name, *found);
-  }
-  template <typename T>
-  T get_or(const char* name, T fallback) {
-    return object_.contains(name) ? get<T>(name) : fallback;
-  }
-  template <typename T>
-  T parsed(const char* name, Result<T> (*parse)(std::string_view)) {
-    const std::string text = get<std::string>(name);
-    if (!status_) return T{};
-    Result<T> value = parse(text);
-    if (!value) {
-      note(fmt::format("field '{}': {}", name, value.error().message));
-      return T{};
-    }
-    return *value;
-  }
-  void note(std::string text) {
-    if (status_) status_ = fail(ErrorCode::kInvalid, std::move(text));
-  }
-  const Status& status() const { return status_; }
-
- private:
-  template <typename T>
-  T convert(const char* name, const json& value) {
-    if constexpr (std::is_same_v<T, std::string>) {
-      if (value.is_string()) return value.get<T>();
-    } else if constexpr (std::is_unsigned_v<T>) {
-      if (value.is_number_unsigned() && value.get<uint64_t>() <= std::numeric_limits<T>::max()) return value.get<T>();
-    } else {
-      if (value.is_array()) return value;
-    }
-    note(fmt::format("field '{}' has a wrong type or value", name));
-    return T{};
-  }
-  const json& object_;
-  Status status_;
-};
-
-Result<json> parse_body(const std::string& body) {
-  json parsed = json::parse(body, nullptr, false);
-  if (!parsed.is_object()) return fail(ErrorCode::kInvalid, "the body is no JSON object");
-  return parsed;
-}
-
 Result<uint64_t> parse_u64(std::string_view text) {
   uint64_t value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -147,32 +90,26 @@ Result<uint64_t> parse_u64(std::string_view text) {
   return value;
 }
 
-void read_members(Fields& fields, wire::Membership& membership) {
+void read_members(wire::JsonReader& fields, wire::Membership& membership) {
   membership.generation = fields.get_or<uint32_t>("generation", 1);
-  for (const json& element : fields.get<json>("members")) {
-    if (!element.is_object()) {
-      fields.note("field 'members' must hold objects");
-      break;
-    }
-    Fields member(element);
+  fields.read_objects("members", [&](wire::JsonReader& member) {
     membership.members.push_back({.id = member.get<uint64_t>("id"),
                                   .host = member.get<std::string>("host"),
                                   .pg_port = member.get<uint16_t>("pg_port"),
                                   .http_port = member.get<uint16_t>("http_port")});
-    if (!member.status()) fields.note("members: " + member.status().error().message);
-  }
+  });
 }
 
 Result<ControlFile> parse_create(const std::string& body, uint64_t safekeeper_id) {
-  HELIUM_ASSIGN(const json object, parse_body(body));
-  Fields fields(object);
+  HELIUM_ASSIGN(const json object, wire::parse_json_object(body));
+  wire::JsonReader fields(object);
   ControlFile control;
   control.safekeeper_id = safekeeper_id;
-  control.id.tenant = fields.parsed<TenantId>("tenant_id", parse_tenant_id);
-  control.id.timeline = fields.parsed<TimelineId>("timeline_id", parse_timeline_id);
+  control.id.tenant = fields.parsed("tenant_id", parse_tenant_id);
+  control.id.timeline = fields.parsed("timeline_id", parse_timeline_id);
   control.pg_version = fields.get<uint32_t>("pg_version");
-  control.system_id = fields.parsed<uint64_t>("system_id", parse_u64);
-  control.acceptor.start_lsn = fields.parsed<Lsn>("start_lsn", parse_lsn);
+  control.system_id = fields.parsed("system_id", parse_u64);
+  control.acceptor.start_lsn = fields.parsed("start_lsn", parse_lsn);
   // A new member's timeline is created during a membership change, with the joint membership and in the filling state
   // (rule 8).
   if (object.contains("membership")) {
@@ -269,22 +206,16 @@ Result<json> remove(Safekeeper& safekeeper, const http::Request& request) {
 
 Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(safekeeper, request));
-  HELIUM_ASSIGN(const json object, parse_body(request.body));
-  Fields fields(object);
-  const HostPort peer = fields.parsed<HostPort>("peer", parse_host_port);
-  const Lsn upto = fields.parsed<Lsn>("upto_lsn", parse_lsn);
+  HELIUM_ASSIGN(const json object, wire::parse_json_object(request.body));
+  wire::JsonReader fields(object);
+  const HostPort peer = fields.parsed("peer", parse_host_port);
+  const Lsn upto = fields.parsed("upto_lsn", parse_lsn);
   const uint64_t log_term = fields.get<uint64_t>("log_term");
   const uint32_t generation = fields.get_or<uint32_t>("generation", timeline->view().membership.generation);
   TermHistory history;
-  for (const json& element : fields.get<json>("term_history")) {
-    if (!element.is_object()) {
-      fields.note("field 'term_history' must hold objects");
-      break;
-    }
-    Fields entry(element);
-    history.push_back({entry.get<uint64_t>("term"), entry.parsed<Lsn>("lsn", parse_lsn)});
-    if (!entry.status()) fields.note("term_history: " + entry.status().error().message);
-  }
+  fields.read_objects("term_history", [&](wire::JsonReader& entry) {
+    history.push_back({entry.get<uint64_t>("term"), entry.parsed("lsn", parse_lsn)});
+  });
   HELIUM_TRY(fields.status());
   HELIUM_TRY(timeline->catch_up(peer, generation, log_term, history, upto));
   return to_json(*timeline);
