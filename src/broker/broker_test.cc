@@ -54,7 +54,7 @@ class Inbox {
   // Waits until the last value of this timeline and safekeeper equals `expected`.
   bool wait_for(const TimelineProgress& expected, std::chrono::milliseconds timeout = 5s) {
     MutexLock lock(mutex_);
-    return changed_.wait_for(lock, timeout, [&] {
+    return changed_.wait_for(lock, timeout, [&]() REQUIRES(mutex_) {
       const auto found = last_.find({expected.id, expected.safekeeper_id});
       return found != last_.end() && found->second == expected;
     });
@@ -71,8 +71,8 @@ class Inbox {
  private:
   Mutex mutex_;
   CondVar changed_;
-  std::map<std::pair<TenantTimelineId, uint64_t>, TimelineProgress> last_;
-  size_t received_ = 0;
+  std::map<std::pair<TenantTimelineId, uint64_t>, TimelineProgress> last_ GUARDED_BY(mutex_);
+  size_t received_ GUARDED_BY(mutex_) = 0;
 };
 
 std::unique_ptr<BrokerServer> start_broker(uint16_t port = 0) {

@@ -15,7 +15,7 @@ void Hub::publish(const TimelineProgress& progress) {
     ++published_;
     for (auto& [id, subscriber] : subscribers_) {
       if (subscriber.filter && *subscriber.filter != progress.id) continue;
-      // The key is already queued, and take() will return its newest value.
+      // The key is already queued, and next_update() will return its newest value.
       if (!subscriber.queued.insert(key).second) continue;
       if (subscriber.queue.empty()) {
         if (auto waker = subscriber.waker.lock()) idle.push_back(std::move(waker));
@@ -33,7 +33,7 @@ void Hub::store(const Key& key, const TimelineProgress& progress) {
     return;
   }
   if (entries_.size() >= limits_.entries_max) {
-    entries_.erase(by_age_.front());  // take() skips queued keys that have no entry.
+    entries_.erase(by_age_.front());  // next_update() skips queued keys that have no entry.
     by_age_.pop_front();
   }
   entries_.emplace(key, Entry{progress, by_age_.insert(by_age_.end(), key)});
@@ -41,7 +41,9 @@ void Hub::store(const Key& key, const TimelineProgress& progress) {
 
 Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker) {
   const MutexLock lock(mutex_);
-  if (subscribers_.size() >= limits_.subscribers_max) return fail(ErrorCode::kUnavailable, "too many subscribers");
+  if (subscribers_.size() >= limits_.subscribers_max) {
+    return fail(ErrorCode::kUnavailable, "the storage broker has too many subscribers");
+  }
   Subscriber& subscriber = subscribers_[++last_id_];
   subscriber.filter = filter;
   subscriber.waker = std::move(waker);

@@ -1,7 +1,7 @@
 // Hub is the broker's in-memory state. It holds the last value per (timeline, safekeeper) and tracks which subscribers
 // have not received it yet.
 //
-// Each subscriber has a queue of keys, without duplicates, and take() looks up the current value of a key. A slow
+// Each subscriber has a queue of keys, without duplicates, and next_update() looks up the current value of a key. A slow
 // subscriber therefore receives only the newest value of each key, and memory is bounded by entries_max ×
 // subscribers_max. When there are more than entries_max keys, the least recently updated one is evicted.
 //
@@ -39,16 +39,18 @@ class Hub {
   };
   explicit Hub(Limits limits) : limits_(limits) {}
 
+  // Stores the value, and queues its key for every subscriber whose filter matches.
   void publish(const TimelineProgress& progress);
 
   using SubscriberId = uint64_t;
-  // Adds a subscriber. All existing values that match `filter` are immediately available from take(), without a call to
+  // Adds a subscriber. All existing values that match `filter` are immediately available from next_update(), without a call to
   // wake(). Returns kUnavailable if there are too many subscribers.
   Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
   void unsubscribe(SubscriberId id);
   // Returns the subscriber's next value, or nullopt if there is none. In that case wake() signals the next value.
   std::optional<TimelineProgress> take(SubscriberId id);
 
+  // `entries` and `subscribers` are current numbers. The other two count values since the hub was created.
   struct Counts {
     size_t entries = 0;
     size_t subscribers = 0;
@@ -69,16 +71,16 @@ class Hub {
     std::deque<Key> queue;
     std::set<Key> queued;
   };
-  void store(const Key& key, const TimelineProgress& progress);
+  void store(const Key& key, const TimelineProgress& progress) REQUIRES(mutex_);
 
   const Limits limits_;
   mutable Mutex mutex_;
-  std::map<Key, Entry> entries_;
-  std::list<Key> by_age_;  // The least recently updated key comes first.
-  std::map<SubscriberId, Subscriber> subscribers_;
-  SubscriberId last_id_ = 0;
-  uint64_t published_ = 0;
-  uint64_t delivered_ = 0;
+  std::map<Key, Entry> entries_ GUARDED_BY(mutex_);
+  std::list<Key> by_age_ GUARDED_BY(mutex_);  // The least recently updated key comes first.
+  std::map<SubscriberId, Subscriber> subscribers_ GUARDED_BY(mutex_);
+  SubscriberId last_id_ GUARDED_BY(mutex_) = 0;
+  uint64_t published_ GUARDED_BY(mutex_) = 0;
+  uint64_t delivered_ GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace helium::broker

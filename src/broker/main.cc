@@ -26,10 +26,10 @@ namespace {
 class Metrics {
  public:
   explicit Metrics(prometheus::Registry& registry)
-      : entries_(gauge(registry, "helium_broker_entries", "Known pairs of timeline and safekeeper")),
-        subscribers_(gauge(registry, "helium_broker_subscribers", "Open subscriptions")),
-        published_(counter(registry, "helium_broker_published_total", "Values received from publishers")),
-        delivered_(counter(registry, "helium_broker_delivered_total", "Values sent to subscribers")) {}
+      : entries_(gauge(registry, "helium_broker_entries", "Number of (timeline, safekeeper) pairs with a stored value")),
+        subscribers_(gauge(registry, "helium_broker_subscribers", "Number of open subscriptions")),
+        published_(counter(registry, "helium_broker_published_total", "Progress messages received from publishers")),
+        delivered_(counter(registry, "helium_broker_delivered_total", "Progress messages sent to subscribers")) {}
 
   void update(const broker::Hub::Counts& counts) {
     entries_.Set(static_cast<double>(counts.entries));
@@ -52,7 +52,7 @@ class Metrics {
 };
 
 int complain(const Error& error) {
-  std::fprintf(stderr, "storage_broker: %s\n", error.message.c_str());
+  std::fprintf(stderr, "storage_broker: %s\n", error.full_text().c_str());
   return 1;
 }
 
@@ -77,7 +77,7 @@ int run(const HostPort& address, const std::optional<HostPort>& http_address) {
     metrics.update((*server)->counts());
     signal = wait_for_stop(folder, std::chrono::seconds(1));
   }
-  log::info("storage broker stops", {{"signal", signal}});
+  log::info("storage broker is stopping", {{"signal", signal}});
   http.stop();
   (*server)->stop();
   return 0;
@@ -92,12 +92,12 @@ int main(int argc, char** argv) {
   std::string listen = "127.0.0.1:50051", listen_http;
   ClusterIdentity cluster;
   std::string credentials;
-  CLI::App app("Helium's storage broker.");
-  app.add_option("--listen", listen, "HOST:PORT for gRPC")->capture_default_str();
-  app.add_option("--listen-http", listen_http, "HOST:PORT for /metrics and /v1/status");
+  CLI::App app("Helium's storage broker. It relays the progress of safekeepers to pageservers and other safekeepers.");
+  app.add_option("--listen", listen, "Address to listen on for gRPC, as HOST:PORT")->capture_default_str();
+  app.add_option("--listen-http", listen_http, "Address to serve /metrics and /v1/status on, as HOST:PORT");
   app.add_option("--credentials", credentials, auth::kCredentialsHelp);
-  app.add_option("--cluster-id", cluster.id, "the cluster's id: processes of another one are refused");
-  app.add_option("--cluster-folder", cluster.folder, "where it lies; the broker ends when that folder is deleted");
+  app.add_option("--cluster-id", cluster.id, "Id of the cluster. Processes of other clusters are rejected");
+  app.add_option("--cluster-folder", cluster.folder, "Directory of the cluster. The broker exits if it is deleted");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
   if (const Status adopted = auth::adopt_credentials(credentials); !adopted) return complain(adopted.error());

@@ -30,10 +30,10 @@ StreamPeer check_peer(grpc::CallbackServerContext& context, auth::Action action)
   };
   const ClusterIdentity theirs{value(kClusterIdName), decode_folder(value(kClusterFolderName))};
   const Status same = check_same_cluster(own_cluster(), theirs, "this storage broker");
-  if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().message}};
+  if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().full_text()}};
   const Result<auth::Caller> caller = auth::authenticate(value(kTokenMetadata));
-  if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().message}};
-  if (const Status allowed = caller->may(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().message}};
+  if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().full_text()}};
+  if (const Status allowed = caller->may(action); !allowed) return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
   return {grpc::Status::OK, caller->claims, std::make_unique<auth::TokenWatch>(*caller, [&context] { context.TryCancel(); })};
 }
 
@@ -59,7 +59,7 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
       return;
     }
     if (peer_.claims && peer_.claims->number != progress->safekeeper_id) {
-      Finish({grpc::StatusCode::PERMISSION_DENIED, "a safekeeper speaks for itself only"});
+      Finish({grpc::StatusCode::PERMISSION_DENIED, "a safekeeper may publish only its own progress"});
       return;
     }
     hub_.publish(*progress);
@@ -123,7 +123,10 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   }
   void OnDone() override {
     watch_.reset();
-    if (id_ != 0) hub_.unsubscribe(id_);
+    {
+      const MutexLock lock(mutex_);
+      if (id_ != 0) hub_.unsubscribe(id_);
+    }
     self_.reset();  // This may delete the object.
   }
 
@@ -163,11 +166,12 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   std::shared_ptr<SubscribeReactor> self_;
   std::unique_ptr<auth::TokenWatch> watch_;
   Mutex mutex_;
-  Hub::SubscriberId id_ = 0;
-  bool writing_ = false;
-  bool canceled_ = false;
-  bool finished_ = false;
-  v1::TimelineProgress message_;  // Owned by the pending write while writing_ is true.
+  Hub::SubscriberId id_ GUARDED_BY(mutex_) = 0;
+  bool writing_ GUARDED_BY(mutex_) = false;
+  bool canceled_ GUARDED_BY(mutex_) = false;
+  bool finished_ GUARDED_BY(mutex_) = false;
+  // Not guarded by the mutex: it belongs to the thread that sets writing_, and then to the pending write.
+  v1::TimelineProgress message_;
 };
 
 class Service final : public v1::Broker::CallbackService {
@@ -210,7 +214,8 @@ Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& addres
   builder.RegisterService(&impl->service);
   impl->server = builder.BuildAndStart();
   if (!impl->server || impl->port == 0) {
-    return fail(ErrorCode::kIo, "listen on " + to_string(address) + ": address in use or not ours; choose another one with --listen");
+    return fail(ErrorCode::kIo, "could not listen on " + to_string(address) + ": the address is in use or is not local",
+                "Choose another address with --listen.");
   }
   return std::unique_ptr<BrokerServer>(new BrokerServer(std::move(impl)));
 }

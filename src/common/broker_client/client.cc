@@ -34,7 +34,7 @@ using UseStream = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientCont
 grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const UseStream& use) {
   const auth::Pass pass = auth::own_pass();
   Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectPatience);
-  if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().message};
+  if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().full_text()};
   if (!pass.token.empty()) context.AddMetadata(kTokenMetadata, pass.token);
   ::fcntl(socket->get(), F_SETFL, O_NONBLOCK);
   grpc::ChannelArguments arguments;
@@ -61,12 +61,14 @@ struct BrokerClient::Impl {
 
   Mutex mutex;
   CondVar changed;
-  bool stopping = false;
-  std::set<grpc::ClientContext*> open;        // The contexts of the open streams, which stop() cancels.
-  std::map<Key, TimelineProgress> published;  // The last value of each key, which is resent after a reconnect.
-  std::set<Key> unsent;
-  std::list<std::thread> threads;
-  bool publisher_started = false;
+  bool stopping GUARDED_BY(mutex) = false;
+  // The contexts of the open streams, which stop() cancels.
+  std::set<grpc::ClientContext*> open GUARDED_BY(mutex);
+  // The last value of each key, which is resent after a reconnect.
+  std::map<Key, TimelineProgress> published GUARDED_BY(mutex);
+  std::set<Key> unsent GUARDED_BY(mutex);
+  std::list<std::thread> threads GUARDED_BY(mutex);
+  bool publisher_started GUARDED_BY(mutex) = false;
 
   void publish(const TimelineProgress& progress);
   void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
@@ -101,11 +103,11 @@ void BrokerClient::Impl::keep_connected(const char* purpose, const UseStream& us
       reported = false;
     }
     if (!reported) {
-      log::info("no stream to the storage broker, trying on",
+      log::info("not connected to the storage broker, retrying",
                 {{"purpose", purpose}, {"broker", to_string(address)}, {"reason", status.error_message()}});
       reported = true;
     }
-    changed.wait_for(lock, backoff, [&] { return stopping; });
+    changed.wait_for(lock, backoff, [&]() REQUIRES(mutex) { return stopping; });
     backoff = std::min(backoff * 2, kBackoffMax);
   }
 }
@@ -147,7 +149,7 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
   MutexLock lock(mutex);
   for (const auto& [key, progress] : published) unsent.insert(key);
   while (true) {
-    changed.wait(lock, [&] { return stopping || broken || !unsent.empty(); });
+    changed.wait(lock, [&]() REQUIRES(mutex) { return stopping || broken || !unsent.empty(); });
     if (stopping || broken) break;
     const Key key = *unsent.begin();
     unsent.erase(unsent.begin());

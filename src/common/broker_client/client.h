@@ -50,6 +50,7 @@ class BrokerClient {
   BrokerClient(const BrokerClient&) = delete;
   BrokerClient& operator=(const BrokerClient&) = delete;
 
+  // Queues `progress` for sending, replacing any unsent value for the same timeline and safekeeper.
   void publish(const TimelineProgress& progress);
 
   // Subscribes to timeline `id`, or to all timelines if `id` is nullopt. A client thread calls `on_progress` first with

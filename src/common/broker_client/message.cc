@@ -16,10 +16,10 @@ template <typename IdType>
 Result<IdType> id_from(std::string_view what, const std::string& bytes) {
   IdType id;
   if (bytes.size() != id.bytes.size()) {
-    return fail(ErrorCode::kInvalid, fmt::format("{} of {} bytes", what, bytes.size()));
+    return fail(ErrorCode::kInvalid, fmt::format("{} has {} bytes instead of {}", what, bytes.size(), id.bytes.size()));
   }
   std::ranges::copy(bytes, id.bytes.begin());
-  if (!id.is_valid()) return fail(ErrorCode::kInvalid, fmt::format("{} of zeros", what));
+  if (!id.is_valid()) return fail(ErrorCode::kInvalid, fmt::format("{} must not be all zeros", what));
   return id;
 }
 
@@ -62,7 +62,7 @@ Result<TimelineProgress> from_message(const v1::TimelineProgress& message) {
   TimelineProgress progress;
   HELIUM_ASSIGN(progress.id, ids_from(message.tenant_id(), message.timeline_id()));
   if (message.wal_address().size() > kAddressMax || message.http_address().size() > kAddressMax) {
-    return fail(ErrorCode::kInvalid, fmt::format("address of more than {} bytes", kAddressMax));
+    return fail(ErrorCode::kInvalid, fmt::format("safekeeper address is longer than {} bytes", kAddressMax));
   }
   progress.safekeeper_id = message.safekeeper_id();
   progress.wal_address = message.wal_address();

@@ -9,6 +9,7 @@
 
 namespace helium::broker {
 
+// The gRPC metadata key under which a client sends its token.
 inline constexpr const char* kTokenMetadata = "helium-token";
 
 v1::TimelineProgress to_message(const TimelineProgress& progress);
@@ -18,6 +19,7 @@ Result<TimelineProgress> from_message(const v1::TimelineProgress& message);
 
 // Returns the timeline that a subscription is limited to, or nullopt for all timelines. Malformed ids give kInvalid.
 Result<std::optional<TenantTimelineId>> filter_from(const v1::SubscribeRequest& request);
+// Builds the request for a subscription to one timeline, or to all timelines if `filter` is nullopt.
 v1::SubscribeRequest to_request(const std::optional<TenantTimelineId>& filter);
 
 // Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
