@@ -1,33 +1,114 @@
 #include "common/http/client.h"
 
 #include <fmt/format.h>
-#include <httplib.h>
 
+#include <boost/beast/core/flat_buffer.hpp>
+#include <boost/beast/http/parser.hpp>
+#include <boost/beast/http/string_body.hpp>
 #include <nlohmann/json.hpp>
 
 #include "common/base/cluster_identity.h"
+#include "common/base/percent_encoding.h"
 
 namespace helium::http {
 namespace {
 
-// A client that checks, right after connecting, that the server runs as a user who may receive the token.
-class CheckingClient : public httplib::ClientImpl {
- public:
-  CheckingClient(const HostPort& server, const auth::Pass& pass, Timeout timeout)
-      : ClientImpl(server.host, server.port), pass_(pass), timeout_(timeout) {}
-  Status checked;
+constexpr Timeout kMaxConnectTimeout = std::chrono::seconds(5);
+constexpr size_t kReceiveBytes = 16 << 10;
+constexpr uint32_t kMaxResponseHeaderBytes = 64 << 10;
+constexpr uint64_t kMaxTrustedBodyBytes = 1 << 30;
+// PostgreSQL's user can impersonate an agent, and any user can listen on a free port.
+constexpr uint64_t kMaxUntrustedBodyBytes = 16 << 20;
 
- private:
-  bool create_and_connect_socket(Socket& socket, httplib::Error& error) override {
-    if (!ClientImpl::create_and_connect_socket(socket, error)) return false;
-    checked = auth::check_server(socket.sock, pass_, timeout_);
-    if (!checked) ::close(std::exchange(socket.sock, INVALID_SOCKET));
-    return checked.has_value();
+std::string format_headers(const auth::Pass& pass, std::string_view method, const std::string& path, size_t body_bytes) {
+  // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
+  // advertised.
+  std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", method,
+                                    percent_encode(path, "-._~/?&=:%"));
+  if (!pass.token.empty()) headers += fmt::format("Authorization: Bearer {}\r\n", pass.token);
+  if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
+    headers += fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterFolderName,
+                           encode_folder(cluster.folder));
   }
+  if (body_bytes > 0) headers += "Content-Type: application/json\r\n";
+  // Servers of earlier releases wait for the body of a POST or PUT that has no Content-Length.
+  if (body_bytes > 0 || method != "GET") headers += fmt::format("Content-Length: {}\r\n", body_bytes);
+  return headers + "\r\n";
+}
 
-  const auth::Pass& pass_;
-  const Timeout timeout_;
-};
+Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Timeout timeout) {
+  using ParseError = boost::beast::http::error;
+  boost::beast::http::response_parser<boost::beast::http::string_body> parser;
+  parser.header_limit(kMaxResponseHeaderBytes);
+  parser.body_limit(max_body_bytes);
+  boost::beast::flat_buffer input;
+  for (uint64_t received_bytes = 0; !parser.is_done();) {
+    auto* const space = static_cast<std::byte*>(input.prepare(kReceiveBytes).data());
+    const Result<size_t> size = recv_some(socket, {space, kReceiveBytes}, timeout);
+    if (!size) {
+      const ErrorCode code = size.error().code;
+      if (code == ErrorCode::kTimeout) return fail(code, "timed out waiting for the response");
+      if (code != ErrorCode::kClosed) return fail(ErrorCode::kTimeout, size.error().message);
+      if (parser.is_header_done() && parser.need_eof()) break;  // A body without a length ends with the connection.
+      return fail(ErrorCode::kTimeout, "the server closed the connection before the response was complete");
+    }
+    input.commit(*size);
+    received_bytes += *size;
+    boost::system::error_code error;
+    while (!error && input.size() > 0 && !parser.is_done()) input.consume(parser.put(input.cdata(), error));
+    // Beast limits only the headers that it holds unparsed, and does not count the framing of chunks.
+    const uint64_t max_bytes = kMaxResponseHeaderBytes + (parser.is_header_done() ? 2 * max_body_bytes : 0);
+    if (error == ParseError::body_limit || error == ParseError::header_limit || received_bytes > max_bytes) {
+      return fail(ErrorCode::kCorrupt, "the response is too large");
+    }
+    if (error && error != ParseError::need_more) {
+      return fail(ErrorCode::kTimeout, "the response is not valid HTTP: " + error.message());
+    }
+  }
+  auto& message = parser.get();
+  return Response{static_cast<int>(message.result_int()),
+                  std::move(message.body()),
+                  std::string(message["Content-Type"]),
+                  {std::string(message[kClusterIdName]), decode_folder(message[kClusterFolderName])}};
+}
+
+Result<Response> send_and_receive(const auth::Pass& pass, const HostPort& server, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout) {
+  const Result<Fd> socket = tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
+  // Even after a timeout the code is kUnavailable, because the server cannot have received the request.
+  if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
+  HELIUM_TRY(auth::check_server(socket->get(), pass, timeout));
+  set_send_timeout(*socket, timeout);
+  const std::string headers = format_headers(pass, method, path, body.size());
+  if (const Status sent = send_all(*socket, {as_bytes(headers), as_bytes(body)}); !sent) {
+    return fail(ErrorCode::kUnavailable, sent.error().message);
+  }
+  const bool is_trusted = pass.server == ::geteuid() || (!pass.server && path != "/v1/status");
+  return receive_response(*socket, is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes, timeout);
+}
+
+bool is_success(const Response& response) { return response.status >= 200 && response.status < 300; }
+
+ErrorCode error_code_for(int status) {
+  switch (status) {
+    case 404: return ErrorCode::kNotFound;
+    case 409: return ErrorCode::kExists;
+    case 400:
+    case 421: return ErrorCode::kInvalid;
+    case 406: return ErrorCode::kLsnTooOld;
+    case 503: return ErrorCode::kUnavailable;
+    default: return ErrorCode::kInternal;
+  }
+}
+
+// Reverses error_response(). Returns nullopt if the body has another format.
+std::optional<Error> decode_error(const Response& response) {
+  nlohmann::json body = nlohmann::json::parse(response.body, nullptr, false);
+  if (!body.is_object() || !body["msg"].is_string()) return std::nullopt;
+  return Error{.code = error_code_for(response.status),
+               .message = body["msg"].get<std::string>(),
+               .hint = body["hint"].is_string() ? body["hint"].get<std::string>() : ""};
+}
 
 }  // namespace
 
@@ -44,71 +125,19 @@ Result<Response> request(const HostPort& server, std::string_view method, const 
 
 Result<Response> request(const auth::Pass& pass, const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
-  CheckingClient client(server, pass, timeout);
-  if (!pass.token.empty()) client.set_bearer_token_auth(pass.token);
-  client.set_connection_timeout(std::min<Timeout>(timeout, std::chrono::seconds(5)));
-  client.set_read_timeout(timeout);
-  client.set_write_timeout(timeout);
-  client.set_tcp_nodelay(true);
-  httplib::Request outgoing;
-  outgoing.method = method;
-  outgoing.path = path;
-  // A server accepts only its own host names (see browser_guard.h), and may not know the name under which it is
-  // advertised.
-  outgoing.set_header("Host", "localhost");
-  if (!json_body.empty()) {
-    outgoing.body = json_body;
-    outgoing.set_header("Content-Type", "application/json");
-  }
-  if (const ClusterIdentity& ours = own_cluster(); ours.is_known()) {
-    outgoing.set_header(kClusterIdName, ours.id);
-    outgoing.set_header(kClusterFolderName, encode_folder(ours.folder));
-  }
-  // Limit the size of untrusted responses. PostgreSQL's user can impersonate an agent, and any user can listen on a
-  // free port.
-  constexpr size_t kUntrustedBodyBytesMax = 16 << 20;
-  const bool is_trusted = pass.server == ::geteuid() || (!pass.server && path != "/v1/status");
-  std::string body;
-  bool is_too_large = false;
-  outgoing.content_receiver = [&](const char* data, size_t size, uint64_t, uint64_t) {
-    is_too_large = !is_trusted && body.size() + size > kUntrustedBodyBytesMax;
-    if (!is_too_large) body.append(data, size);
-    return !is_too_large;
-  };
-  const httplib::Result result = client.send(outgoing);
-  if (is_too_large)
-    return fail(ErrorCode::kCorrupt,
-                fmt::format("{} http://{}{}: the response is too large", method, to_string(server), path));
-  if (!client.checked)
-    return fail(std::move(client.checked).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
-  if (!result) {
-    const auto code =
-        result.error() == httplib::Error::Read ? ErrorCode::kTimeout : ErrorCode::kUnavailable;
-    return fail(code, fmt::format("{} http://{}{}: {}", method, to_string(server), path,
-                                  result.error() == httplib::Error::Connection ? "no connection" : httplib::to_string(result.error())));
-  }
-  return Response{result->status, std::move(body), result->get_header_value("Content-Type"),
-                  {result->get_header_value(kClusterIdName), decode_folder(result->get_header_value(kClusterFolderName))}};
+  Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout);
+  if (response) return response;
+  return fail(std::move(response).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
 }
 
 Result<std::string> expect_ok(Result<Response> response) {
   if (!response) return fail(std::move(response).error());
-  if (response->status >= 200 && response->status < 300) return std::move(response->body);
-  ErrorCode code = ErrorCode::kInternal;
-  switch (response->status) {
-    case 404: code = ErrorCode::kNotFound; break;
-    case 409: code = ErrorCode::kExists; break;
-    case 400:
-    case 421: code = ErrorCode::kInvalid; break;
-    case 406: code = ErrorCode::kLsnTooOld; break;
-    case 503: code = ErrorCode::kUnavailable; break;
-    default: break;
-  }
-  const nlohmann::json body = nlohmann::json::parse(response->body, nullptr, false);
-  if (body.is_object() && body.contains("msg") && body["msg"].is_string()) {
-    return fail(code, body["msg"].get<std::string>());
-  }
-  return fail(code, fmt::format("HTTP status {}: {}", response->status, response->body.substr(0, 200)));
+  if (is_success(*response)) return std::move(response->body);
+  if (std::optional<Error> error = decode_error(*response)) return fail(std::move(*error));
+  return fail(error_code_for(response->status),
+              fmt::format("HTTP status {}: {}", response->status, response->body.substr(0, 200)));
 }
+
+bool is_foreign_error(const Response& response) { return !is_success(response) && !decode_error(response); }
 
 }  // namespace helium::http

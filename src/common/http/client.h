@@ -1,6 +1,11 @@
-// A blocking HTTP client that makes one request per call. A request fails with kUnavailable if the server cannot be
-// reached, or with kTimeout. A response counts as success regardless of its status. expect_ok() converts an error
-// status into an error with the server's "msg".
+// A blocking HTTP client for the daemons' management APIs. Each call makes one request on a new connection. The
+// functions are thread safe.
+//
+// Any response counts as success, whatever its status. Otherwise a request fails with:
+// - kUnavailable if it could not be sent, or if the server runs as a user who must not receive the token;
+// - kTimeout if the server did not accept the connection in time or sent no complete response, in which case it may
+//   have executed the request;
+// - kCorrupt if the response is too large.
 
 #pragma once
 
@@ -15,13 +20,20 @@
 namespace helium::http {
 
 // Sends a request with this process's token. The public paths /v1/status and /metrics are requested without a token.
+// `path` may include a query. `timeout` limits each wait for the server, not the whole request.
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body = "", Timeout timeout = std::chrono::seconds(30));
+// Sends a request with the token in `pass`, after checking that the server runs as the user that `pass` names.
 Result<Response> request(const auth::Pass& pass, const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout);
 
 // Returns the body of a 2xx response. Other statuses become errors: 404 is kNotFound, 409 is kExists, 400 and 421 are
-// kInvalid, 406 is kLsnTooOld, 503 is kUnavailable, and all others are kInternal.
+// kInvalid, 406 is kLsnTooOld, 503 is kUnavailable, and all others are kInternal. The error has the server's message
+// and hint.
 Result<std::string> expect_ok(Result<Response> response);
+
+// Returns true if the response has an error status but not the error body of a Helium daemon, which means that another
+// program is listening on the port.
+bool is_foreign_error(const Response& response);
 
 }  // namespace helium::http

@@ -4,17 +4,13 @@
 // the system's file table is exhausted.
 
 #include <gtest/gtest.h>
-#include <httplib.h>
 #include <prometheus/counter.h>
 #include <prometheus/registry.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <atomic>
-#include <new>
-#include <span>
 #include <string>
 #include <thread>
 
@@ -42,20 +38,7 @@ using namespace std::chrono_literals;
 
 class Http : public ::testing::Test {
  protected:
-  // ThreadSanitizer does not see the initialization guards of cpp-httplib's static variables. Warm-up requests
-  // therefore initialize them all in servers whose threads exit before the test begins. Each request needs its own
-  // server, because otherwise a second thread of that server would use variables that the first one initialized.
   void SetUp() override {
-    for (const char* method : {"PUT", "POST"}) {
-      start_server();
-      ASSERT_TRUE(request(address_, method, "/v1/echo", "{}"));
-    }
-    start_server();
-    ASSERT_TRUE(request(address_, "GET", "/v1/tenant/a/timeline/b?at=0"));
-    start_server();
-  }
-  void start_server() {
-    server_.reset();
     registry_ = std::make_shared<prometheus::Registry>();
     server_ = std::make_unique<Server>(registry_);
     server_->route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", [](const Request& request) {
@@ -81,6 +64,24 @@ TEST_F(Http, ParametersQueriesAndBodiesArrive) {
   ASSERT_TRUE(echoed);
   EXPECT_EQ(echoed->status, 201);
   EXPECT_EQ(echoed->body, "{\"a\":1}");
+}
+
+TEST_F(Http, ARouteMatchesOnlyItsMethodAndItsWholePath) {
+  for (const char* path : {"/v1/echo", "/v1/tenant/a/timeline", "/v1/tenant//timeline/b", "/v1/tenant/a/timeline/b/c"}) {
+    const auto response = request(address_, "GET", path);
+    ASSERT_TRUE(response);
+    EXPECT_EQ(response->status, 404) << path;
+    EXPECT_FALSE(is_foreign_error(*response));
+  }
+}
+
+TEST_F(Http, ErrorsKeepTheirHintButNotTheirDetail) {
+  const Response response = error_response({ErrorCode::kExists, "message", "detail", "Hint."});
+  EXPECT_EQ(response.body, R"({"hint":"Hint.","msg":"message"})");
+  const Error error = expect_ok(response).error();
+  EXPECT_EQ(error.message, "message");
+  EXPECT_EQ(error.hint, "Hint.");
+  EXPECT_EQ(error_response({ErrorCode::kExists, "message"}).body, R"({"msg":"message"})");
 }
 
 TEST_F(Http, ErrorsKeepTheirCodeAndText) {
@@ -144,7 +145,6 @@ TEST_F(Http, ATakenPortIsRefusedAndAGoneServerIsUnavailable) {
 TEST_F(Http, AfterAConnectionThatCouldNotBeAcceptedOthersAre) {
   for (const int error : {ENFILE, EMFILE, ENOMEM, ENOBUFS, EPERM, ECONNABORTED, EPROTO}) {
     accept_fails_with = error;
-    // An earlier accept() call may already be waiting for this connection.
     (void)request(address_, "GET", "/v1/status");
     while (accept_fails_with != 0) std::this_thread::sleep_for(1ms);
     EXPECT_TRUE(expect_ok(request(address_, "GET", "/v1/status"))) << strerror(error);
@@ -196,26 +196,6 @@ TEST_F(Http, BodiesAreBounded) {
   const auto large = request(address_, "POST", "/v1/echo", std::string(1 << 20, 'x'));
   ASSERT_TRUE(large);
   EXPECT_EQ(large->body.size(), size_t{1} << 20);
-}
-
-// Checks that the library's constructor does not write beyond the object's size as compiled here. Sanitizers cannot
-// detect that, because the library was built without them.
-template <typename Object, typename... Arguments>
-void expect_constructor_stays_inside(const char* what, Arguments&&... arguments) {
-  constexpr size_t kMargin = 256;
-  constexpr std::byte kUntouched{0xA5};
-  alignas(Object) std::byte place[sizeof(Object) + kMargin];
-  std::ranges::fill(place, kUntouched);
-  Object* object = new (place) Object(std::forward<Arguments>(arguments)...);
-  EXPECT_TRUE(std::ranges::all_of(std::span(place).last(kMargin), [](std::byte each) { return each == kUntouched; }))
-      << what << " is larger in the library than here: it was compiled with other flags (pkg-config cpp-httplib)";
-  object->~Object();
-}
-
-TEST(HttpLibrary, ItsClassesAreAsLargeAsOurs) {
-  expect_constructor_stays_inside<httplib::Client>("Client", std::string("127.0.0.1"), 1);
-  expect_constructor_stays_inside<httplib::ClientImpl>("ClientImpl", std::string("127.0.0.1"), 1);
-  expect_constructor_stays_inside<httplib::Server>("Server");
 }
 
 }  // namespace

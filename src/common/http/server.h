@@ -1,7 +1,9 @@
-// A small HTTP/1.1 server for management APIs and metrics, built on cpp-httplib (Debian: libcpp-httplib-dev).
+// Server serves a daemon's management API and its metrics. It adds routes, authentication and the browser guard
+// (browser_guard.h) to BasicServer. A connection serves one request, whose body may have up to 16 MiB.
 //
-// Add routes before start(). Handlers run concurrently on the server's threads. Error responses are JSON of the form
-// {"msg":"what is wrong and what to do"}. /v1/status and /metrics are always available.
+// Add routes before start(). Handlers run concurrently on the server's threads and may block. Error responses are JSON
+// of the form {"msg": "what failed", "hint": "What to do."}, where the hint is optional. /v1/status and /metrics are
+// always available.
 //
 // Every response names the cluster that this process belonged to at start() (see common/base/cluster_identity.h). A request
 // that names another cluster is rejected with 421.
@@ -13,14 +15,13 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
 
 #include "common/auth/claims.h"
-#include "common/base/cluster_identity.h"
 #include "common/base/result.h"
+#include "common/http/message.h"
 #include "common/io/net.h"
 
 namespace prometheus {
@@ -29,28 +30,15 @@ class Registry;
 
 namespace helium::http {
 
-struct Request {
-  std::map<std::string, std::string> params;  // Path parameters. ":tenant_id" in the route becomes params["tenant_id"].
-  std::map<std::string, std::string> query;
-  std::string body;
-};
-
-struct Response {
-  int status = 200;
-  std::string body;
-  std::string content_type = "application/json";
-  ClusterIdentity cluster = {};  // In a received response, the cluster that the server named, if any.
-};
-
 // Converts an error to a response. kNotFound becomes 404, kExists 409, kInvalid 400, kLsnTooOld and kLsnInFuture 406,
-// kUnavailable and kTimeout 503, and all others 500.
+// kUnavailable and kTimeout 503, and all others 500. The message and the hint are sent, but the detail is not.
 Response error_response(const Error& error);
 
 class Server {
  public:
   using Handler = std::function<Response(const Request&)>;
 
-  // `registry` is served at /metrics in the Prometheus text format; it must outlive the server.
+  // `registry` is served at /metrics in the Prometheus text format.
   explicit Server(std::shared_ptr<prometheus::Registry> registry);
   ~Server();  // Calls stop().
 
@@ -63,7 +51,9 @@ class Server {
 
   // Starts the server and returns once it accepts connections. Returns kIo if the address is in use.
   Status start(const HostPort& address);
+  // Returns the port that the server listens on, which the system chose if start() was given port 0.
   uint16_t port() const;
+  // Closes the port and waits until the running handlers have responded. Idempotent. A handler must not call it.
   void stop();
 
  private:

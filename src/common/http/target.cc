@@ -1,11 +1,10 @@
 #include "common/http/target.h"
 
-#include <fmt/format.h>
+#include <algorithm>
 
-#include <cctype>
-#include <charconv>
+#include "common/base/percent_encoding.h"
 
-namespace helium::net {
+namespace helium::http {
 namespace {
 
 std::string_view take_until(std::string_view& text, char separator) {
@@ -14,47 +13,36 @@ std::string_view take_until(std::string_view& text, char separator) {
   return front;
 }
 
-Result<std::string> percent_decode(std::string_view text, bool plus_is_blank) {
-  std::string decoded;
-  for (size_t i = 0; i < text.size(); ++i) {
-    uint8_t byte = text[i] == '+' && plus_is_blank ? ' ' : text[i];
-    if (byte == '%') {
-      if (text.size() - i < 3 || std::from_chars(text.data() + i + 1, text.data() + i + 3, byte, 16).ptr != text.data() + i + 3)
-        return fail(ErrorCode::kInvalid, "a percent sign in the URL is not followed by two hex digits");
-      i += 2;
-    }
-    if (byte == 0) return fail(ErrorCode::kInvalid, "the URL holds a NUL");
-    decoded += static_cast<char>(byte);
-  }
+Result<std::string> decode_component(std::string_view text) {
+  HELIUM_ASSIGN(std::string decoded, percent_decode(text));
+  if (decoded.contains('\0')) return fail(ErrorCode::kInvalid, "the URL must not contain a NUL byte");
   return decoded;
+}
+
+// In a query, '+' stands for a space.
+Result<std::string> decode_query_component(std::string_view text) {
+  std::string with_spaces(text);
+  std::ranges::replace(with_spaces, '+', ' ');
+  return decode_component(with_spaces);
 }
 
 }  // namespace
 
 Result<Target> parse_target(std::string_view text) {
-  if (!text.starts_with('/')) return fail(ErrorCode::kInvalid, "the path does not begin with a slash");
+  if (!text.starts_with('/')) return fail(ErrorCode::kInvalid, "the URL path must start with '/'");
   Target target;
   for (std::string_view path = take_until(text, '?').substr(1); !path.empty();) {
-    HELIUM_ASSIGN(std::string segment, percent_decode(take_until(path, '/'), false));
-    if (segment == "." || segment == "..") return fail(ErrorCode::kInvalid, "the path has a segment of dots");
+    HELIUM_ASSIGN(std::string segment, decode_component(take_until(path, '/')));
+    if (segment == "." || segment == "..") return fail(ErrorCode::kInvalid, "the URL path must not contain '.' or '..'");
     target.path.push_back(std::move(segment));
   }
   while (!text.empty()) {
     std::string_view pair = take_until(text, '&');
-    HELIUM_ASSIGN(const std::string name, percent_decode(take_until(pair, '='), true));
-    HELIUM_ASSIGN(const std::string value, percent_decode(pair, true));
-    if (const auto [place, is_new] = target.query.emplace(name, value); !is_new) place->second += "," + value;
+    HELIUM_ASSIGN(const std::string name, decode_query_component(take_until(pair, '=')));
+    HELIUM_ASSIGN(const std::string value, decode_query_component(pair));
+    if (const auto [parameter, is_new] = target.query.emplace(name, value); !is_new) parameter->second += "," + value;
   }
   return target;
 }
 
-std::string percent_encode(std::string_view text) {
-  std::string encoded;
-  for (const unsigned char c : text) {
-    if (std::isalnum(c) || c == '-' || c == '_' || c == '.' || c == '~') encoded += static_cast<char>(c);
-    else encoded += fmt::format("%{:02X}", c);
-  }
-  return encoded;
-}
-
-}  // namespace helium::net
+}  // namespace helium::http

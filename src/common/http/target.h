@@ -1,4 +1,4 @@
-// Parses the target of an HTTP request (RFC 3986), such as "/a/b%2Fc?x=1". The functions are pure.
+// Parses the target of an HTTP request (RFC 3986), such as "/a/b%2Fc?x=1". The function is pure.
 #pragma once
 
 #include <map>
@@ -8,7 +8,7 @@
 
 #include "common/base/result.h"
 
-namespace helium::net {
+namespace helium::http {
 
 struct Target {
   std::vector<std::string> path;  // The decoded path segments, such as "a" and "b/c".
@@ -18,7 +18,5 @@ struct Target {
 // Parses a target. The values of a repeated query parameter are joined with commas. Returns kInvalid for a missing
 // leading slash, a malformed escape, a NUL byte, or a "." or ".." segment.
 Result<Target> parse_target(std::string_view text);
-// Encodes every byte other than letters, digits and "-_.~" as %XX.
-std::string percent_encode(std::string_view text);
 
-}  // namespace helium::net
+}  // namespace helium::http

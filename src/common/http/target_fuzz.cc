@@ -3,8 +3,10 @@
 #include "common/http/target.h"
 
 #include "common/base/check.h"
+#include "common/base/percent_encoding.h"
 
-using namespace helium::net;
+using namespace helium;
+using namespace helium::http;
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto target = parse_target({reinterpret_cast<const char*>(data), size});
@@ -13,7 +15,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   for (const std::string& segment : target->path) text += percent_encode(segment) + "/";
   text += "?";
   for (const auto& [name, value] : target->query) text += percent_encode(name) + "=" + percent_encode(value) + "&";
-  const auto again = parse_target(text);
-  CHECK(again && again->path == target->path && again->query == target->query);
+  const auto reparsed = parse_target(text);
+  CHECK(reparsed && reparsed->path == target->path && reparsed->query == target->query);
   return 0;
 }

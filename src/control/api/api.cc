@@ -3,6 +3,7 @@
 #include <strings.h>
 
 #include "common/base/log.h"
+#include "common/http/target.h"
 #include "control/core/operations/effects.h"
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/points_in_time.h"
@@ -32,7 +33,7 @@ void log_failure(const Error& error, const RequestFacts& request) {
 
 // Runs `serve` and converts an exception into an error response. `serve` records what it learns about the request in
 // its argument, for the log.
-net::HttpResponse or_refusal(const std::string& peer, const std::function<net::HttpResponse(RequestFacts&)>& serve) {
+http::Response or_refusal(const std::string& peer, const std::function<http::Response(RequestFacts&)>& serve) {
   RequestFacts request{.id = uuid_of(hex(random_id_bytes())), .peer = peer};
   Error error;
   try {
@@ -57,19 +58,19 @@ std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
       if (pattern[0] == 'P') pattern.replace(0, 1, "projects/:project");
-      all.emplace_back(net::parse_target("/api/v2/" + pattern)->path, route);
+      all.emplace_back(http::parse_target("/api/v2/" + pattern)->path, route);
     }
   }
   return all;
 }
 
-const Route& find_route(const net::HttpRequest& request, Call& call) {
+const Route& find_route(const http::Request& request, Call& call) {
   static const auto routes = all_routes();
   const auto fits = [](const std::string& wanted, const std::string& given) { return wanted[0] == ':' || wanted == given; };
   for (const auto& [segments, route] : routes) {
-    if (route.method != request.method || !std::ranges::equal(segments, request.target.path, fits)) continue;
+    if (route.method != request.method || !std::ranges::equal(segments, request.path, fits)) continue;
     for (size_t i = 0; i < segments.size(); ++i) {
-      if (segments[i][0] == ':') call.path[segments[i].substr(1)] = request.target.path[i];
+      if (segments[i][0] == ':') call.path[segments[i].substr(1)] = request.path[i];
     }
     return route;
   }
@@ -77,15 +78,10 @@ const Route& find_route(const net::HttpRequest& request, Call& call) {
   refuse(ErrorCode::kNotFound, "this route does not exist on this server: docs/guides/api.md lists those that do");
 }
 
-std::string header_of(const net::HttpRequest& request, const char* name) {
-  const auto found = request.headers.find(name);
-  return found == request.headers.end() ? "" : found->second;
-}
-
 // Authenticates the request. The key is accepted only in the Authorization header, which a cross-origin page cannot
 // make a browser send.
-ApiKey key_of(const Cluster& cluster, const net::HttpRequest& request) {
-  const std::string header = header_of(request, "authorization");
+ApiKey key_of(const Cluster& cluster, const http::Request& request) {
+  const std::string header = request.header("authorization");
   Result<ApiKey> key = authenticate(cluster, strncasecmp(header.c_str(), "Bearer ", 7) == 0 ? header.substr(7) : "", request.peer);
   if (key || key.error().code != ErrorCode::kNotFound) return must(std::move(key));
   if (!header.empty())
@@ -113,11 +109,11 @@ bool place_order(Call& call, const Route& route) {
 
 // Submits the operation and waits for it. Returns false if there was nothing to delete. With an Idempotency-Key, the
 // operation id is derived from that key, so a repeated request finds the same operation instead of creating another.
-bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) {
-  const std::string once = header_of(request, "idempotency-key");
+bool carry_out(Call& call, const Route& route, const http::Request& request) {
+  const std::string once = request.header("idempotency-key");
   std::string digest;
   if (!once.empty()) {
-    digest = uuid_of(json_text({request.method, request.target.path, request.target.query, parse_body(request.body)}));
+    digest = uuid_of(json_text({request.method, request.path, request.query, parse_body(request.body)}));
     call.operation = {.id = uuid_of(fmt::format("{} {}", call.key.id, once)), .request_digest = digest};
   }
   if (Result<Operation> earlier = load_operation(call.cluster, call.operation.id)) call.operation = std::move(*earlier);
@@ -133,15 +129,15 @@ bool carry_out(Call& call, const Route& route, const net::HttpRequest& request) 
 
 }  // namespace
 
-net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
-  return or_refusal(request.peer, [&](RequestFacts& facts) -> net::HttpResponse {
+http::Response serve_api(Engine& engine, const http::Request& request) {
+  return or_refusal(request.peer, [&](RequestFacts& facts) -> http::Response {
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const ApiKey key = key_of(*cluster, request);
     facts.key_id = key.id;
     if (key.has_expired(unix_millis()))
       refuse(kNoKey, "this API key has expired: ask the owner of the server for a new one");
     // Both are now valid UTF-8.
-    const json query = json::parse(json_text(request.target.query)), body = parse_body(request.body);
+    const json query = json::parse(json_text(request.query)), body = parse_body(request.body);
     Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
     const Route& route = find_route(request, call);
     facts.route = fmt::format("{} {}", route.method, route.pattern);
@@ -152,13 +148,13 @@ net::HttpResponse serve_api(Engine& engine, const net::HttpRequest& request) {
     call.check_rights();
     if (route.order != nullptr && !carry_out(call, route, request)) return {204, ""};
     const json answer = route.answer(call);
-    return answer.is_null() ? net::HttpResponse{204, ""} : net::HttpResponse{route.status, json_text(answer)};
+    return answer.is_null() ? http::Response{204, ""} : http::Response{route.status, json_text(answer)};
   });
 }
 
-net::HttpResponse serve_proxy(Engine& engine, const net::HttpRequest& request) {
-  return or_refusal("the proxy", [&](RequestFacts& facts) -> net::HttpResponse {
-    if (request.method != "POST" || request.target.path != std::vector<std::string>{"wake"})
+http::Response serve_proxy(Engine& engine, const http::Request& request) {
+  return or_refusal("the proxy", [&](RequestFacts& facts) -> http::Response {
+    if (request.method != "POST" || request.path != std::vector<std::string>{"wake"})
       refuse(ErrorCode::kNotFound, "only POST /wake");
     const json body = parse_body(request.body);
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());

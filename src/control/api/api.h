@@ -2,13 +2,13 @@
 #pragma once
 
 #include "control/core/operations/engine.h"
-#include "common/http/http_server.h"
+#include "common/http/message.h"
 
 namespace helium::control_api {
 
 // Serves Neon's API v2 (docs/guides/api.md). Requests need an API key.
-net::HttpResponse serve_api(control::Engine& engine, const net::HttpRequest& request);
+http::Response serve_api(control::Engine& engine, const http::Request& request);
 // Serves the proxy's POST /wake, and responds when the endpoint accepts connections (docs/protocols/proxy.md).
-net::HttpResponse serve_proxy(control::Engine& engine, const net::HttpRequest& request);
+http::Response serve_proxy(control::Engine& engine, const http::Request& request);
 
 }  // namespace helium::control_api

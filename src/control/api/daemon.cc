@@ -18,6 +18,7 @@
 #include "control/api/input.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/storage_meter.h"
+#include "common/http/basic_server.h"
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
 
@@ -145,17 +146,22 @@ Status serve_cluster() {
 
   std::atomic<int> being_served = 0;
   const auto handler = [&](const char* name, auto* serve) {
-    return [&, name, serve](const net::HttpRequest& request) {
+    return [&, name, serve](const http::Request& request) {
       const auto begin = std::chrono::steady_clock::now();
       ++being_served;
-      net::HttpResponse response = serve(engine, request);
+      http::Response response = serve(engine, request);
       --being_served;
       metrics.answered(name, response.status, std::chrono::steady_clock::now() - begin);
       return response;
     };
   };
-  const net::HttpServer api(std::move(api_listener), handler("api", serve_api));
-  const net::HttpServer wakes(std::move(proxy_listener), handler("wake", serve_proxy));
+  const auto make_error = [](int code, const std::string& message) {
+    return http::Response{code, json_text({{"code", ""}, {"message", message}})};
+  };
+  HELIUM_ASSIGN(const auto api_server,
+                http::BasicServer::start(std::move(api_listener), {handler("api", serve_api), make_error}));
+  HELIUM_ASSIGN(const auto wake_server,
+                http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error}));
   std::thread(keep_house, std::ref(engine), std::ref(metrics)).detach();
   std::thread(keep_schedules, std::ref(engine)).detach();
   std::thread(replace_hung_agents, std::ref(engine)).detach();

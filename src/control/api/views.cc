@@ -5,7 +5,7 @@
 #include "control/core/log_limiter.h"
 #include "control/core/catalog/sealing.h"
 #include "control/api/handlers/protection.h"
-#include "common/http/target.h"
+#include "common/base/percent_encoding.h"
 
 namespace helium::control_api {
 namespace {
@@ -216,8 +216,8 @@ json connection_view(const Call& call, const Endpoint& endpoint, const std::stri
   const ProxyConfig& proxy = call.cluster.config.proxy;
   const std::string host = endpoint.id() + "." + proxy.domain, pooler_host = endpoint.id() + "-pooler." + proxy.domain;
   std::string uri =
-      fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", net::percent_encode(role), password.empty() ? "" : ":", password,
-                  pooled ? pooler_host : host, port_suffix(proxy), net::percent_encode(database));
+      fmt::format("postgresql://{}{}{}@{}{}/{}?sslmode=require", percent_encode(role), password.empty() ? "" : ":", password,
+                  pooled ? pooler_host : host, port_suffix(proxy), percent_encode(database));
   // glibc does not resolve subdomains of localhost.
   if (proxy.domain.ends_with("localhost")) uri += "&hostaddr=" + local_address(proxy.listen).host;
   return {{"connection_uri", uri},

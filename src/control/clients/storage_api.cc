@@ -10,6 +10,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/base/failpoint.h"
+#include "common/wire/json_reader.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
 #include "common/http/client.h"
@@ -44,8 +45,7 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
       error.message = fmt::format("{} does not respond at {} ({})", what, to_string(server), error.message);
       if (error.code == ErrorCode::kUnavailable) error.hint = remedy;
     }
-    // Helium's daemons explain their errors, so a bare status with an HTML page comes from another program.
-    if (error.message.starts_with("HTTP status ")) return fail(foreign_answer(server, what));
+    if (response && http::is_foreign_error(*response)) return fail(foreign_answer(server, what));
     return fail(std::move(error));
   }
   if (answerer != nullptr) *answerer = response->cluster;
@@ -64,7 +64,7 @@ Result<json> call_safekeeper(const ClusterConfig& config, uint64_t safekeeper_id
 }
 
 std::string text_or_empty(const json& object, const char* name) {
-  return object.contains(name) && object[name].is_string() ? object[name].get<std::string>() : "";
+  return wire::json_field<std::string>(object, name).value_or("");
 }
 
 Result<PageserverTimeline> decode_timeline(const json& answer) {
@@ -182,10 +182,9 @@ Result<json> call_pageserver(const ClusterConfig& config, std::string_view metho
 }
 
 Result<Lsn> lsn_field(const json& object, const char* name) {
-  if (!object.contains(name) || !object[name].is_string()) {
-    return fail(ErrorCode::kInvalid, fmt::format("the response has no field '{}': {}", name, object.dump().substr(0, 200)));
-  }
-  return parse_lsn(object[name].get<std::string>());
+  Result<Lsn> lsn = wire::json_field(object, name, parse_lsn);
+  if (!lsn) return fail(std::move(lsn).error().context(fmt::format("invalid response {}", object.dump().substr(0, 200))));
+  return lsn;
 }
 
 uint64_t number_field(const json& object, const char* name) {

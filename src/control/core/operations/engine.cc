@@ -93,14 +93,14 @@ Status Engine::resume(const Cluster& cluster) {
 void Engine::begin(const Operation& operation) {
   const MutexLock lock(mutex_);
   jobs_[operation.id];
-  workers_.add([this, operation] { run(operation); });
+  workers_.submit([this, operation] { run(operation); });
 }
 
 void Engine::retry_due() {
   const MutexLock lock(mutex_);
   while (!paused_.empty() && paused_.begin()->first <= std::chrono::steady_clock::now()) {
     ++counts_.retries;
-    workers_.add([this, operation = paused_.extract(paused_.begin()).mapped()] { run(operation); });
+    workers_.submit([this, operation = paused_.extract(paused_.begin()).mapped()] { run(operation); });
   }
 }
 
@@ -184,7 +184,7 @@ void Engine::run(Operation operation) {
 
 void Engine::start_soon(const std::string& endpoint) {
   if (early_starts_++ >= std::thread::hardware_concurrency()) return void(--early_starts_);
-  workers_.add([this, endpoint] {
+  workers_.submit([this, endpoint] {
     const auto cluster = borrow_cluster();
     const Status started = cluster ? wake_endpoint(**cluster, endpoint) : fail(cluster.error());
     if (!started) log::info("endpoint waits for its first client", {{"endpoint", endpoint}, {"error", started.error()}});

@@ -9,7 +9,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
-#include "common/http/request_workers.h"
+#include "common/base/threads/thread_pool.h"
 
 namespace helium::control {
 
@@ -70,7 +70,7 @@ class Engine {
   std::multimap<std::chrono::steady_clock::time_point, Operation> paused_;
   Counts counts_;
   std::atomic<unsigned> early_starts_ = 0;
-  net::Workers workers_{64};
+  ThreadPool workers_{64};
 };
 
 }  // namespace helium::control
