@@ -1,4 +1,4 @@
-# A whole cluster in one container: docs/operations/service.md.
+# A whole cluster in one container: docs/get-started/install.md.
 FROM debian:12-slim AS build
 WORKDIR /src
 COPY scripts/deps scripts/

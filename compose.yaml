@@ -1,4 +1,4 @@
-# docker compose up -d --wait && docker compose exec helium helium psql        (docs/operations/service.md)
+# docker compose up -d --wait && docker compose exec helium helium psql        (docs/get-started/install.md)
 services:
   helium:
     build: .

@@ -117,7 +117,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& folder, TenantId 
     // The control file was lost. Never recreate it (rule 8), and leave the other files untouched.
     if (error.code == ErrorCode::kNotFound) {
       error = {ErrorCode::kCorrupt, fmt::format("'{}' is missing: delete the timeline here and replace this "
-                                                "member (docs/operations/manage.md)",
+                                                "member (docs/operations/safekeepers.md)",
                                                 (folder / name / kControlFileName).string())};
     }
     log::error("timeline refused", {{"timeline", to_string(id)}, {"error", error}});

@@ -2,7 +2,7 @@
 //
 // The file is empty and lies in the endpoint's directory. A healthy agent sets its modification time about once a
 // second. Only a change of that time counts, not its value. An agent without the file is never considered hung.
-// Described in docs/operations/manage.md, "An agent that hangs".
+// Described in docs/operations/failover.md, "An agent that hangs".
 
 #pragma once
 

@@ -1,4 +1,4 @@
-"""Tests the behavior described in docs/operations/service.md, on one cluster that a container's first process creates and runs."""
+"""Tests psql, logs, doctor and the service commands, on one cluster that a container's first process creates and runs."""
 
 import json
 import os

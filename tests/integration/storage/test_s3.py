@@ -1,4 +1,4 @@
-"""An S3 bucket works as the object store, and each problem with it is reported in one sentence (docs/operations/manage.md)."""
+"""An S3 bucket works as the object store, and each problem with it is reported in one sentence (docs/operations/s3.md)."""
 
 import os
 import pathlib

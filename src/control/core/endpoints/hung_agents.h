@@ -1,5 +1,5 @@
 // Detects agents whose heartbeat (common/wire/agent_heartbeat.h) has stopped, and kills or replaces them.
-// docs/operations/manage.md, "An agent that hangs", describes the behaviour.
+// docs/operations/failover.md, "An agent that hangs", describes the behaviour.
 //
 // Threads: each object is used by one thread.
 
