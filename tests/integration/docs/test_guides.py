@@ -1,0 +1,213 @@
+"""Runs the commands of every tutorial and guide, and compares their output with the output that the page shows.
+
+Each page becomes one bash script, which runs against its own cluster. docs/internals/testing.md describes how a page
+marks hidden set-up, files, and blocks that cannot be run.
+"""
+
+import contextlib
+import dataclasses
+import fcntl
+import os
+import re
+import shlex
+import signal
+import subprocess
+
+import pytest
+
+from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, _keep_images
+from harness.control_plane import node_modules
+from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+
+DOCS = ROOT / "docs"
+PAGES = [page for section in ("get-started", "guides", "operations") for page in sorted((DOCS / section).glob("*.md"))]
+SHELL_SETUP = DOCS / "guides" / "shell-setup.md"
+LONG = "<!-- test: long -->"
+
+ELEMENT = re.compile(r"^ *<!-- test: (?P<directive>\w+)\s(?P<argument>.*?)-->$"
+                     r"|^(?P<indent> *)```(?P<language>\w*)\n(?P<code>.*?)^(?P=indent)```$", re.M | re.S)
+
+# Functions that stand in for what needs root or the network. The installers only check that the package is there.
+PRELUDE = r"""
+set -euo pipefail
+sudo() { [ "$1" = apt-get ] && "$@"; }
+apt-get() { [ "$1" = install ] && dpkg -s "${@:2}" >/dev/null; }
+npm() { [ "$1" = install ] && (cd node_modules && ls -d "${@:2}" >/dev/null); }
+as_postgres() { if [ "$(id -u)" = 0 ]; then setpriv --reuid=postgres --regid=postgres --clear-groups "$@"; else command "$@"; fi; }
+pg_ctl() { as_postgres pg_ctl "$@"; }
+eventually() { for _ in $(seq 600); do "$@" && return; sleep 0.1; done; return 1; }
+returns() { [ "$(psql "$1" -Atc "$2")" = "$3" ]; }
+no_operation_runs() { api GET "/projects/$PROJECT_ID/operations" | jq -e 'all(.operations[]; .status != "running")'; }
+wait_for_operations() { eventually no_operation_runs; }
+start_stock_server() {
+  as_postgres initdb -D stock -U postgres -A trust -E UTF8 --locale=C --no-sync
+  pg_ctl -D stock -l stock/log -o "-p 5500 -k '' -h 127.0.0.1 -c fsync=off -c wal_level=logical" start
+}
+trap 'for file in ~/*/postmaster.pid; do [ ! -e "$file" ] || pg_ctl -D "${file%/*}" -m immediate stop || true; done' EXIT
+"""
+
+
+@dataclasses.dataclass
+class Step:
+    line: int
+    script: str
+    output: str | None = None  # the standard output that the page shows
+
+
+def here_document(command, text):
+    return f"{command} <<'END_OF_BLOCK'\n{text}END_OF_BLOCK\n"
+
+
+def parse(text):
+    """Returns the steps of a page. Raises ValueError for a block that is neither run nor marked."""
+    if re.search("<!-- *test|```", ELEMENT.sub("", text)):
+        raise ValueError("a mark or a block is malformed")
+    steps, mark, previous_end, may_have_output = [], None, 0, False
+    for element in ELEMENT.finditer(text):
+        line = text.count("\n", 0, element.start()) + 1
+        adjacent = not text[previous_end:element.start()].strip()
+        follows_command, may_have_output, previous_end = may_have_output and adjacent, False, element.end()
+        if mark and (element["directive"] or not adjacent):
+            raise ValueError(f"line {line}: '{mark[0]}' must stand directly before a block")
+        if element["directive"]:
+            directive, argument = element["directive"], element["argument"].strip()
+            if directive == "run":
+                steps.append(Step(line, argument + "\n"))
+            elif directive in ("skip", "file") and argument:
+                mark = directive, argument
+            elif directive != "long":
+                raise ValueError(f"line {line}: '{directive}' is unknown or lacks its argument")
+            continue
+        language, code = element["language"], re.sub(f"(?m)^{element['indent']}", "", element["code"])
+        if mark:
+            if mark[0] == "file":
+                steps.append(Step(line, here_document(f"mkdir -p $(dirname {mark[1]}) && cat >{mark[1]}", code)))
+            mark = None
+        elif language in ("sh", "sql"):
+            psql = 'psql -X -v ON_ERROR_STOP=1 "$DATABASE_URL"'
+            steps.append(Step(line, code if language == "sh" else here_document(psql, code)))
+            may_have_output = True
+        elif language != "text":
+            raise ValueError(f"line {line}: the '{language}' block is neither run nor marked with 'file' or 'skip'")
+        elif follows_command:
+            steps[-1].output = code
+    return steps
+
+
+def matches(shown, actual):
+    """Ignores the amount of white space. "…" in the shown output stands for any text."""
+    pattern = ".*".join(re.escape(" ".join(part.split())) for part in shown.split("…"))
+    return re.fullmatch(pattern, " ".join(actual.split())) is not None
+
+
+def localize(script, cluster):
+    """Replaces the default ports and the machine-wide paths with those of the test's cluster."""
+    replacements = {
+        "7480": cluster.api_port, "7481": cluster.api_port + 1, "4432": cluster.proxy_port,
+        "5454": cluster.safekeeper_port, "55432": cluster.endpoint_port, "5500": cluster.first_port + 19,
+        "0.0.0.0": "127.0.0.1", "/var/lib/helium/cluster": cluster.repo, "/var/lib/helium": cluster.folder,
+        "/opt/postgresql": PG_DISTRIB_DIR,
+    }
+    pattern = "|".join(rf"(?<!\w){re.escape(old)}\b" for old in replacements)
+    return re.sub(pattern, lambda found: str(replacements[found[0]]), script)
+
+
+def write_helium_wrapper(path, cluster):
+    """Writes a `helium` whose `init` takes the cluster's ports and reuses the cached results of initdb."""
+    helium, cache = shlex.quote(str(BIN / "helium")), cluster.repo / "pageserver_1" / "initdb_cache"
+    images = shlex.join(map(str, INITDB_IMAGES.glob("initdb_*")))
+    path.write_text(f"""#!/bin/sh -e
+[ "$1" = init ] || exec {helium} "$@"
+{helium} "$@" {shlex.join(cluster.port_options())}
+mkdir -p -m 700 {cache}
+for image in {images}; do ln -s "$image" {cache}; done
+""")
+    path.chmod(0o755)
+
+
+def install_clients():
+    """Installs the drivers and frameworks of the long pages. Returns their node_modules."""
+    with open(ROOT / "scripts" / "deps") as script:
+        fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
+        subprocess.run([script.name, "guides"], check=True)
+    return subprocess.check_output([ROOT / "scripts" / "neon_clients", "guide_clients"], text=True).strip()
+
+
+def run_steps(steps, cluster, work_dir, variables):
+    """Runs the steps in one shell, in the cluster's directory. Fails at the first step that differs from the page."""
+    write_helium_wrapper(work_dir / "helium", cluster)
+    script = PRELUDE + "shell_setup() {\n" + "".join(step.script for step in parse(SHELL_SETUP.read_text())) + "}\n"
+    for number, step in enumerate(steps):
+        script += f"{{\n{step.script}}} >{work_dir}/{number}.out 2>{work_dir}/{number}.err\n"
+    (work_dir / "page.sh").write_text(localize(script, cluster))
+    env = variables | {"PATH": f"{work_dir}:{PG_BIN}:/usr/bin:{os.environ['PATH']}", "HOME": str(cluster.folder),
+                       "LANG": "C.UTF-8", "CI": "true"}
+    shell = subprocess.Popen(["bash", work_dir / "page.sh"], cwd=cluster.folder, env=env, stdin=subprocess.DEVNULL,
+                             start_new_session=True)
+    try:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.wait(600)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGTERM)
+    for number, step in enumerate(steps):
+        stdout, stderr = ((work_dir / f"{number}.{kind}").read_text() for kind in ("out", "err"))
+        report = f"line {step.line}:\n{step.script}--- stdout\n{stdout[-3000:]}--- stderr\n{stderr[-3000:]}"
+        print(report)
+        if shell.returncode != 0 and not (work_dir / f"{number + 1}.out").exists():
+            pytest.fail(f"exit status {shell.returncode} at {report}", pytrace=False)
+        if step.output is not None and not matches(step.output, stdout):
+            pytest.fail(f"other output at {report}--- the page shows\n{step.output}", pytrace=False)
+
+
+def page_id(page):
+    return f"{page.parent.name}/{page.stem}"
+
+
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_every_block_is_run_or_marked(page):
+    parse(page.read_text())
+
+
+@pytest.mark.parametrize("page", [
+    pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
+    for page in PAGES if page != SHELL_SETUP and re.search("```(sh|sql)", page.read_text())])
+def test_the_commands_of_a_page(page, s3_server, make_cluster, folder):
+    text = page.read_text()
+    if "/opt/postgresql" in text and not (PG_DISTRIB_DIR / "v17").exists():
+        pytest.skip("no PostgreSQL 17: see scripts/pg_versions")
+    steps = parse(text)
+    if not any("helium init" in step.script for step in steps):
+        steps.insert(0, Step(0, "helium init\nhelium start\nshell_setup\n"))
+    cluster = make_cluster(start=False)
+    cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
+    cluster.folder.chmod(0o777)  # stock servers create their data directories here, as another user than root
+    (cluster.folder / "node_modules").symlink_to(install_clients() if LONG in text else node_modules())
+    run_steps(steps, cluster, folder, {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id,
+                                       "TEST_S3_SECRET": s3_server.secret})
+    _keep_images(cluster.repo / "pageserver_1" / "initdb_cache")
+
+
+@pytest.mark.parametrize("text", ["```js\nrun()\n```", "```\nls\n```", "<!-- test: skip -->\n```sh\nls\n```",
+                                  "<!-- test: skip needs DNS -->\nText.\n\n```sh\nls\n```",
+                                  "<!--test: skip needs DNS -->\n```sh\nls\n```"])
+def test_an_unmarked_block_is_refused(text):
+    with pytest.raises(ValueError):
+        parse(text)
+
+
+def test_a_skipped_block_is_not_run_even_in_a_list():
+    assert parse("1. Text.\n\n   <!-- test: skip needs root -->\n   ```sh\n   ls\n   ```") == []
+
+
+@pytest.mark.parametrize("text, message", [("```sh\nfalse\ntrue\n```", "exit status 1"),
+                                           ("```sh\necho 1 2\n```\n\n```text\n… 3\n```", "other output")],
+                         ids=["status", "output"])
+def test_a_wrong_page_fails(text, message, make_cluster, folder):
+    with pytest.raises(pytest.fail.Exception, match=message):
+        run_steps(parse(text), make_cluster(start=False), folder, {})
+
+
+def test_the_index_lists_every_page():
+    listed = set(re.findall(r"^- \[.*\]\((.*)\)$", (DOCS / "README.md").read_text(), re.M))
+    assert {str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md")} <= listed
