@@ -97,7 +97,7 @@ MadeUpWal load_table(Timeline& timeline) {
 
 void compact(Timeline& timeline) {
   must(timeline.checkpoint());
-  while (must(timeline.store()->run_job({Lsn::max(), Lsn()}))) {
+  while (must(timeline.store()->compactor().run_job({Lsn::max(), Lsn()}))) {
   }
 }
 

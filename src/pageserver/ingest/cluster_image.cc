@@ -155,7 +155,7 @@ Status ClusterImage::import_transactions(layer::ImageImport& import) const {
 
 Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& progress) const {
   progress.all_bytes = files_.block_bytes();
-  HELIUM_ASSIGN(const auto import, store.begin_import());
+  HELIUM_ASSIGN(const auto import, store.writer().begin_import());
   HELIUM_TRY(import_relations(*import, progress));
   HELIUM_TRY(import_slrus(*import, progress));
   HELIUM_TRY(import_folders(*import));

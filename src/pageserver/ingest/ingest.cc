@@ -36,7 +36,7 @@ const Ingest::Row Ingest::kRows[pg::kLastBuiltinRmgr + 1] = {
 Result<std::unique_ptr<Ingest>> Ingest::start(std::shared_ptr<layer::TimelineStore> store, const PageReader& reader,
                                               IngestState state, std::function<Timestamp()> clock) {
   HELIUM_ASSIGN(pg::ControlFile control, reader.control_file(state.last_record_lsn));
-  HELIUM_ASSIGN(const auto stored, store->get_latest(layer::Key::wal_position(), state.last_record_lsn));
+  HELIUM_ASSIGN(const auto stored, store->reader().get_latest(layer::Key::wal_position(), state.last_record_lsn));
   HELIUM_ASSIGN(const WalPosition before, stored ? decode_wal_position(stored->bytes) : WalPosition());
   std::unique_ptr<Ingest> ingest(new Ingest(std::move(store), reader, std::move(state), std::move(control)));
   ingest->clock_ = std::move(clock);
@@ -72,7 +72,7 @@ Status Ingest::store_position() {
   const Bytes value = encode(last);
   const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
   stored_position_lsn_ = state_.last_record_lsn;
-  return store_->write(state_.last_record_lsn, {&put, 1});
+  return store_->writer().write(state_.last_record_lsn, {&put, 1});
 }
 
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
@@ -107,7 +107,7 @@ Status Ingest::put_hot_images(Lsn lsn) {
     const auto page = reader_.page_of_key(key, lsn);
     if (!page) continue;  // The page stays unreadable, or gets its image at the next flush.
     const layer::Put image{key, layer::ValueKind::kImage, true, *page};
-    HELIUM_TRY(store_->write(lsn, {&image, 1}));
+    HELIUM_TRY(store_->writer().write(lsn, {&image, 1}));
   }
   return {};
 }
@@ -144,7 +144,7 @@ Status Ingest::apply(const Context& context, bool store_position) {
   if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
   HELIUM_TRY(out_.write(*store_, context.view.end_lsn));
   HELIUM_TRY(put_hot_images(context.view.end_lsn));
-  store_->settle(context.view.end_lsn);
+  store_->writer().settle(context.view.end_lsn);
 
   state_.last_record_start = context.view.start_lsn;
   state_.last_record_lsn = context.view.end_lsn;

@@ -43,7 +43,7 @@ Result<Ingest::AuxiliaryPlace> Ingest::find_auxiliary(std::string_view path, uin
   AuxiliaryPlace place;
   for (uint8_t slot = 0; slot < kKeySlots && !place.present; ++slot) {
     const Key key = Key::aux_file(hash, slot);
-    HELIUM_ASSIGN(const auto stored, store_->get_latest(key, Lsn::max()));
+    HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(key, Lsn::max()));
     if (!stored || stored->kind != layer::ValueKind::kData) {
       if (!place.unused) place.unused = key;
       continue;

@@ -26,7 +26,7 @@ void Ingest::expect(ByteView wal, Lsn at, size_t records) {
     if (expected_.empty() || expected_.back() != hash) expected_.push_back(hash);
   });
   hot_pages_.expect(expected_);
-  store_->expect(expected_);
+  store_->writer().expect(expected_);
 }
 
 Status Ingest::put_blocks(const Context& context) {

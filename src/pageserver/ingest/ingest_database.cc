@@ -31,9 +31,9 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
   // Read the source as of before this record, so that even a copy onto itself is well-defined.
   const Lsn source_lsn = state_.last_record_lsn;
   HELIUM_ASSIGN(const auto source, reader_.list_rels(from_spcnode, from_dbnode, source_lsn));
-  HELIUM_ASSIGN(const auto map, store_->get_latest(Key::relmap(from_spcnode, from_dbnode), source_lsn));
+  HELIUM_ASSIGN(const auto map, store_->reader().get_latest(Key::relmap(from_spcnode, from_dbnode), source_lsn));
 
-  HELIUM_ASSIGN(const auto folder, store_->get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
+  HELIUM_ASSIGN(const auto folder, store_->reader().get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
   HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // Remove what an earlier database with this OID left there.
   // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
   const bool whole = !folder || folder->kind != layer::ValueKind::kData || is_whole_database(folder->bytes.view());
@@ -53,7 +53,7 @@ Status Ingest::drop_database(uint32_t spcnode, uint32_t dbnode) {
   HELIUM_ASSIGN(const auto rels, reader_.list_rels(spcnode, dbnode, Lsn::max()));
   for (const PageReader::RelFork& fork : rels) rel_sizes_.drop(fork.rel);
   for (const Key& key : {Key::db_dir(spcnode, dbnode), Key::relmap(spcnode, dbnode)}) {
-    HELIUM_ASSIGN(const auto known, store_->get_latest(key, Lsn::max()));
+    HELIUM_ASSIGN(const auto known, store_->reader().get_latest(key, Lsn::max()));
     if (known && known->kind != layer::ValueKind::kTombstone) out_.put_tombstone(key);
   }
   return {};
@@ -70,7 +70,7 @@ Status Ingest::on_tblspc(const Context& context) {
   }
   std::vector<uint32_t> databases;
   const KeyRange folders{key.next(), Key::db_dir(tablespace.spcnode, UINT32_MAX).next()};
-  HELIUM_TRY(store_->scan_latest(folders, Lsn::max(), [&](const Key& folder, const Version&) {
+  HELIUM_TRY(store_->reader().scan_latest(folders, Lsn::max(), [&](const Key& folder, const Version&) {
     databases.push_back(folder.dbnode());
     return true;
   }));
@@ -84,7 +84,7 @@ Status Ingest::on_tblspc(const Context& context) {
 Status Ingest::make_database_folder(const pg::RelTag& rel) {
   if (rel.spcnode == pg::kDefaultTablespace || rel.spcnode == pg::kGlobalTablespace) return {};
   const Key key = Key::db_dir(rel.spcnode, rel.dbnode);
-  HELIUM_ASSIGN(const auto known, store_->get_latest(key, Lsn::max()));
+  HELIUM_ASSIGN(const auto known, store_->reader().get_latest(key, Lsn::max()));
   if (!known || known->kind == layer::ValueKind::kTombstone) out_.put_data(key, encode(DbDirValue::kRelationsOnly));
   return {};
 }

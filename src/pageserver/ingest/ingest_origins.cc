@@ -23,7 +23,7 @@ Status Ingest::advance_origin(const Context& context, uint16_t origin_id, Lsn re
   auto known = origins_.find(origin_id);
   if (known == origins_.end()) {
     std::optional<Lsn> progress;
-    HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::repl_origin(origin_id), Lsn::max()));
+    HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::repl_origin(origin_id), Lsn::max()));
     if (stored && stored->kind == layer::ValueKind::kData) {
       HELIUM_ASSIGN(const ReplOriginValue value, decode_repl_origin(stored->bytes.view()));
       if (value.local_lsn > store_->birth_lsn()) progress = value.remote_lsn;

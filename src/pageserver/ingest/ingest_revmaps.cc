@@ -38,7 +38,7 @@ Result<bool> Ingest::fill_copied_revmap(const pg::BlockRef& ref, MutableByteView
 
   std::vector<pg::RelTag> candidates;
   const KeyRange folders{Key::db_dir(0, 0), Key::db_dir(UINT32_MAX, UINT32_MAX)};
-  HELIUM_TRY(store_->scan_latest(folders, state_.last_record_lsn, [&](const Key& folder, const Version&) {
+  HELIUM_TRY(store_->reader().scan_latest(folders, state_.last_record_lsn, [&](const Key& folder, const Version&) {
     if (folder.dbnode() != 0 && folder.dbnode() != ref.rel.dbnode)
       candidates.push_back({folder.spcnode(), folder.dbnode(), ref.rel.relnode, pg::Fork::kMain});
     return true;

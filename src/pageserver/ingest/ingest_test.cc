@@ -41,7 +41,7 @@ TEST_F(IngestRecords, AGapIsZeroAndTheBlockBehindTheEndIsNoPage) {
 
 TEST_F(IngestRecords, ALargeGapIsOneMarkerWhateverTheBlockNumber) {
   const Lsn lsn = ingest(full_page(kRel, 4'000'000'000u, 1));
-  EXPECT_LT(timeline_->store()->open_bytes(), 1u << 20);
+  EXPECT_LT(timeline_->store()->writer().open_bytes(), 1u << 20);
   EXPECT_EQ(nblocks(kRel, lsn), 4'000'000'001u);
   EXPECT_EQ(fill_of(kRel, 0, lsn), 0);
   EXPECT_EQ(fill_of(kRel, 3'999'999'999u, lsn), 0);
@@ -57,7 +57,7 @@ TEST_F(IngestRecords, ARefusedPageWithManyRecordsIsReadByItself) {
   const layer::BlockQuery blocks[] = {{layer::Key::rel_block(kRel, 1), Lsn()}, {layer::Key::rel_block(kRel, 2), Lsn()}};
   const PageReader& reader = timeline_->reader();
   for (const char* where : {"in memory", "in a file"}) {
-    const auto histories = timeline_->store()->get_many(blocks, lsn).value();
+    const auto histories = timeline_->store()->reader().get_many(blocks, lsn).value();
     EXPECT_TRUE(histories[0].is_put_off && !histories[1].is_put_off) << where;
     std::vector<Result<layer::SharedBytes>> pages;
     const auto keep = [&](uint32_t, Result<layer::SharedBytes> page) { pages.push_back(std::move(page)); };
@@ -303,7 +303,7 @@ TEST_F(IngestRecords, ARelationMapIsReplaced) {
   update.u32(512);
   update.raw(Bytes(512, std::byte{9}));
   const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kRelmap, 0x00).main(update.view()));
-  const auto map = timeline_->store()->get_latest(layer::Key::relmap(1663, 5), lsn);
+  const auto map = timeline_->store()->reader().get_latest(layer::Key::relmap(1663, 5), lsn);
   EXPECT_EQ((*map)->bytes.to_bytes(), Bytes(512, std::byte{9}));
 }
 
@@ -415,7 +415,7 @@ TEST_F(IngestRecords, ABusyPagesHistoryStaysShort) {
   Lsn lsn;
   for (uint32_t xid = 1000; xid < 3000; ++xid) lsn = ingest(commit(xid));
   const pg::SlruSegment segment{pg::SlruKind::kClog, 0};
-  const auto versions = timeline_->store()->get_versions(layer::Key::slru_block(segment, 0), lsn);
+  const auto versions = timeline_->store()->reader().get_versions(layer::Key::slru_block(segment, 0), lsn);
   EXPECT_LE(versions->size(), HotPages::kChain);
   const auto page = timeline_->reader().get_slru_page(segment, 0, lsn);
   for (uint32_t xid = 1000; xid < 3000; ++xid)

@@ -61,8 +61,8 @@ Lsn write_records(TimelineStore& timeline, Lsn lsn, uint64_t count, bool freeze)
     lsn = lsn + kRecordSize;
     for (size_t at = 0; at < kRecordSize / 2; at += 8) helium::store(&record[at], random());
     const Put put{block_key(random() % kKeys), ValueKind::kRecord, i % 16 == 0, record};
-    must(timeline.write(lsn, {&put, 1}));
-    if (freeze && timeline.should_freeze()) must(timeline.freeze(lsn, {}));
+    must(timeline.writer().write(lsn, {&put, 1}));
+    if (freeze && timeline.writer().should_freeze()) must(timeline.writer().freeze(lsn, {}));
   }
   return lsn;
 }
@@ -75,17 +75,17 @@ void measure(const std::filesystem::path& dir) {
     const Lsn last = write_records(*created, Lsn(1000), count, false);
     const double writing = CpuClock::now() - start;
     fmt::print("open layer: {:.0f} puts/s (CPU) of {} B over {} keys, {:.1f} MB memory for {:.1f} MB of records\n",
-               count / writing, kRecordSize, kKeys, created->open_bytes() / 1e6, count * kRecordSize / 1e6);
+               count / writing, kRecordSize, kKeys, created->writer().open_bytes() / 1e6, count * kRecordSize / 1e6);
     std::mt19937_64 random(5);
     uint64_t versions = 0;
     start = CpuClock::now();
     const uint64_t reads = 300'000;
-    for (uint64_t i = 0; i < reads; ++i) versions += created->get_versions(block_key(random() % kKeys), last)->size();
+    for (uint64_t i = 0; i < reads; ++i) versions += created->reader().get_versions(block_key(random() % kKeys), last)->size();
     fmt::print("get_versions from memory: {:.2f} us (CPU), {:.1f} versions each\n", (CpuClock::now() - start) / reads * 1e6,
                static_cast<double>(versions) / reads);
     start = Clock::now();
-    must(created->freeze(last, {}));
-    must(created->flush_and_wait());
+    must(created->writer().freeze(last, {}));
+    must(created->writer().flush_and_wait());
     const double flushing = Clock::now() - start;
     fmt::print("flush: {:.2f} s (wall), {:.0f} MB/s of records, file {:.1f} MB\n", flushing,
                count * kRecordSize / flushing / 1e6, created->stats().layer_file_bytes / 1e6);
@@ -99,8 +99,8 @@ void measure(const std::filesystem::path& dir) {
     const Lsn last = write_records(*created, Lsn(1000), count, true);
     fmt::print("sustained with 16 MB layers flushed behind: {:.0f} puts/s (wall), {} layers\n", count / (Clock::now() - start),
                created->stats().delta_layers + created->stats().frozen_layers);
-    must(created->freeze(last, {}));
-    must(created->flush_and_wait());
+    must(created->writer().freeze(last, {}));
+    must(created->writer().flush_and_wait());
   }
   {
     CreateOptions options = root(3);
@@ -109,8 +109,8 @@ void measure(const std::filesystem::path& dir) {
     {
       auto created = *TimelineStore::create(dir / "layers", options);
       last = write_records(*created, Lsn(1000), 1'000'000, true);
-      must(created->freeze(last, {}));
-      must(created->flush_and_wait());
+      must(created->writer().freeze(last, {}));
+      must(created->writer().flush_and_wait());
     }
     options.store.cache = std::make_shared<BlockCache>(512 << 20);
     double start = CpuClock::now();
@@ -125,7 +125,7 @@ void measure(const std::filesystem::path& dir) {
       const uint64_t misses = options.store.cache->stats().misses;
       start = CpuClock::now();
       const uint64_t reads = 3000;
-      for (uint64_t i = 0; i < reads; ++i) (void)opened->get_versions(block_key(random() % kKeys), last).value();
+      for (uint64_t i = 0; i < reads; ++i) (void)opened->reader().get_versions(block_key(random() % kKeys), last).value();
       const double reading = CpuClock::now() - start;
       const StoreStats after = opened->stats();
       fmt::print("get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} spared by the filter, {:.1f} block loads each\n",

@@ -35,7 +35,7 @@ constexpr uint64_t kPeriod = 700;
 bool is_base(uint64_t record) { return record <= kPeriod || (record / kPeriod) % kBaseEvery == 0; }
 
 void check_chain(const TimelineStore& store, uint64_t newest, uint64_t at) {
-  const auto versions = store.get_versions(key_of(newest), Lsn(kConcurrentStart + at));
+  const auto versions = store.reader().get_versions(key_of(newest), Lsn(kConcurrentStart + at));
   ASSERT_TRUE(is_ok(versions));
   uint64_t record = newest;
   for (const Version& version : *versions) {
@@ -65,10 +65,10 @@ TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
     for (uint64_t record = 1; record <= kRecords; ++record) {
       const Bytes value = value_of(record);
       const Put put{key_of(record), ValueKind::kRecord, is_base(record), value};
-      ASSERT_TRUE(is_ok(store->write(Lsn(kConcurrentStart + record), {&put, 1})));
+      ASSERT_TRUE(is_ok(store->writer().write(Lsn(kConcurrentStart + record), {&put, 1})));
       written.store(record, std::memory_order_release);
-      if (!store->should_freeze()) continue;
-      ASSERT_TRUE(is_ok(store->freeze(Lsn(kConcurrentStart + record), bytes_of("m"))));
+      if (!store->writer().should_freeze()) continue;
+      ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(kConcurrentStart + record), bytes_of("m"))));
     }
     done = true;
   });
@@ -84,7 +84,7 @@ TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
         if (record > 0) check_chain(*store, record, at);
         if (random() % 500 == 0) {
           size_t keys = 0;
-          ASSERT_TRUE(is_ok(store->scan_latest(KeyRange::rel_blocks(1663, 5), Lsn(kConcurrentStart + newest),
+          ASSERT_TRUE(is_ok(store->reader().scan_latest(KeyRange::rel_blocks(1663, 5), Lsn(kConcurrentStart + newest),
                                                [&](const Key&, const Version&) { return ++keys > 0; })));
           ASSERT_EQ(keys, std::min(newest, kPeriod));
         }
@@ -94,7 +94,7 @@ TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
   std::thread flusher([&] {
     Lsn last;
     while (!done) {
-      ASSERT_TRUE(is_ok(store->flush_and_wait()));
+      ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
       const Lsn now = store->disk_consistent_lsn();
       ASSERT_LE(last, now);
       last = now;
@@ -105,8 +105,8 @@ TEST(StoreConcurrent, ReadersFollowWholeChainsWhileLayersMove) {
   writer.join();
   for (std::thread& reader : readers) reader.join();
   flusher.join();
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(kConcurrentStart + kRecords), {})));
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(kConcurrentStart + kRecords), {})));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   EXPECT_GT(store->stats().delta_layers, 5u);
   for (uint64_t record = kRecords - kPeriod + 1; record <= kRecords; ++record) check_chain(*store, record, kRecords);
 }

@@ -49,7 +49,7 @@ Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<Fau
   announced.disk_consistent_lsn = kCrashStart;
   const std::shared_ptr<TimelineStore> store = *created;
 
-  auto import = *store->begin_import();
+  auto import = *store->writer().begin_import();
   for (const Key& key : script_keys()) {
     EXPECT_TRUE(is_ok(import->add(key, ValueKind::kImage, Bytes(8192, std::byte{9}))));
   }
@@ -64,11 +64,11 @@ Announced run_script(const std::filesystem::path& dir, const std::shared_ptr<Fau
       const Bytes value = value_at(lsn);
       const Put puts[] = {{keys[(lsn.bytes() / 10) % keys.size()], ValueKind::kRecord, false, value},
                           {keys[(lsn.bytes() / 30) % keys.size()], ValueKind::kRecord, false, value}};
-      EXPECT_TRUE(is_ok(store->write(lsn, puts)));
+      EXPECT_TRUE(is_ok(store->writer().write(lsn, puts)));
     }
-    if (!store->freeze(lsn, metadata_at(lsn))) break;
-    Status flushed = store->flush_and_wait();
-    while (!flushed && !disk->is_cut()) flushed = store->flush_and_wait();  // retry after a transient failure
+    if (!store->writer().freeze(lsn, metadata_at(lsn))) break;
+    Status flushed = store->writer().flush_and_wait();
+    while (!flushed && !disk->is_cut()) flushed = store->writer().flush_and_wait();  // retry after a transient failure
     EXPECT_EQ(flushed.has_value(), store->disk_consistent_lsn() == lsn);
     announced.disk_consistent_lsn = store->disk_consistent_lsn();
     if (!flushed) break;
@@ -134,16 +134,16 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
   if (announced.branched || branch) {
     ASSERT_TRUE(is_ok(branch));
     for (const Key& key : script_keys()) {
-      EXPECT_TRUE(contents(*(*branch)->get_versions(key, Lsn::max())) == model.chain(key, kCrashStart + 70));
+      EXPECT_TRUE(contents(*(*branch)->reader().get_versions(key, Lsn::max())) == model.chain(key, kCrashStart + 70));
     }
   }
 
   // The store accepts writes again. Once all WAL has been ingested again, no unreferenced layer is left.
   const Put put{Key::checkpoint(), ValueKind::kData, true, as_bytes("on")};
   const Lsn next = kCrashStart + 300;
-  ASSERT_TRUE(is_ok(store->write(next, {&put, 1})));
-  ASSERT_TRUE(is_ok(store->freeze(next, {})));
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().write(next, {&put, 1})));
+  ASSERT_TRUE(is_ok(store->writer().freeze(next, {})));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   EXPECT_EQ(real_disk()->list_folder(dir / "main" / "layers")->size(), index.layout.layers().size() + 1);
 }
 

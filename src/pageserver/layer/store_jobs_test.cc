@@ -47,11 +47,11 @@ class StoreJobs : public ::testing::Test {
   }
   void flush_upto(size_t end) {
     write_upto(end);
-    ASSERT_TRUE(is_ok(store_->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store_->writer().flush_and_wait()));
   }
   void write_upto(size_t end) {
     for (; written_ + 1 < end; ++written_) ASSERT_TRUE(is_ok(wal_[written_ + 1].write_to(*store_)));
-    ASSERT_TRUE(is_ok(store_->freeze(wal_[written_].lsn, {})));
+    ASSERT_TRUE(is_ok(store_->writer().freeze(wal_[written_].lsn, {})));
   }
   ::testing::AssertionResult reads(size_t i) const {
     const Result<model::Database> read = reader_->read_all(wal_[i].lsn);
@@ -109,7 +109,7 @@ TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
     });
     for (size_t end = 20; end <= wal_.size(); end += 20) write_upto(end);
     ASSERT_TRUE(
-        happens([&] { return store_->remote_consistent_lsn() == wal_.back().lsn && options_.budget->used_bytes() <= 100'000; }));
+        happens([&] { return store_->remote().remote_consistent_lsn() == wal_.back().lsn && options_.budget->used_bytes() <= 100'000; }));
   }
   EXPECT_TRUE(reads(100));
   EXPECT_GT(options_.budget->fetched_bytes(), 0u);
@@ -122,7 +122,7 @@ TEST_F(StoreJobs, ReadsStayRightAndBoundedUnderADiskBudgetAndSpaceComesBack) {
     return sum;
   };
   const uint64_t before = weight();
-  ASSERT_TRUE(is_ok(store_->forget_before(wal_.back().lsn, 0)));
+  ASSERT_TRUE(is_ok(store_->history().forget_before(wal_.back().lsn, 0)));
   EXPECT_TRUE(happens([&] { return weight() < before / 3 && objects() == store_->index()->layout.layers().size(); }))
       << weight() << " of " << before;
   EXPECT_TRUE(reads(wal_.size() - 1));
@@ -133,7 +133,7 @@ TEST_F(StoreJobs, DamageIsMendedFromTheStoreAndFsckNamesThatOfTheStore) {
   options_.scheduler = nullptr;
   start();
   flush_upto(30);
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   EXPECT_TRUE(fsck(*options_.remote)->problems.empty());
   const std::string name = layer_name(store_->index()->layout.layers()[0]),
                     key = options_.remote->layer_prefix(store_->timeline_id()) + name;
@@ -156,13 +156,13 @@ TEST_F(StoreJobs, ALayerStaysInTheStoreWhileAReaderHasIt) {
   options_.scheduler = nullptr;
   start();
   flush_upto(10);
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   auto held = store_->index();
-  ASSERT_TRUE(is_ok(store_->run_job({.compact_upto_lsn = Lsn::max()})));
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->compactor().run_job({.compact_upto_lsn = Lsn::max()})));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   EXPECT_EQ(objects(), 2u);
   held.reset();
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   EXPECT_EQ(objects(), 1u);
 }
 
@@ -172,16 +172,16 @@ TEST_F(StoreJobs, AnEmptyStoreInThePlaceOfOursGetsNothingButByOrder) {
   ASSERT_TRUE(is_ok(tenant_->write_config(as_bytes("90 days"))));
   flush_upto(10);
   ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
-  EXPECT_FALSE(store_->upload());
-  store_->evict();
+  EXPECT_FALSE(store_->remote().upload());
+  store_->remote().evict();
   EXPECT_GT(store_->stats().resident_bytes, 0u);
   restart();
   EXPECT_FALSE(tenant_->attach(TenantStore::Take::kIfOurs));
   EXPECT_TRUE(objects_->list("")->empty());
   ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kFromAnybody)));
-  EXPECT_TRUE(is_ok(store_->upload()));
+  EXPECT_TRUE(is_ok(store_->remote().upload()));
   EXPECT_EQ(as_text(*tenant_->read_config()), "90 days");
-  store_->evict();
+  store_->remote().evict();
   ASSERT_TRUE(is_ok(remove_objects(*objects_, "")));
   restart();
   EXPECT_FALSE(tenant_->attach(TenantStore::Take::kFromAnybody)) << "the earlier one has the only copy";
@@ -193,7 +193,7 @@ TEST_F(StoreJobs, ARestoredDiskDoesNotOutgrowTheStoreWhileThatIsAway) {
   const std::filesystem::path index = folder_.path() / "timelines" / to_string(store_->timeline_id()) / "index";
   const Bytes backup = *real_disk()->read_all(index);
   flush_upto(50);
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   ASSERT_TRUE(is_ok(real_disk()->replace_file(index, backup)));
   restart();
   written_ = 0;
@@ -222,7 +222,7 @@ TEST_F(StoreJobs, ADiskThatIsFullOfWhatIsNotUploadedEmptiesItself) {
   disk->set_full(true);
   restart();
   ASSERT_TRUE(is_ok(tenant_->attach(TenantStore::Take::kIfOurs)));
-  EXPECT_FALSE(store_->upload());
+  EXPECT_FALSE(store_->remote().upload());
   EXPECT_EQ(store_->stats().resident_bytes, 0u);
 }
 
@@ -241,7 +241,7 @@ TEST_F(StoreJobs, AJobThatFailsRestsAndIsTriedAgain) {
   *now += 2;
   EXPECT_TRUE(happens([&] { return store_->stats().level0_layers == 0; }));
   *now = 500;  // the clock had been wrong from the start
-  ASSERT_TRUE(is_ok(store_->correct_samples()));
+  ASSERT_TRUE(is_ok(store_->history().correct_samples()));
   EXPECT_EQ(store_->index()->samples.back().time, 500);
 }
 
@@ -282,12 +282,12 @@ TEST_F(StoreJobs, WhatAnEarlierOwnerMayReadStaysAlsoOverARestart) {
   options_.scheduler = nullptr;
   start();
   flush_upto(30);
-  ASSERT_TRUE(is_ok(store_->upload()));
-  ASSERT_TRUE(is_ok(store_->run_job({Lsn::max()})));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
+  ASSERT_TRUE(is_ok(store_->compactor().run_job({Lsn::max()})));
   ASSERT_TRUE(is_ok(RemoteTenant(objects_, TenantId()).claim({2, "b"})));
   const auto objects_after_a_start = [&] {
     restart();
-    EXPECT_TRUE(tenant_->attach(TenantStore::Take::kFromAnybody) && store_->upload());
+    EXPECT_TRUE(tenant_->attach(TenantStore::Take::kFromAnybody) && store_->remote().upload());
     return objects();
   };
   const size_t with_replaced = objects_after_a_start();
@@ -300,8 +300,8 @@ TEST_F(StoreJobs, AnArchivedTimelineHasNoJobsAndWakesThoughLevel0IsFull) {
   const auto scheduler = std::exchange(options_.scheduler, nullptr);
   start();
   for (size_t end = 2; end < 15; ++end) flush_upto(end);
-  ASSERT_TRUE(is_ok(store_->archive()));
-  EXPECT_EQ(store_->run_job({Lsn::max()}), false);
+  ASSERT_TRUE(is_ok(store_->remote().archive()));
+  EXPECT_EQ(store_->compactor().run_job({Lsn::max()}), false);
   options_.scheduler = scheduler;
   restart();
   store_->set_interpreter(&readers_.emplace_back(*store_, model::Bug::kNone, [] { return true; }));
@@ -314,7 +314,7 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
   start();
   flush_upto(10);
   const auto heir = branch(2);
-  ASSERT_TRUE(is_ok(heir->archive()));
+  ASSERT_TRUE(is_ok(heir->remote().archive()));
   store_ = branch(3);
   flush_upto(20);
   std::filesystem::remove_all(folder_.path() / "timelines" / to_string(store_->timeline_id()) / "layers");
@@ -331,7 +331,7 @@ TEST_F(StoreJobs, ALayerThatGoesBehindTheListingFailsNoAttach) {
   options_.scheduler = nullptr;
   start();
   flush_upto(6);
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   ASSERT_TRUE(is_ok(tenant_->reopen(branch(2)->timeline_id(), std::nullopt)));
   int asked = 0;
   objects_->before = [&](MemoryStore::Operation operation, std::string_view) -> Status {
@@ -346,7 +346,7 @@ TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsMendedFromTheStoreOrAnErrorWithIts
   options_.scheduler = nullptr;
   start();
   flush_upto(6);
-  ASSERT_TRUE(is_ok(store_->upload()));
+  ASSERT_TRUE(is_ok(store_->remote().upload()));
   const std::string name = layer_name(store_->index()->layout.layers()[0]);
   const std::string key = options_.remote->layer_prefix(store_->timeline_id()) + name;
   const Bytes good = *objects_->get(key);

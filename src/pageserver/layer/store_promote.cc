@@ -1,10 +1,10 @@
-// StoreImpl::stop_as_root() builds one index from a branch's own layers and the parts of its ancestors' layers that it
+// TimelineStore::stop_as_root() builds one index from a branch's own layers and the parts of its ancestors' layers that it
 // sees.
 //
 // No layer is rewritten or read in full. The ancestors' files are linked or copied under new names, and their entries
 // are truncated at the branch point.
 
-#include "pageserver/layer/store_impl.h"
+#include "pageserver/layer/store.h"
 
 namespace helium::layer {
 namespace {
@@ -92,12 +92,12 @@ std::vector<LsnAndTime> joint_samples(const std::vector<Heritage>& line, Lsn cut
 
 }  // namespace
 
-Result<TimelineIndex> StoreImpl::stop_as_root() {
+Result<TimelineIndex> TimelineStore::stop_as_root() {
   CHECK(ancestor_ != nullptr);
   std::vector<Heritage> line;  // the branch itself (added once it is stopped), then its ancestors
   Lsn upto_lsn = start_lsn_;
-  for (StoreImpl* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
-    if (above->disk_consistent_lsn() < upto_lsn || interpreter_ == nullptr) {
+  for (TimelineStore* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
+    if (above->disk_consistent_lsn() < upto_lsn || compactor_.interpreter() == nullptr) {
       return fail(ErrorCode::kUnavailable,
                   "timeline " + to_string(above->timeline_id_) + " has not come to the branch point yet: try again");
     }
@@ -120,7 +120,7 @@ Result<TimelineIndex> StoreImpl::stop_as_root() {
   root.inherited_lsn = line.back().map->index.first_lsn();
   root.leases = joint_leases(line);
   root.retention = joint_retention(line);
-  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *interpreter_));
+  if (root.retention.cutoff_lsn.is_valid()) HELIUM_TRY(history_.complete(root.retention, root, *compactor_.interpreter()));
   root.samples = joint_samples(line, root.retention.cutoff_lsn);
   return root;
 }

@@ -50,9 +50,9 @@ class World {
     if (choice < 70) {
       write(timeline);
     } else if (choice < 84) {
-      ASSERT_TRUE(is_ok(timeline.store->freeze(timeline.last_lsn, bytes_of(to_string(timeline.last_lsn)))));
+      ASSERT_TRUE(is_ok(timeline.store->writer().freeze(timeline.last_lsn, bytes_of(to_string(timeline.last_lsn)))));
     } else if (choice < 90) {
-      ASSERT_TRUE(is_ok(timeline.store->flush_and_wait()));
+      ASSERT_TRUE(is_ok(timeline.store->writer().flush_and_wait()));
     } else if (choice < 93 && timelines_.size() < 6) {
       add_timeline(&timeline, Lsn(timeline.start_lsn.bytes() + pick(timeline.last_lsn - timeline.start_lsn + 1)));
     } else if (choice < 95) {
@@ -73,16 +73,16 @@ class World {
   std::string read_pages() {
     const Timeline& timeline = *timelines_[pick(timelines_.size())];
     const Lsn at = pick(2) == 0 ? timeline.last_lsn + pick(3) : Lsn(990 + pick(timeline.last_lsn.bytes() - 980));
-    if (pick(4) == 0) timeline.store->settle(timeline.last_lsn);
+    if (pick(4) == 0) timeline.store->writer().settle(timeline.last_lsn);
     std::vector<BlockQuery> blocks;
     while (blocks.size() < 5) {
       if (const Key& key = keys_[pick(keys_.size())]; key.is_block()) blocks.push_back({key, Lsn()});
     }
-    const std::vector<BlockHistory> histories = timeline.store->get_many(blocks, at).value();
+    const std::vector<BlockHistory> histories = timeline.store->reader().get_many(blocks, at).value();
     for (size_t i = 0; i < blocks.size(); ++i) {
       const Bytes page = page_of(contents(histories.at(i).versions.value()));
       if (page != page_of(timeline.model->chain(blocks[i].key, at))) return to_string(blocks[i].key) + " at " + to_string(at);
-      timeline.store->remember(histories[i], SharedBytes::copy_of(page));
+      timeline.store->reader().remember(histories[i], SharedBytes::copy_of(page));
     }
     return "";
   }
@@ -128,7 +128,7 @@ class World {
 
   void import() {
     Timeline& root = *timelines_[0];
-    auto import = *root.store->begin_import();
+    auto import = *root.store->writer().begin_import();
     for (const Key& key : keys_) {
       if (pick(2) == 0) continue;
       const Content content{ValueKind::kImage, true, Bytes(8192, static_cast<std::byte>(pick(256)))};
@@ -174,7 +174,7 @@ class World {
       }
       puts.push_back({put.key, put.content.kind, put.content.will_init, bytes});
     }
-    ASSERT_TRUE(is_ok(timeline.store->write(lsn, puts)));
+    ASSERT_TRUE(is_ok(timeline.store->writer().write(lsn, puts)));
   }
 
   void restart() {
@@ -202,7 +202,7 @@ class World {
     const Key& key = keys_[pick(keys_.size())];
     const Lsn after = random_lsn();
     const Lsn at = random_lsn();
-    const auto listed = timeline.store->list_versions(key, after, at);
+    const auto listed = timeline.store->reader().list_versions(key, after, at);
     ASSERT_TRUE(is_ok(listed));
     EXPECT_TRUE(contents(*listed) == timeline.model->all(key, after, at));
     expect_same_scan(*timeline.store, *timeline.model, KeyRange::all(), random_lsn());

@@ -31,20 +31,20 @@ class StoreRead : public ::testing::Test {
   }
   Status write(TimelineStore& store, uint64_t lsn, std::string_view value) const {
     const Put put{key_, value.empty() ? ValueKind::kTombstone : ValueKind::kData, true, as_bytes(value)};
-    return store.write(Lsn(lsn), {&put, 1});
+    return store.writer().write(Lsn(lsn), {&put, 1});
   }
   std::string read(const TimelineStore& store, uint64_t lsn) const {
-    const auto latest = store.get_latest(key_, Lsn(lsn)).value();
+    const auto latest = store.reader().get_latest(key_, Lsn(lsn)).value();
     return latest ? std::string(as_text(latest->bytes)) : "";
   }
-  static void flush(TimelineStore& store, uint64_t lsn) { ASSERT_TRUE(store.freeze(Lsn(lsn), {}) && store.flush_and_wait()); }
+  static void flush(TimelineStore& store, uint64_t lsn) { ASSERT_TRUE(store.writer().freeze(Lsn(lsn), {}) && store.writer().flush_and_wait()); }
   // Writes 30 pages into one file, three per data block.
   std::vector<BlockQuery> write_pages() {
     std::vector<BlockQuery> blocks;
     for (uint32_t blkno = 0; blkno < 30; ++blkno) {
       const Bytes page(kPageBytes, std::byte(blkno));
       const Put put{Key::rel_block(test_rel(1), blkno), ValueKind::kImage, true, page};
-      EXPECT_TRUE(root_->write(Lsn(110), {&put, 1}));
+      EXPECT_TRUE(root_->writer().write(Lsn(110), {&put, 1}));
       blocks.push_back({put.key, Lsn()});
     }
     flush(*root_, 110);
@@ -62,7 +62,7 @@ class StoreRead : public ::testing::Test {
 };
 
 TEST_F(StoreRead, NeighboursComeByOneReadOfTheDisk) {
-  const auto histories = *root_->get_many(write_pages(), Lsn(110));
+  const auto histories = *root_->reader().get_many(write_pages(), Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
   EXPECT_EQ(disk_reads_, 4) << "header, filter, index, data";
 }
@@ -70,18 +70,18 @@ TEST_F(StoreRead, NeighboursComeByOneReadOfTheDisk) {
 TEST_F(StoreRead, OfAScanOnlyTheLastBlockStaysInTheCache) {
   auto blocks = write_pages();
   for (BlockQuery& block : blocks) block.is_scanned = true;
-  const auto histories = *root_->get_many(blocks, Lsn(110));
+  const auto histories = *root_->reader().get_many(blocks, Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions->at(0).bytes.view().back(), std::byte(i));
-  ASSERT_TRUE(root_->get_many({&blocks.back(), 1}, Lsn(110)));
+  ASSERT_TRUE(root_->reader().get_many({&blocks.back(), 1}, Lsn(110)));
   EXPECT_EQ(disk_reads_, 4);
-  ASSERT_TRUE(root_->get_many({&blocks.front(), 1}, Lsn(110)));
+  ASSERT_TRUE(root_->reader().get_many({&blocks.front(), 1}, Lsn(110)));
   EXPECT_EQ(disk_reads_, 5);
 }
 
 TEST_F(StoreRead, DamageInAJoinedReadConcernsItsBlockOnly) {
   const auto blocks = write_pages();
   std::fstream(std::filesystem::directory_iterator(folder_.path() / "1/layers")->path()).seekp(kLayerHeaderSize + 20) << "damage";
-  const auto histories = *root_->get_many(blocks, Lsn(110));
+  const auto histories = *root_->reader().get_many(blocks, Lsn(110));
   for (size_t i = 0; i < 30; ++i) EXPECT_EQ(histories.at(i).versions.has_value(), i >= 3) << i;
 }
 
@@ -90,7 +90,7 @@ TEST_F(StoreRead, ALimitOfReachKeepsItFromTheDisk) {
   for (const Reach reach : {Reach::kMemory, Reach::kDisk, Reach::kMemory}) {
     const bool is_too_far = disk_reads_ == 0 && reach == Reach::kMemory;
     ReachLimit limit(reach);
-    EXPECT_NE(root_->get_many(blocks, Lsn(110)).has_value(), is_too_far);
+    EXPECT_NE(root_->reader().get_many(blocks, Lsn(110)).has_value(), is_too_far);
     EXPECT_EQ(limit.was_exceeded(), is_too_far);
     EXPECT_EQ(disk_reads_ == 0, is_too_far);
   }
@@ -99,17 +99,17 @@ TEST_F(StoreRead, ALimitOfReachKeepsItFromTheDisk) {
 TEST_F(StoreRead, ASecondReadAsksNoFileAndNoAncestor) {
   const auto blocks = write_pages();
   const auto leaf = create(create(root_, 110), 110);
-  const auto first = *leaf->get_many(blocks, Lsn(110));
-  for (const BlockHistory& history : first) leaf->remember(history, SharedBytes::copy_of(as_bytes("page")));
+  const auto first = *leaf->reader().get_many(blocks, Lsn(110));
+  for (const BlockHistory& history : first) leaf->reader().remember(history, SharedBytes::copy_of(as_bytes("page")));
   const Put record{blocks[0].key, ValueKind::kRecord, false, as_bytes("record")};
-  ASSERT_TRUE(leaf->write(Lsn(120), {&record, 1}));
-  const auto second = *leaf->get_many(blocks, Lsn(120));
+  ASSERT_TRUE(leaf->writer().write(Lsn(120), {&record, 1}));
+  const auto second = *leaf->reader().get_many(blocks, Lsn(120));
   EXPECT_EQ(as_text(second[0].versions->at(0).bytes), "record");
   EXPECT_EQ(as_text(second[0].versions->at(1).bytes), "page");
   EXPECT_EQ(options_.counters->reads_by_files[1], 30u);
   EXPECT_EQ(options_.counters->reads_by_files[0], 30u);
   const BlockQuery above_floor{blocks[1].key, Lsn(110)};
-  EXPECT_TRUE(leaf->get_many({&above_floor, 1}, Lsn(120))->at(0).versions->empty());
+  EXPECT_TRUE(leaf->reader().get_many({&above_floor, 1}, Lsn(120))->at(0).versions->empty());
 }
 
 TEST_F(StoreRead, AncestorsThatHadNothingAtTheBranchPointMakeNoReadDeep) {
@@ -125,10 +125,10 @@ TEST_F(StoreRead, AncestorsThatHadNothingAtTheBranchPointMakeNoReadDeep) {
   EXPECT_EQ(read(*leaf, 130), "in between");
   EXPECT_EQ(read(*leaf, 125), "the root's");
   EXPECT_EQ(read(*create(leaf, 125), 125), "the root's") << "a branch point in what its ancestor inherits";
-  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->get_many(blocks, Lsn(140))->at(0).versions->size(), 1u);
+  for (int pass = 0; pass < 40; ++pass) ASSERT_EQ(leaf->reader().get_many(blocks, Lsn(140))->at(0).versions->size(), 1u);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   leaf->set_interpreter(&zeros);
-  EXPECT_EQ(leaf->run_job({}), false) << "it needs no copy of the database";
+  EXPECT_EQ(leaf->compactor().run_job({}), false) << "it needs no copy of the database";
 }
 
 TEST_F(StoreRead, ForksOfABranchThatOnlyReadShareItsImages) {
@@ -137,10 +137,10 @@ TEST_F(StoreRead, ForksOfABranchThatOnlyReadShareItsImages) {
   for (uint64_t lsn = 110; lsn < 174; ++lsn) deep = create(deep, lsn);
   const TestInterpreter zeros([](const Key&, Lsn) { return Bytes(kPageBytes); });
   const auto earns_images = [&](TimelineStore& store) {
-    for (int pass = 0; pass < 40; ++pass) EXPECT_TRUE(store.get_many(blocks, Lsn(173)));
+    for (int pass = 0; pass < 40; ++pass) EXPECT_TRUE(store.reader().get_many(blocks, Lsn(173)));
     store.set_interpreter(&zeros);
     int jobs = 0;
-    while (store.run_job({}).value()) ++jobs;
+    while (store.compactor().run_job({}).value()) ++jobs;
     return jobs > 0;
   };
   EXPECT_TRUE(earns_images(*deep));
@@ -153,7 +153,7 @@ TEST_F(StoreRead, AReadAheadOfTheWriterHidesNothing) {
     ASSERT_TRUE(write(*root_, 110, value));
     EXPECT_EQ(read(*root_, 999), value);
   }
-  root_->settle(Lsn(110));
+  root_->writer().settle(Lsn(110));
   EXPECT_EQ(write(*root_, 110, "late").error().code, ErrorCode::kInvalid);
 }
 
@@ -171,17 +171,17 @@ TEST_F(StoreRead, AnImageWithoutTheTombstoneNeitherRevivesAKeyNorErasesItsPast) 
   ASSERT_TRUE(write(*root_, 110, "alive") && write(*root_, 120, ""));
   EXPECT_EQ(read(*root_, 110), "alive");
   flush(*root_, 130);
-  while (root_->run_job({Lsn::max(), Lsn::max()}).value()) {
+  while (root_->compactor().run_job({Lsn::max(), Lsn::max()}).value()) {
   }
-  EXPECT_EQ(root_->get_latest(key_, Lsn(130)).value(), std::nullopt);
+  EXPECT_EQ(root_->reader().get_latest(key_, Lsn(130)).value(), std::nullopt);
   EXPECT_EQ(read(*root_, 110), "alive");
-  ASSERT_TRUE(root_->forget_before(Lsn(130), 0));
-  EXPECT_EQ(root_->get_latest(key_, Lsn(110)).error().code, ErrorCode::kLsnTooOld);
+  ASSERT_TRUE(root_->history().forget_before(Lsn(130), 0));
+  EXPECT_EQ(root_->reader().get_latest(key_, Lsn(110)).error().code, ErrorCode::kLsnTooOld);
 }
 
 TEST_F(StoreRead, AnImportIsSeenByWhoHasReadBefore) {
   EXPECT_EQ(read(*root_, 100), "");
-  const auto import = *root_->begin_import();
+  const auto import = *root_->writer().begin_import();
   ASSERT_TRUE(import->add(key_, ValueKind::kData, as_bytes("imported")) && import->finish({}));
   EXPECT_EQ(read(*root_, 100), "imported");
 }

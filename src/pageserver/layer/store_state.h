@@ -5,6 +5,8 @@
 
 #pragma once
 
+#include <atomic>
+
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/files/mem_layer.h"
@@ -19,6 +21,11 @@ struct StoreSnapshot {
   std::shared_ptr<const LayerMap> map;
 };
 
+// Returns true for WAL positions, which may be written at a settled LSN just before a freeze. For that reason they are
+// never cached.
+inline bool may_come_late(const Key& key) { return key.kind() == KeyKind::kWalPosition; }
+
+// Reads and decodes <dir>/index. Errors: kNotFound, and those of the disk and of decode_timeline_index().
 Result<TimelineIndex> read_index(Disk& disk, const std::filesystem::path& dir);
 
 class StoreState {
@@ -30,7 +37,16 @@ class StoreState {
   const std::shared_ptr<const LayerHome>& home() const { return home_; }
   std::shared_ptr<const StoreSnapshot> snapshot() const;
   std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
-  void freeze_open_layer();
+  void freeze_open_layer();  // makes the open layer the newest frozen one, and starts an empty open layer
+
+  // All versions up to this LSN have been written, so reads up to it may be cached. Only the writer may advance it.
+  Lsn settled_lsn() const { return settled_lsn_; }
+  void advance_settled_lsn(Lsn lsn) {
+    if (lsn > settled_lsn_.load()) settled_lsn_.store(lsn, std::memory_order_release);
+  }
+  // The store's id in the version cache. invalidate_cached_versions() assigns a new id, so that no old entry is found.
+  uint64_t cache_id() const { return cache_id_; }
+  void invalidate_cached_versions() { cache_id_ = BlockCache::new_file_id(); }
 
   // Applies `change` to a copy of the current index and writes it durably. Any new layers must already be durable.
   // Readers then atomically get the new index and stop seeing `flushed`, which must be the oldest frozen layer. Files
@@ -58,6 +74,8 @@ class StoreState {
   const std::string index_path_;
   const std::function<UnixSeconds()> clock_;
   const std::shared_ptr<const LayerHome> home_;
+  std::atomic<uint64_t> cache_id_{BlockCache::new_file_id()};
+  std::atomic<Lsn> settled_lsn_{Lsn()};
 
   Mutex publish_mutex_;
   // Files left by an earlier run. This and the next members are guarded by publish_mutex_.

@@ -44,7 +44,7 @@ Put record(const Key& key, ByteView bytes, bool will_init = false) { return {key
 Put data(const Key& key, ByteView bytes) { return {key, ValueKind::kData, true, bytes}; }
 Put tombstone(const Key& key) { return {key, ValueKind::kTombstone, true, {}}; }
 
-Status write_one(TimelineStore& store, Lsn lsn, const Put& put) { return store.write(lsn, {&put, 1}); }
+Status write_one(TimelineStore& store, Lsn lsn, const Put& put) { return store.writer().write(lsn, {&put, 1}); }
 
 std::string text_of(const Version& version) { return std::string(as_text(version.bytes)); }
 
@@ -65,24 +65,24 @@ TEST(Store, AKeyIsReadBackAsOfEveryLsnFromMemoryAndFromTheFile) {
   for (const bool on_disk : {false, true}) {
     SCOPED_TRACE(on_disk ? "on disk" : "in memory");
     if (on_disk) {
-      ASSERT_TRUE(is_ok(store->freeze(Lsn(160), bytes_of("m"))));
-      ASSERT_TRUE(is_ok(store->flush_and_wait()));
+      ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(160), bytes_of("m"))));
+      ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
       EXPECT_EQ(store->stats().delta_layers, 1u);
     }
-    EXPECT_TRUE(store->get_versions(key, Lsn(109))->empty());
-    EXPECT_EQ(store->get_versions(key, Lsn(110))->size(), 1u);
-    const auto two = *store->get_versions(key, Lsn(129));
+    EXPECT_TRUE(store->reader().get_versions(key, Lsn(109))->empty());
+    EXPECT_EQ(store->reader().get_versions(key, Lsn(110))->size(), 1u);
+    const auto two = *store->reader().get_versions(key, Lsn(129));
     ASSERT_EQ(two.size(), 2u);
     EXPECT_EQ(text_of(two[0]), "b");
     EXPECT_EQ(two[1].lsn, Lsn(110));
-    const auto three = *store->get_versions(key, Lsn::max());
+    const auto three = *store->reader().get_versions(key, Lsn::max());
     ASSERT_EQ(three.size(), 3u);
     EXPECT_EQ(text_of(three[0]), "d");
     EXPECT_EQ(text_of(three[1]), "c");
     EXPECT_EQ(three[2].kind, ValueKind::kImage);
     EXPECT_EQ(three[2].bytes.to_bytes(), image);
-    EXPECT_EQ(store->list_versions(key, Lsn(110), Lsn(140))->size(), 3u);
-    EXPECT_TRUE(store->get_versions(Key::rel_block(test_rel(16384), 8), Lsn::max())->empty());
+    EXPECT_EQ(store->reader().list_versions(key, Lsn(110), Lsn(140))->size(), 3u);
+    EXPECT_TRUE(store->reader().get_versions(Key::rel_block(test_rel(16384), 8), Lsn::max())->empty());
   }
 }
 
@@ -92,7 +92,7 @@ TEST(Store, ASecondPutAtOneLsnReplacesTheFirst) {
   const Key key = Key::checkpoint();
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("first")))));
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("second")))));
-  const auto versions = *store->list_versions(key, Lsn(), Lsn::max());
+  const auto versions = *store->reader().list_versions(key, Lsn(), Lsn::max());
   ASSERT_EQ(versions.size(), 1u);
   EXPECT_EQ(text_of(versions[0]), "second");
 }
@@ -105,8 +105,8 @@ TEST(Store, WrongOrderAndHalfValuesAreRefused) {
   EXPECT_EQ(code(write_one(*store, Lsn(100), data(key, {}))), ErrorCode::kInvalid);  // start_lsn itself
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, {}))));
   EXPECT_EQ(code(write_one(*store, Lsn(109), data(key, {}))), ErrorCode::kInvalid);
-  EXPECT_EQ(code(store->freeze(Lsn(109), {})), ErrorCode::kInvalid);
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(120), {})));
+  EXPECT_EQ(code(store->writer().freeze(Lsn(109), {})), ErrorCode::kInvalid);
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
   EXPECT_EQ(code(write_one(*store, Lsn(120), data(key, {}))), ErrorCode::kInvalid);
   EXPECT_EQ(code(write_one(*store, Lsn(130), {key, ValueKind::kImage, false, {}})), ErrorCode::kInvalid);
   EXPECT_EQ(code(write_one(*store, Lsn(130), {key, static_cast<ValueKind>(9), true, {}})), ErrorCode::kInvalid);
@@ -123,20 +123,20 @@ TEST(Store, AValueOfSeveralKeysIsStoredOnce) {
   for (std::byte& byte : value) byte = static_cast<std::byte>(random());
   std::vector<Put> puts;
   for (uint32_t i = 0; i < 40; ++i) puts.push_back(record(Key::rel_block(test_rel(1), i), value, true));
-  ASSERT_TRUE(is_ok(store->write(Lsn(110), puts)));
+  ASSERT_TRUE(is_ok(store->writer().write(Lsn(110), puts)));
   puts.resize(3);
   Bytes other(5'000, std::byte{1});
   for (Put& put : puts) put.bytes = other;
-  ASSERT_TRUE(is_ok(store->write(Lsn(120), puts)));
-  EXPECT_LT(store->open_bytes(), 200'000u);
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(120), {})));
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().write(Lsn(120), puts)));
+  EXPECT_LT(store->writer().open_bytes(), 200'000u);
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   EXPECT_LT(store->stats().layer_file_bytes, 200'000u);
   for (uint32_t i = 0; i < 40; ++i) {
-    EXPECT_TRUE((*store->get_latest(Key::rel_block(test_rel(1), i), Lsn(119)))->bytes.to_bytes() == value);
+    EXPECT_TRUE((*store->reader().get_latest(Key::rel_block(test_rel(1), i), Lsn(119)))->bytes.to_bytes() == value);
   }
   for (uint32_t i = 0; i < 3; ++i) {
-    EXPECT_TRUE((*store->get_latest(Key::rel_block(test_rel(1), i), Lsn(120)))->bytes.to_bytes() == other);
+    EXPECT_TRUE((*store->reader().get_latest(Key::rel_block(test_rel(1), i), Lsn(120)))->bytes.to_bytes() == other);
   }
 }
 
@@ -148,21 +148,21 @@ TEST(Store, AReopenedStoreStandsAtItsDiskConsistentLsn) {
     EXPECT_EQ(store->disk_consistent_lsn(), Lsn(100));
     EXPECT_EQ(store->metadata(), bytes_of("created"));
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("kept")))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(115), bytes_of("at 115"))));
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(118), bytes_of("at 118"))));  // nothing was written, so only the index changes
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(115), bytes_of("at 115"))));
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(118), bytes_of("at 118"))));  // nothing was written, so only the index changes
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
     EXPECT_EQ(store->stats().delta_layers, 1u);
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("lost")))));
   }
   auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
   EXPECT_EQ(store->disk_consistent_lsn(), Lsn(118));
   EXPECT_EQ(store->metadata(), bytes_of("at 118"));
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn::max())), "kept");
-  ASSERT_TRUE(is_ok(store->set_metadata(bytes_of("mine"))));
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn::max())), "kept");
+  ASSERT_TRUE(is_ok(store->writer().set_metadata(bytes_of("mine"))));
   EXPECT_FALSE(write_one(*store, Lsn(118), data(key, {})).has_value());
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(119), data(key, as_bytes("again")))));
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn::max())), "again");
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn::max())), "again");
   EXPECT_EQ(read_index(*real_disk(), folder.path() / "t")->metadata, bytes_of("mine"));
 }
 
@@ -180,16 +180,16 @@ TEST(Store, BranchesOfBranchesFallThroughAndTombstonesHide) {
   ASSERT_TRUE(is_ok(write_one(*grandchild, Lsn(160), data(b, as_bytes("b160")))));
   auto early = *TimelineStore::create(folder.path() / "early", branch_options(4, child, Lsn(132)));
 
-  EXPECT_EQ(text_of(**child->get_latest(a, Lsn::max())), "a110");
-  EXPECT_EQ(text_of(**grandchild->get_latest(a, Lsn::max())), "a110");
-  EXPECT_EQ((*grandchild->get_latest(b, Lsn(159)))->kind, ValueKind::kTombstone);
-  EXPECT_EQ(text_of(**grandchild->get_latest(b, Lsn(160))), "b160");
-  EXPECT_EQ(text_of(**early->get_latest(b, Lsn::max())), "b120");
-  EXPECT_EQ(text_of(**main->get_latest(a, Lsn::max())), "a140");
+  EXPECT_EQ(text_of(**child->reader().get_latest(a, Lsn::max())), "a110");
+  EXPECT_EQ(text_of(**grandchild->reader().get_latest(a, Lsn::max())), "a110");
+  EXPECT_EQ((*grandchild->reader().get_latest(b, Lsn(159)))->kind, ValueKind::kTombstone);
+  EXPECT_EQ(text_of(**grandchild->reader().get_latest(b, Lsn(160))), "b160");
+  EXPECT_EQ(text_of(**early->reader().get_latest(b, Lsn::max())), "b120");
+  EXPECT_EQ(text_of(**main->reader().get_latest(a, Lsn::max())), "a140");
 
   const auto keys_at = [](const TimelineStore& store, Lsn at) {
     std::vector<std::string> found;
-    EXPECT_TRUE(is_ok(store.scan_latest(KeyRange::rel_sizes(1663, 5), at, [&](const Key&, const Version& version) {
+    EXPECT_TRUE(is_ok(store.reader().scan_latest(KeyRange::rel_sizes(1663, 5), at, [&](const Key&, const Version& version) {
       found.push_back(text_of(version));
       return true;
     })));
@@ -219,7 +219,7 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const TimelineStore* reader = store.get();
   const TestInterpreter interpreter([&](const Key& key, Lsn lsn) -> Result<Bytes> {
     if (key == refused) return fail(ErrorCode::kRedo, "does not fit");
-    HELIUM_ASSIGN(const auto versions, reader->get_versions(key, lsn));  // the interpreter may read from the store
+    HELIUM_ASSIGN(const auto versions, reader->reader().get_versions(key, lsn));  // the interpreter may read from the store
     return Bytes(8192, static_cast<std::byte>(versions.size()));
   });
   store->set_interpreter(&interpreter);
@@ -227,27 +227,27 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   const auto write_rounds = [&](int rounds) {
     for (int i = 0; i < rounds; ++i, ++lsn) {
       const Put puts[] = {record(hot, as_bytes("h")), record(refused, as_bytes("r"))};
-      ASSERT_TRUE(is_ok(store->write(Lsn(lsn), puts)));
+      ASSERT_TRUE(is_ok(store->writer().write(Lsn(lsn), puts)));
     }
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(lsn), record(cool, as_bytes("c")))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(lsn), {})));
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(lsn), {})));
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
     ++lsn;
   };
   write_rounds(6);  // 6 records: no image yet
-  EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 6u);
+  EXPECT_EQ(store->reader().get_versions(hot, Lsn::max())->size(), 6u);
   write_rounds(6);  // 12 records in two layers: merging them creates an image at the last record
-  ASSERT_TRUE(is_ok(store->run_job({.compact_upto_lsn = Lsn::max()})));
-  const auto versions = *store->get_versions(hot, Lsn::max());
+  ASSERT_TRUE(is_ok(store->compactor().run_job({.compact_upto_lsn = Lsn::max()})));
+  const auto versions = *store->reader().get_versions(hot, Lsn::max());
   ASSERT_EQ(versions.size(), 1u);
   EXPECT_EQ(versions[0].kind, ValueKind::kImage);
   EXPECT_EQ(versions[0].lsn, Lsn(lsn - 2));
   EXPECT_EQ(versions[0].bytes.data()[0], std::byte{12});
-  EXPECT_EQ(store->get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // earlier LSNs still have all records
-  EXPECT_EQ(store->get_versions(refused, Lsn::max())->size(), 12u);
-  EXPECT_EQ(store->get_versions(cool, Lsn::max())->size(), 2u);
+  EXPECT_EQ(store->reader().get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // earlier LSNs still have all records
+  EXPECT_EQ(store->reader().get_versions(refused, Lsn::max())->size(), 12u);
+  EXPECT_EQ(store->reader().get_versions(cool, Lsn::max())->size(), 2u);
   write_rounds(10);  // 10 records in one layer: the flush creates the image
-  EXPECT_EQ(store->get_versions(hot, Lsn::max())->size(), 1u);
+  EXPECT_EQ(store->reader().get_versions(hot, Lsn::max())->size(), 1u);
   EXPECT_EQ(store->stats().hot_images, 1u);
 }
 
@@ -256,25 +256,25 @@ TEST(Store, AnImportIsOneImageLayerAndMissingKeysAreAbsent) {
   const Key page = Key::rel_block(test_rel(1), 0);
   {
     auto store = *TimelineStore::create(folder.path() / "t", root_options());
-    auto import = *store->begin_import();
+    auto import = *store->writer().begin_import();
     ASSERT_TRUE(is_ok(import->add(page, ValueKind::kImage, Bytes(8192, std::byte{5}))));
     ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("old"))));
     ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("ckpt"))));
     EXPECT_EQ(import->add(page, ValueKind::kRecord, {}).error().code, ErrorCode::kInvalid);
     ASSERT_TRUE(is_ok(import->finish(bytes_of("imported"))));
-    EXPECT_EQ(store->begin_import().error().code, ErrorCode::kInvalid);
+    EXPECT_EQ(store->writer().begin_import().error().code, ErrorCode::kInvalid);
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), record(page, as_bytes("r")))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(110), bytes_of("110"))));
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), bytes_of("110"))));
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
   auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
   EXPECT_EQ(store->stats().image_layers, 1u);
-  const auto versions = *store->get_versions(page, Lsn(110));
+  const auto versions = *store->reader().get_versions(page, Lsn(110));
   ASSERT_EQ(versions.size(), 2u);
   EXPECT_EQ(versions[1].bytes.data()[0], std::byte{5});
-  EXPECT_EQ(text_of(**store->get_latest(Key::checkpoint(), Lsn(100))), "ckpt");
-  EXPECT_FALSE((*store->get_latest(Key::checkpoint(), Lsn(99))).has_value());
-  EXPECT_TRUE(store->get_versions(Key::control_file(), Lsn(200))->empty());
+  EXPECT_EQ(text_of(**store->reader().get_latest(Key::checkpoint(), Lsn(100))), "ckpt");
+  EXPECT_FALSE((*store->reader().get_latest(Key::checkpoint(), Lsn(99))).has_value());
+  EXPECT_TRUE(store->reader().get_versions(Key::control_file(), Lsn(200))->empty());
 }
 
 TEST(Store, ALargeImportIsWrittenColumnByColumn) {
@@ -282,7 +282,7 @@ TEST(Store, ALargeImportIsWrittenColumnByColumn) {
   CreateOptions options = root_options();
   options.store.limits.column_bytes = 10 * kPageBytes;
   auto store = *TimelineStore::create(folder.path() / "t", options);
-  auto import = *store->begin_import();
+  auto import = *store->writer().begin_import();
   const auto block = [](uint32_t number) { return Key::rel_block(test_rel(1), number); };
   for (uint32_t i = 0; i < 35; ++i)
     ASSERT_TRUE(is_ok(import->add(block(i), ValueKind::kImage, Bytes(8192, static_cast<std::byte>(i)))));
@@ -290,8 +290,8 @@ TEST(Store, ALargeImportIsWrittenColumnByColumn) {
   ASSERT_TRUE(is_ok(import->add(Key::checkpoint(), ValueKind::kData, as_bytes("last"))));
   ASSERT_TRUE(is_ok(import->finish({})));
   EXPECT_EQ(store->stats().image_layers, 4u);
-  for (uint32_t i = 0; i < 35; ++i) EXPECT_EQ((*store->get_latest(block(i), Lsn(100)))->bytes.data()[0], static_cast<std::byte>(i));
-  EXPECT_EQ(text_of(**store->get_latest(Key::checkpoint(), Lsn(100))), "last");
+  for (uint32_t i = 0; i < 35; ++i) EXPECT_EQ((*store->reader().get_latest(block(i), Lsn(100)))->bytes.data()[0], static_cast<std::byte>(i));
+  EXPECT_EQ(text_of(**store->reader().get_latest(Key::checkpoint(), Lsn(100))), "last");
 }
 
 // Goal: a full disk loses no data. The layer stays readable in memory, writes continue up to max_frozen_layers, and
@@ -306,30 +306,30 @@ TEST(Store, AFullDiskDelaysFlushesAndLosesNothing) {
   disk->set_full(true);
   const Key key = Key::checkpoint();
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, as_bytes("one")))));
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(110), {})));
-  const Status flushed = store->flush_and_wait();
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), {})));
+  const Status flushed = store->writer().flush_and_wait();
   ASSERT_FALSE(flushed);
   EXPECT_EQ(flushed.error().code, ErrorCode::kNoSpace);
   EXPECT_EQ(store->disk_consistent_lsn(), Lsn(100));
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("two")))));
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(120), {})));
-  EXPECT_TRUE(store->freeze_would_wait());
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
+  EXPECT_TRUE(store->writer().freeze_would_wait());
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(130), data(key, as_bytes("three")))));
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn(110))), "one");
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn(125))), "two");
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn(110))), "one");
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn(125))), "two");
 
-  std::thread waiting([&] { EXPECT_TRUE(is_ok(store->freeze(Lsn(130), {}))); });
+  std::thread waiting([&] { EXPECT_TRUE(is_ok(store->writer().freeze(Lsn(130), {}))); });
   std::this_thread::sleep_for(std::chrono::milliseconds(20));
   EXPECT_EQ(store->stats().frozen_layers, 2u);
   disk->set_full(false);
   waiting.join();
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   EXPECT_EQ(store->disk_consistent_lsn(), Lsn(130));
   EXPECT_EQ(store->stats().frozen_layers, 0u);
   EXPECT_EQ(store->stats().delta_layers, 3u);
   EXPECT_GE(store->stats().flush_errors, 1u);
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn(110))), "one");
-  EXPECT_EQ(text_of(**store->get_latest(key, Lsn(125))), "two");
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn(110))), "one");
+  EXPECT_EQ(text_of(**store->reader().get_latest(key, Lsn(125))), "two");
 }
 
 TEST(Store, StopEndsAFreezeThatWaits) {
@@ -340,8 +340,8 @@ TEST(Store, StopEndsAFreezeThatWaits) {
   options.store.max_frozen_layers = 1;
   auto store = *TimelineStore::create(folder.path() / "t", options);
   disk->set_full(true);
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(110), {})));
-  std::thread waiting([&] { EXPECT_EQ(store->freeze(Lsn(120), {}).error().code, ErrorCode::kCanceled); });
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), {})));
+  std::thread waiting([&] { EXPECT_EQ(store->writer().freeze(Lsn(120), {}).error().code, ErrorCode::kCanceled); });
   std::this_thread::sleep_for(std::chrono::milliseconds(20));
   store->stop();
   waiting.join();
@@ -354,10 +354,10 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
   {
     auto store = *TimelineStore::create(folder.path() / "t", root_options());
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), record(damaged, Bytes(9000, std::byte{1}), true))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(110), {})));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(110), {})));
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), record(healthy, Bytes(9000, std::byte{2}), true))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(120), {})));
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
   std::filesystem::path victim;
   for (const auto& entry : std::filesystem::directory_iterator(folder.path() / "t" / "layers")) {
@@ -367,18 +367,18 @@ TEST(Store, ADamagedLayerHurtsOnlyTheReadsThatNeedIt) {
   std::fstream(victim, std::ios::in | std::ios::out | std::ios::binary).seekp(160) << "XXXX";
   {
     auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
-    const auto read = store->get_versions(damaged, Lsn(200));
+    const auto read = store->reader().get_versions(damaged, Lsn(200));
     ASSERT_FALSE(read);
     EXPECT_EQ(read.error().code, ErrorCode::kCorrupt);
     EXPECT_NE(read.error().message.find(victim.filename().string()), std::string::npos) << read.error().message;
     EXPECT_NE(read.error().message.find("at 128"), std::string::npos) << read.error().message;
-    EXPECT_EQ(store->get_versions(healthy, Lsn(200))->size(), 1u);
-    EXPECT_TRUE(store->get_versions(damaged, Lsn(109))->empty());
+    EXPECT_EQ(store->reader().get_versions(healthy, Lsn(200))->size(), 1u);
+    EXPECT_TRUE(store->reader().get_versions(damaged, Lsn(109))->empty());
   }
   std::filesystem::remove(victim);
   auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
-  EXPECT_EQ(store->get_versions(damaged, Lsn(200)).error().code, ErrorCode::kCorrupt);
-  EXPECT_EQ(store->get_versions(healthy, Lsn(200))->size(), 1u);
+  EXPECT_EQ(store->reader().get_versions(damaged, Lsn(200)).error().code, ErrorCode::kCorrupt);
+  EXPECT_EQ(store->reader().get_versions(healthy, Lsn(200))->size(), 1u);
 }
 
 // Goal: a delta layer has entries below and above an image layer. Reads return each version once, chains end at the
@@ -413,21 +413,21 @@ TEST(Store, AnImageLayerInsideADeltaLayersRangeEndsChainsAndHides) {
   auto store = *TimelineStore::open(dir, no_ancestor);
   const auto lsns = [&](const Key& key, Lsn at) {
     std::vector<uint64_t> found;
-    const auto versions = *store->get_versions(key, at);
+    const auto versions = *store->reader().get_versions(key, at);
     for (const Version& version : versions) found.push_back(version.lsn.bytes());
     return found;
   };
   EXPECT_EQ(lsns(kept, Lsn(50)), (std::vector<uint64_t>{40, 30}));
-  EXPECT_EQ((*store->get_versions(kept, Lsn(50)))[1].kind, ValueKind::kImage);
+  EXPECT_EQ((*store->reader().get_versions(kept, Lsn(50)))[1].kind, ValueKind::kImage);
   EXPECT_EQ(lsns(kept, Lsn(30)), (std::vector<uint64_t>{30}));
   EXPECT_EQ(lsns(kept, Lsn(29)), (std::vector<uint64_t>{20, 10}));
   EXPECT_EQ(lsns(dropped, Lsn(29)), (std::vector<uint64_t>{20, 10}));
   EXPECT_EQ(lsns(dropped, Lsn(30)), (std::vector<uint64_t>{}));
-  EXPECT_FALSE((*store->get_latest(dropped, Lsn(50))).has_value());
-  EXPECT_EQ(store->list_versions(kept, Lsn(), Lsn(50))->size(), 2u);
+  EXPECT_FALSE((*store->reader().get_latest(dropped, Lsn(50))).has_value());
+  EXPECT_EQ(store->reader().list_versions(kept, Lsn(), Lsn(50))->size(), 2u);
   const auto scanned = [&](Lsn at) {
     size_t keys = 0;
-    EXPECT_TRUE(is_ok(store->scan_latest(KeyRange::all(), at, [&](const Key&, const Version&) { return ++keys > 0; })));
+    EXPECT_TRUE(is_ok(store->reader().scan_latest(KeyRange::all(), at, [&](const Key&, const Version&) { return ++keys > 0; })));
     return keys;
   };
   EXPECT_EQ(scanned(Lsn(29)), 2u);
@@ -440,8 +440,8 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
   {
     auto store = *TimelineStore::create(folder.path() / "t", root_options());
     ASSERT_TRUE(is_ok(write_one(*store, Lsn(120), data(key, as_bytes("x")))));
-    ASSERT_TRUE(is_ok(store->freeze(Lsn(120), {})));
-    ASSERT_TRUE(is_ok(store->flush_and_wait()));
+    ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(120), {})));
+    ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   }
   const auto stray = [&](LayerKind kind, Lsn start, Lsn end) {
     const auto path = folder.path() / "t" / "layers" / layer_name(LayerRange{kind, KeyRange::all(), LsnRange(start, end)});
@@ -456,11 +456,11 @@ TEST(Store, OfWhatTheIndexDoesNotNameOnlyWhatACrashLeftIsRemoved) {
   std::ofstream(foreign) << "x";
   auto store = *TimelineStore::open(folder.path() / "t", no_ancestor);
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(125), data(key, as_bytes("y")))));
-  ASSERT_TRUE(is_ok(store->freeze(Lsn(125), {})));
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(125), {})));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
   EXPECT_FALSE(std::filesystem::exists(unpublished));
   for (const auto& path : {not_taken_again, older, image, foreign}) EXPECT_TRUE(std::filesystem::exists(path)) << path;
-  EXPECT_TRUE((*store->get_latest(key, Lsn(120))).has_value());
+  EXPECT_TRUE((*store->reader().get_latest(key, Lsn(120))).has_value());
 }
 
 // An administrator who lost the index restores an older copy. The correct index may be found later.
@@ -472,8 +472,8 @@ TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneNames) {
     auto store = *TimelineStore::create(dir, root_options());
     for (const uint64_t lsn : {110, 120, 130}) {
       ASSERT_TRUE(is_ok(write_one(*store, Lsn(lsn), data(key, as_bytes(std::to_string(lsn))))));
-      ASSERT_TRUE(is_ok(store->freeze(Lsn(lsn), {})));
-      ASSERT_TRUE(is_ok(store->flush_and_wait()));
+      ASSERT_TRUE(is_ok(store->writer().freeze(Lsn(lsn), {})));
+      ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
       if (lsn == 110) std::filesystem::copy_file(dir / "index", copy);
     }
   }
@@ -483,7 +483,7 @@ TEST(Store, AnOlderIndexRemovesNoLayerThatALaterOneNames) {
   std::filesystem::rename(last, dir / "index");
   auto store = *TimelineStore::open(dir, no_ancestor);
   for (const uint64_t lsn : {110, 120, 130}) {
-    const auto found = store->get_latest(key, Lsn(lsn));
+    const auto found = store->reader().get_latest(key, Lsn(lsn));
     ASSERT_TRUE(is_ok(found));
     EXPECT_EQ(text_of(**found), std::to_string(lsn));
   }

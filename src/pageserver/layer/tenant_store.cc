@@ -164,14 +164,14 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     HELIUM_TRY(folder.publish());
     HELIUM_ASSIGN(auto store, TimelineStore::open(folder_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
     folder.keep();
-    if (options_.remote) store->begin_uploads({}, 0);
+    if (options_.remote) store->remote().begin_uploads({}, 0);
     put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "", store->index()->version});
     return store;
   };
   Result<std::shared_ptr<TimelineStore>> store = create_here();
   if (!store) {
-    if (create.ancestor) create.ancestor->release(id);
-  } else if (Status stored = keep_trying(try_again, [&] { return (*store)->upload(); }); !stored) {
+    if (create.ancestor) create.ancestor->history().release(id);
+  } else if (Status stored = keep_trying(try_again, [&] { return (*store)->remote().upload(); }); !stored) {
     (*store)->stop();
     // The upload of its index may still complete. If this fails too, a timeline remains whose creation was never
     // acknowledged.
@@ -190,14 +190,14 @@ Status TenantStore::prepare_store_for(const CreateOptions& create) {
   if (!options_.remote) return {};
   bool may_hold = true;
   for (auto above = create.ancestor; above; above = above->ancestor()) {
-    const bool is_there = (may_hold ? above->remote_consistent_lsn() : above->uploaded_lsn()).is_valid();
+    const bool is_there = (may_hold ? above->remote().remote_consistent_lsn() : above->remote().uploaded_lsn()).is_valid();
     may_hold = may_hold && create.ancestor_lsn < above->start_lsn();
     if (is_there) continue;
     if (const uint64_t bytes = above->stats().unstored_bytes; bytes > kUploadWaitedFor) {
       return fail(ErrorCode::kUnavailable, "timeline " + to_string(above->timeline_id()) + " has " + format_size(bytes) +
                                                " to upload first: try again later");
     }
-    HELIUM_TRY(above->upload());
+    HELIUM_TRY(above->remote().upload());
   }
   // Fail now if the object store is unavailable, so that the timeline id is not used up.
   return options_.remote->confirm();
@@ -252,7 +252,7 @@ Status TenantStore::finish_removals(const std::function<Status(const TimelineId&
     if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
     if (also) HELIUM_TRY(also(id));
     HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
-    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->release(id);
+    if (const auto ancestor = find(ancestor_id.value_or(TimelineId())); ancestor && ancestor->store) ancestor->store->history().release(id);
     log::info("timeline deleted", {{"timeline", id}});
     const MutexLock lock(mutex_);
     removals_.erase(id);

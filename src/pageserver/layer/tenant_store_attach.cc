@@ -46,9 +46,9 @@ Status TenantStore::attach(Take take) {
     if (!member.store) continue;
     const RemoteObjects& there = listing[member.id];
     if (there.newest() != member.loaded) HELIUM_TRY(make_names_durable(remote, member.id, there));
-    member.store->begin_uploads(there, remove_from_);
+    member.store->remote().begin_uploads(there, remove_from_);
     // Upload an index before the timeline is used, because a tombstone from the earlier owner may still be in flight.
-    const Status owned = remove_from_ != 0 && !there.indexes.empty() ? member.store->upload() : Status();
+    const Status owned = remove_from_ != 0 && !there.indexes.empty() ? member.store->remote().upload() : Status();
     if (!owned && owned.error().code != ErrorCode::kCorrupt) return owned;
   }
   is_attached_ = true;

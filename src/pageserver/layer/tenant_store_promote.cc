@@ -81,10 +81,10 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
 // Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
 // timeline that cannot upload fail the promotion before it starts.
 Status TenantStore::upload_all_concerned(const Member& branch) {
-  for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->upload());
+  for (auto above = branch.store->ancestor(); above; above = above->ancestor()) HELIUM_TRY(above->remote().upload());
   for (const Member& each : members()) {
     if (each.ancestor_id == branch.ancestor_id && each.store->start_lsn() <= branch.store->start_lsn())
-      HELIUM_TRY(each.store->upload());
+      HELIUM_TRY(each.store->remote().upload());
   }
   return {};
 }
@@ -119,23 +119,23 @@ Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
 Status TenantStore::finish_promotion(Member root, const OnReplaced& on_replaced) {
   const TimelineId former_id = std::exchange(root.former_ancestor, {});
   HELIUM_TRY(options_.disk->sync_folder(folder_of(root.id)));  // its index may not have been synced yet
-  HELIUM_TRY(root.store->upload());
+  HELIUM_TRY(root.store->remote().upload());
   std::set<TimelineId> moved;
   for (const TimelineId& id : followers_of(*root.store->index(), former_id, members())) {
     const Member follower = *find(id);
     HELIUM_TRY(follower.store->amend([&](TimelineIndex& index) { index.ancestor->id = root.id; }));
-    HELIUM_TRY(follower.store->upload());
+    HELIUM_TRY(follower.store->remote().upload());
     if (follower.ancestor_id != root.id) moved.insert(id);
   }
   HELIUM_TRY(root.store->amend([](TimelineIndex& index) { index.former_ancestor = {}; }));
-  HELIUM_TRY(root.store->upload());
+  HELIUM_TRY(root.store->remote().upload());
   put(root);
   log::info("timeline promoted", {{"timeline", root.id}, {"siblings", moved.size()}});
 
   const std::optional<Member> former = find(former_id);
   const Status reopened = reopen_trees(std::move(moved), on_replaced);
   for (const TimelineId& id : trees_of({root.id}, members())) {
-    if (former) former->store->release(id);
+    if (former) former->store->history().release(id);
   }
   return reopened;
 }

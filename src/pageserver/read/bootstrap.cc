@@ -39,7 +39,7 @@ struct Collector {
   Status add_databases() {
     const std::string version = std::to_string(timeline.pg_version()) + "\n";
     add_file("PG_VERSION", text_bytes(version));
-    return timeline.store()->scan_latest(KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
+    return timeline.store()->reader().scan_latest(KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
       const std::string folder =
           database_folder(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
       reply.folders.push_back(folder);
@@ -55,7 +55,7 @@ struct Collector {
   }
 
   Status add_relation_maps() {
-    return timeline.store()->scan_latest(
+    return timeline.store()->reader().scan_latest(
         KeyRange::all_of(KeyKind::kRelmap), lsn, [&](const Key& key, const Version& version) {
           const std::string folder =
               key.dbnode() == 0 ? "global"
@@ -69,7 +69,7 @@ struct Collector {
   Status add_replication_origins() {
     std::vector<pg::OriginProgress> origins;
     Status status;
-    HELIUM_TRY(timeline.store()->scan_latest(
+    HELIUM_TRY(timeline.store()->reader().scan_latest(
         KeyRange::all_of(KeyKind::kReplOrigin), lsn, [&](const Key& key, const Version& version) {
           const auto value = decode_repl_origin(version.bytes.view());
           if (!value) status = fail(value.error());
@@ -135,7 +135,7 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
   wire::BootstrapFilesReply reply;
   size_t bytes = 0;
   Status status;
-  HELIUM_TRY(timeline.store()->scan_latest(range, lsn, [&](const Key& key, const Version& version) {
+  HELIUM_TRY(timeline.store()->reader().scan_latest(range, lsn, [&](const Key& key, const Version& version) {
     if (bytes >= enough_bytes && !reply.pieces.empty()) {
       const ByteView next = key.view();
       reply.next.assign(next.begin(), next.end());

@@ -68,7 +68,7 @@ Result<bool> ForkCopier::add_changed_blocks(const pg::RelTag& fork, const Copied
     if (version.lsn > from.floor_lsn()) changed.insert(key.blkno());
     return fits();
   };
-  HELIUM_TRY(reader_.store().scan_latest(layer::KeyRange::rel_blocks(fork, 0, inherited), at, visit));
+  HELIUM_TRY(reader_.store().reader().scan_latest(layer::KeyRange::rel_blocks(fork, 0, inherited), at, visit));
   return fits();
 }
 

@@ -36,7 +36,7 @@ class CopyChain : public TestTimeline {
     ASSERT_TRUE(timeline.checkpoint().has_value());
     ASSERT_TRUE(timeline.forget_before(timeline.last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;)
-      ASSERT_TRUE((more = timeline.store()->run_job({Lsn::max(), Lsn::max()})).has_value());
+      ASSERT_TRUE((more = timeline.store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
 
   Place place_{1663, 5};
@@ -132,7 +132,7 @@ TEST_F(CopyChain, AForkThatGrewTooMuchToBeStoredAgainStaysASource) {
   ingest(full_page(rel(0), 1'000'000, 2));
   for (uint32_t copy = 0; copy < 3 * kCopiesBetweenShortening; ++copy) move_to({1663, 7 + copy});
   EXPECT_LE(chain_length(rel(0)), kCopiesBetweenShortening + 1);
-  EXPECT_LT(timeline_->store()->memory_bytes(), 8u << 20);
+  EXPECT_LT(timeline_->store()->writer().memory_bytes(), 8u << 20);
   for (const auto& [blkno, fill] : {std::pair(0u, 1), {500'000u, 0}, {1'000'000u, 2}})
     EXPECT_EQ(fill_of(rel(0), blkno, timeline_->last_record_lsn()), fill);
 }
@@ -143,7 +143,7 @@ TEST_F(CopyChain, ADeepChainOfAnEarlierVersionIsReadAndThenShortened) {
     const layer::Put drop{layer::Key::rel_size(rel(0)), layer::ValueKind::kTombstone, true, {}};
     const Bytes size = encode(RelSizeValue{2, false, RelSizeValue::CopiedFrom{1663, place_.dbnode++, source_lsn, 2}});
     const layer::Put put{layer::Key::rel_size(rel(0)), layer::ValueKind::kData, true, size};
-    ASSERT_TRUE(timeline_->store()->write(source_lsn + 1, std::array{drop, put}).has_value());
+    ASSERT_TRUE(timeline_->store()->writer().write(source_lsn + 1, std::array{drop, put}).has_value());
     source_lsn = ingest(commit(1001));
   }
   EXPECT_EQ(fill_of(rel(0), 1, source_lsn), 7);

@@ -58,7 +58,7 @@ class TimeSearch {
 
   // Returns the last WAL position at or before `lsn`. It is all zeros if there is none.
   Result<StoredPosition> position_at(Lsn lsn) const {
-    HELIUM_ASSIGN(const auto stored, store_.get_latest(layer::Key::wal_position(), lsn));
+    HELIUM_ASSIGN(const auto stored, store_.reader().get_latest(layer::Key::wal_position(), lsn));
     if (!stored) return StoredPosition();
     HELIUM_ASSIGN(const WalPosition value, decode_wal_position(stored->bytes));
     return StoredPosition{stored->lsn, value};
@@ -85,7 +85,7 @@ class TimeSearch {
   }
 
   Result<Timestamp> checkpoint_time_at(Lsn lsn) const {
-    HELIUM_ASSIGN(const auto stored, store_.get_latest(layer::Key::checkpoint(), lsn));
+    HELIUM_ASSIGN(const auto stored, store_.reader().get_latest(layer::Key::checkpoint(), lsn));
     HELIUM_ASSIGN(const pg::Checkpoint checkpoint,
                   pg::decode_checkpoint(stored ? stored->bytes.view() : ByteView(), timeline_.pg_version()));
     return Timestamp(std::chrono::seconds(checkpoint.time));

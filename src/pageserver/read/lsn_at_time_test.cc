@@ -40,14 +40,14 @@ class LsnAtTime : public TestTimeline {
     const int64_t time = highest_second ? to_pg_time(at(*highest_second)) : 0;
     const Bytes value = encode(WalPosition{last_start_, 1001, 1, 0, time});
     const layer::Put put{layer::Key::wal_position(), layer::ValueKind::kData, true, value};
-    EXPECT_TRUE(timeline_->store()->write(lsn, {&put, 1}).has_value());
+    EXPECT_TRUE(timeline_->store()->writer().write(lsn, {&put, 1}).has_value());
     return lsn;
   }
   void forget_all() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
     ASSERT_TRUE(timeline_->forget_before(timeline_->last_record_lsn(), 0).has_value());
     for (Result<bool> more = true; *more;)
-      ASSERT_TRUE((more = timeline_->store()->run_job({Lsn::max(), Lsn::max()})).has_value());
+      ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
   // Returns an invalid LSN if the time is refused as too old.
   Lsn lsn_at(int second) const {

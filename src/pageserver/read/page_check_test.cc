@@ -50,7 +50,7 @@ TEST_F(PageChecks, WhatTheVersionCacheHasDoesNotVouchForTheLayers) {
   put(kRel, 0, empty_page(0x4000));  // PostgreSQL has no such flag.
   const layer::BlockQuery block{layer::Key::rel_block(kRel, 0), Lsn()};
   const Lsn end = timeline_->last_record_lsn();
-  timeline_->store()->remember(timeline_->store()->get_many({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
+  timeline_->store()->reader().remember(timeline_->store()->reader().get_many({&block, 1}, end)->front(), layer::SharedBytes::copy_of(empty_page()));
   ASSERT_EQ(timeline_->reader().get_rel_page(kRel, 0, end)->to_bytes(), empty_page());
   EXPECT_EQ(look().differences, 1u);
 }

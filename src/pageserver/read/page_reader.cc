@@ -50,14 +50,14 @@ PageReader::PageReader(std::shared_ptr<layer::TimelineStore> store, int pg_versi
     : store_(std::move(store)), pg_version_(pg_version), metrics_(std::move(metrics)) {}
 
 Result<std::optional<RelSizeValue>> PageReader::rel_size(const pg::RelTag& rel, Lsn at) const {
-  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::rel_size(rel), at));
+  HELIUM_ASSIGN(const auto version, store_->reader().get_latest(Key::rel_size(rel), at));
   if (!version || version->kind == ValueKind::kTombstone) return std::nullopt;
   HELIUM_ASSIGN(RelSizeValue value, decode_rel_size(version->bytes));
   return value;
 }
 
 Result<std::optional<uint32_t>> PageReader::slru_size(const pg::SlruSegment& segment, Lsn at) const {
-  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::slru_size(segment), at));
+  HELIUM_ASSIGN(const auto version, store_->reader().get_latest(Key::slru_size(segment), at));
   if (!version || version->kind == ValueKind::kTombstone) return std::nullopt;
   HELIUM_ASSIGN(const SlruSizeValue value, decode_slru_size(version->bytes));
   return value.npages;
@@ -120,14 +120,14 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
     if (blknos[i] >= size.nblocks) continue;
     queries.push_back({Key::rel_block(rel, blknos[i]), floors[i].after_lsn, reading.asks_cache, reading.is_scan});
   }
-  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->get_many(queries, reading.at));
+  HELIUM_ASSIGN(const std::vector<layer::BlockHistory> histories, store_->reader().get_many(queries, reading.at));
 
   for (size_t i = 0, next = 0; i < blknos.size(); ++i) {
     Result<SharedBytes> page;
     if (blknos[i] >= size.nblocks) {
       page = fail(ErrorCode::kNotFound, fmt::format("the fork has only {} blocks", size.nblocks));
     } else if (histories[next].is_put_off) {
-      HELIUM_ASSIGN(const auto alone, store_->get_many({&queries[next++], 1}, reading.at));
+      HELIUM_ASSIGN(const auto alone, store_->reader().get_many({&queries[next++], 1}, reading.at));
       page = rebuild(alone.front(), floors[i], reading);
     } else {
       page = rebuild(histories[next++], floors[i], reading);
@@ -161,7 +161,7 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
     floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, reading) : Floor();
     if (size->has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(source, {&blkno, 1}, reading.at, {&floor, 1}));
     const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, reading.asks_cache, reading.is_scan};
-    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->get_many({&query, 1}, reading.at));
+    HELIUM_ASSIGN(std::vector<layer::BlockHistory> found, store_->reader().get_many({&query, 1}, reading.at));
     const Result<std::vector<Version>>& versions = found.front().versions;
     if (!versions) return fail(versions.error());
     const bool is_last = !floor.is_copy || (!versions->empty() && versions->back().will_init);
@@ -180,7 +180,7 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
 Status PageReader::raise_to_zero_ranges(const pg::RelTag& rel, std::span<const uint32_t> blknos, Lsn at,
                                         std::span<Floor> floors) const {
   Status decoded;
-  HELIUM_TRY(store_->scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
+  HELIUM_TRY(store_->reader().scan_latest(KeyRange::rel_zero_ranges(rel), at, [&](const Key& key, const Version& version) {
     auto range = decode_zero_range(version.bytes);
     if (!range) {
       decoded = fail(std::move(range).error());
@@ -203,7 +203,7 @@ Result<SharedBytes> PageReader::read_slru_page(const pg::SlruSegment& segment, u
   if (!npages) return context({ErrorCode::kNotFound, "the segment does not exist"});
   if (page >= *npages) return context({ErrorCode::kNotFound, fmt::format("the segment has only {} pages", *npages)});
   const layer::BlockQuery query{Key::slru_block(segment, page), Lsn(), reading.asks_cache};
-  HELIUM_ASSIGN(const auto histories, store_->get_many({&query, 1}, reading.at));
+  HELIUM_ASSIGN(const auto histories, store_->reader().get_many({&query, 1}, reading.at));
   auto rebuilt = rebuild(histories.front(), Floor{}, reading);
   if (!rebuilt) return context(std::move(rebuilt).error());
   return rebuilt;
@@ -221,7 +221,7 @@ Result<SharedBytes> PageReader::rebuild(const layer::BlockHistory& history, cons
   const auto page = std::make_shared<Bytes>(base.to_bytes());
   HELIUM_TRY(replay(history.key, records, *page));
   SharedBytes rebuilt(page, *page);
-  if (remembers) store_->remember(history, rebuilt);
+  if (remembers) store_->reader().remember(history, rebuilt);
   return rebuilt;
 }
 
@@ -272,7 +272,7 @@ Status PageReader::redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg:
 }
 
 Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
-  HELIUM_ASSIGN(const auto version, store_->get_latest(Key::control_file(), lsn));
+  HELIUM_ASSIGN(const auto version, store_->reader().get_latest(Key::control_file(), lsn));
   if (!version) return fail(ErrorCode::kCorrupt, "the timeline has no control file");
   {
     MutexLock lock(hints_mutex_);
@@ -289,7 +289,7 @@ Result<bool> PageReader::hints_logged_at(Lsn lsn) const {
 // Bypasses the version cache. The file is read only when a compute or ingest starts, and would take 8 kB of cache per
 // branch.
 Result<pg::ControlFile> PageReader::control_file(Lsn at) const {
-  HELIUM_ASSIGN(const auto versions, store_->get_versions(Key::control_file(), at));
+  HELIUM_ASSIGN(const auto versions, store_->reader().get_versions(Key::control_file(), at));
   if (versions.empty()) return fail(ErrorCode::kCorrupt, "the timeline has no control file at " + to_string(at));
   return pg::ControlFile::parse(versions.front().bytes, pg_version_);
 }
@@ -305,7 +305,7 @@ Result<std::vector<PageReader::RelFork>> PageReader::list_all_rels(Lsn at) const
 Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& sizes, Lsn at) const {
   std::vector<RelFork> rels;
   Status decoded;
-  HELIUM_TRY(store_->scan_latest(sizes, at, [&](const Key& key, const Version& version) {
+  HELIUM_TRY(store_->reader().scan_latest(sizes, at, [&](const Key& key, const Version& version) {
     auto size = decode_rel_size(version.bytes);
     if (!size) {
       decoded = fail(std::move(size).error().context(to_string(key)));
@@ -321,7 +321,7 @@ Result<std::vector<PageReader::RelFork>> PageReader::list_rels(const KeyRange& s
 Result<std::vector<PageReader::SlruFork>> PageReader::list_slru(pg::SlruKind kind, Lsn at) const {
   std::vector<SlruFork> segments;
   Status decoded;
-  HELIUM_TRY(store_->scan_latest(KeyRange::slru_sizes(kind), at, [&](const Key& key, const Version& version) {
+  HELIUM_TRY(store_->reader().scan_latest(KeyRange::slru_sizes(kind), at, [&](const Key& key, const Version& version) {
     auto size = decode_slru_size(version.bytes);
     if (!size) {
       decoded = fail(std::move(size).error().context(to_string(key)));

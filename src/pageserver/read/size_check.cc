@@ -15,7 +15,7 @@ using layer::ValueKind;
 using layer::Version;
 
 Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn lsn) {
-  HELIUM_ASSIGN(const auto version, store.get_latest(key, lsn));
+  HELIUM_ASSIGN(const auto version, store.reader().get_latest(key, lsn));
   return version && version->lsn == lsn && version->kind == ValueKind::kZeroPage;
 }
 
@@ -29,7 +29,7 @@ std::string judge_size(uint32_t had, uint32_t has, uint32_t last, const char* un
 
 Result<bool> has_zero_range_over(const PageReader& reader, const pg::RelTag& rel, uint32_t blkno, Lsn end) {
   bool found = false;
-  HELIUM_TRY(reader.store().scan_latest(KeyRange::rel_zero_ranges(rel), end, [&](const Key& key, const Version& version) {
+  HELIUM_TRY(reader.store().reader().scan_latest(KeyRange::rel_zero_ranges(rel), end, [&](const Key& key, const Version& version) {
     found = found || (version.lsn == end && key.blkno() <= blkno);
     return !found && key.blkno() <= blkno;
   }));

@@ -27,7 +27,7 @@ Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
   if (wanted < timeline.start_lsn())
     return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the timeline's start, {}{}", wanted, timeline.start_lsn(),
                                                    timeline.ancestor() ? "; verify its ancestor" : ""));
-  HELIUM_ASSIGN(const auto position, timeline.store()->get_latest(layer::Key::wal_position(), wanted));
+  HELIUM_ASSIGN(const auto position, timeline.store()->reader().get_latest(layer::Key::wal_position(), wanted));
   return std::max(position ? position->lsn : Lsn(), first_verifiable(timeline));
 }
 
@@ -143,7 +143,7 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
     }
     if (now - last_feedback > kLook) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->store()->remote_consistent_lsn())));
+      HELIUM_TRY(feed->feedback(at, std::min(at, timeline_->store()->remote().remote_consistent_lsn())));
     }
   }
   return {};

@@ -28,7 +28,7 @@ json describe(const TimelineEntry& entry) {
   info["last_record_lsn"] = to_string(timeline.last_record_lsn());
   info["readable_lsn"] = to_string(timeline.readable_lsn());
   info["disk_consistent_lsn"] = to_string(timeline.disk_consistent_lsn());
-  info["remote_consistent_lsn"] = to_string(timeline.store()->uploaded_lsn());
+  info["remote_consistent_lsn"] = to_string(timeline.store()->remote().uploaded_lsn());
   info["oldest_lsn"] = to_string(timeline.oldest_lsn());
   info["known_commit_lsn"] = to_string(timeline.known_commit_lsn());
   info["term_history"] = json::array();  // Read after last_record_lsn, so that it covers that position.

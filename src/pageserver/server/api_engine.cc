@@ -70,7 +70,7 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
 // memory does not qualify.
 Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
   HELIUM_ASSIGN(const Timeline::BranchPoint point, timeline.branch_point(asked, Timeline::Rounding::kDown));
-  HELIUM_ASSIGN(const auto stored, timeline.store()->get_latest(layer::Key::wal_position(), point.lsn));
+  HELIUM_ASSIGN(const auto stored, timeline.store()->reader().get_latest(layer::Key::wal_position(), point.lsn));
   return stored && point.lsn != timeline.start_lsn() ? stored->lsn : point.lsn;
 }
 
@@ -108,9 +108,9 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
     HELIUM_ASSIGN(const std::string name, text_field(body, "standby"));
     HELIUM_ASSIGN(const bool needs_upload, timeline->lease_to_standby(name, {lsn, until}));
     // A standby must also run while the object store is down. If this upload fails, it is retried in the background.
-    if (needs_upload) (void)lease_durably([&] { return timeline->store()->upload(); });
+    if (needs_upload) (void)lease_durably([&] { return timeline->store()->remote().upload(); });
   } else {
-    HELIUM_TRY(lease_durably([&] { return holder->lease({lsn, until}); }));
+    HELIUM_TRY(lease_durably([&] { return holder->history().lease({lsn, until}); }));
   }
   json answer{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
   if (!is_standby) return answer;
@@ -152,7 +152,7 @@ Result<json> kept_wal(Tenants& tenants, const http::Request& request) {
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenant_of(tenants, request));
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  HELIUM_TRY(timeline->store()->correct_samples());
+  HELIUM_TRY(timeline->store()->history().correct_samples());
   HELIUM_TRY(tenant->forget_history(tenants.options().store.clock(), timeline->id().timeline));
   return json{{"oldest_lsn", to_string(timeline->oldest_lsn())}};
 }
@@ -170,26 +170,26 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
   order.compact_upto_lsn = std::max(order.compact_upto_lsn, order.image_upto_lsn);
   bool more = true;
   for (const auto until = Clock::now() + std::chrono::seconds(1); more && Clock::now() < until;) {
-    HELIUM_ASSIGN(more, timeline->store()->run_job(order));
+    HELIUM_ASSIGN(more, timeline->store()->compactor().run_job(order));
   }
-  if (!more) HELIUM_TRY(timeline->store()->upload());
+  if (!more) HELIUM_TRY(timeline->store()->remote().upload());
   return json{{"done", !more}, {"physical_bytes", timeline->store()->stats().layer_file_bytes}};
 }
 
 Status evict(Timeline& timeline) {
   HELIUM_TRY(timeline.checkpoint());
-  HELIUM_TRY(timeline.store()->upload());
-  timeline.store()->evict();
+  HELIUM_TRY(timeline.store()->remote().upload());
+  timeline.store()->remote().evict();
   return {};
 }
 
 Status archive(Timeline& timeline) {
   if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "a compute uses the timeline: stop its endpoint first");
   HELIUM_TRY(timeline.checkpoint());
-  return timeline.store()->archive();
+  return timeline.store()->remote().archive();
 }
 
-Status unarchive(Timeline& timeline) { return timeline.store()->unarchive(); }
+Status unarchive(Timeline& timeline) { return timeline.store()->remote().unarchive(); }
 
 template <Status (*kMove)(Timeline&)>
 Result<json> move_layers(Tenants& tenants, const http::Request& request) {

@@ -288,7 +288,7 @@ TEST_F(PageService, ReadsAtItsOwnPositionNeverSeeALaterPage) {
 TEST_F(PageService, ACutoffThatOvertakesARequestFailsNoPrimary) {
   const Lsn later = ingest(commit(1500));
   ASSERT_TRUE(timeline_->checkpoint().has_value());
-  ASSERT_TRUE(timeline_->store()->forget_before(later, 0).has_value());
+  ASSERT_TRUE(timeline_->store()->history().forget_before(later, 0).has_value());
   Client primary(server_->port(), id_, 3), tool(server_->port(), id_, 0);
   for (Client* client : {&primary, &tool}) {
     client->expect<wire::HelloAck>();
@@ -493,8 +493,8 @@ TEST_F(SlowPageService, ListsHoldUpNeitherPagesNorTheListsOfOthers) {
 TEST_F(SlowPageService, AnObjectStoreThatHangsHoldsUpOnlyWhoNeedsIt) {
   const auto evict = [&](const TenantTimelineId& id) {
     const auto store = (*tenants_->find(id))->store();
-    ASSERT_TRUE(comes_true([&] { return store->upload().has_value(); }));
-    store->evict();
+    ASSERT_TRUE(comes_true([&] { return store->remote().upload().has_value(); }));
+    store->remote().evict();
     ASSERT_EQ(store->stats().resident_bytes, 0u);
   };
   ASSERT_TRUE(timeline_->data_checksums().has_value());

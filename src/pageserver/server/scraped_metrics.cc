@@ -48,7 +48,7 @@ struct Scrape {
     value("pageserver_last_record_lsn", "End of the last record ingested, in bytes", timeline.last_record_lsn().bytes(), of);
     value("pageserver_disk_consistent_lsn", "What survives a crash, in bytes", timeline.disk_consistent_lsn().bytes(), of);
     value("pageserver_remote_consistent_lsn", "What survives the loss of the disk, in bytes",
-          timeline.store()->uploaded_lsn().bytes(), of);
+          timeline.store()->remote().uploaded_lsn().bytes(), of);
     value("pageserver_oldest_lsn", "Where the window of history begins, in bytes", timeline.oldest_lsn().bytes(), of);
     value("pageserver_open_layer_bytes", "Memory of the open layer", stats.open_bytes, of);
     value("pageserver_frozen_layers", "Layers that wait to be written", stats.frozen_layers, of);

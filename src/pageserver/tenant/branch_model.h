@@ -65,12 +65,12 @@ class BranchModel {
     Branch& branch = *branches_[pick(branches_.size())];
     if (!branch.live->inherits_all()) return "";
     layer::TimelineStore& store = *branch.live->store();
-    if (const Status done = pick(2) == 0 ? store.forget_before(store.disk_consistent_lsn(), 0) : Status(); !done)
+    if (const Status done = pick(2) == 0 ? store.history().forget_before(store.disk_consistent_lsn(), 0) : Status(); !done)
       return done.error().message;
     if (auto wrong = checkpoint(branch); !wrong.empty()) return wrong;
     const layer::JobOrder order{Lsn::max(), pick(2) == 0 ? Lsn::max() : Lsn()};
     Result<bool> more = true;
-    while (more && *more) more = store.run_job(order);
+    while (more && *more) more = store.compactor().run_job(order);
     return more ? check_at(branch, branch.live->oldest_lsn()) : describe(branch) + ": " + more.error().message;
   }
 
@@ -176,7 +176,7 @@ class BranchModel {
     create.start_lsn = root->start_lsn;
     create.store = store_options();
     auto store = *layer::TimelineStore::create(root->dir, std::move(create));
-    auto import = *store->begin_import();
+    auto import = *store->writer().begin_import();
     const auto add = [&](const layer::Key& key, const Bytes& bytes) {
       CHECK(import->add(key, layer::ValueKind::kData, bytes).has_value());
     };

@@ -17,8 +17,8 @@ Status confirm_unreported_uploads(const Tenant& tenant) {
   for (const TimelineEntry& entry : tenant.timelines()) {
     if (!entry.timeline) continue;
     layer::TimelineStore& store = *entry.timeline->store();
-    const bool is_inherited = !store.remote_consistent_lsn().is_valid() && store.uploaded_lsn() == store.disk_consistent_lsn();
-    if (is_inherited && entry.receiver->would_report(store.uploaded_lsn())) HELIUM_TRY(store.upload());
+    const bool is_inherited = !store.remote().remote_consistent_lsn().is_valid() && store.remote().uploaded_lsn() == store.disk_consistent_lsn();
+    if (is_inherited && entry.receiver->would_report(store.remote().uploaded_lsn())) HELIUM_TRY(store.remote().upload());
   }
   return {};
 }
@@ -57,7 +57,7 @@ void Caretaker::look_at_timelines() {
     if (!entry.timeline) continue;
     entry.timeline->housekeep(now);
     entry.receiver->look();
-    if (const uint64_t bytes = entry.timeline->store()->memory_bytes(); bytes > 0)
+    if (const uint64_t bytes = entry.timeline->store()->writer().memory_bytes(); bytes > 0)
       by_memory.emplace_back(bytes, entry.timeline.get());
   }
   // The largest timelines must release memory, so that a bulk load in one tenant does not stall small tenants.

@@ -237,8 +237,8 @@ Status Tenant::upload() {
   for (const TimelineEntry& entry : timelines()) {
     if (!entry.timeline) continue;
     HELIUM_TRY(entry.timeline->checkpoint());
-    if (entry.timeline->store()->uploaded_lsn() != entry.timeline->disk_consistent_lsn())
-      HELIUM_TRY(entry.timeline->store()->upload());
+    if (entry.timeline->store()->remote().uploaded_lsn() != entry.timeline->disk_consistent_lsn())
+      HELIUM_TRY(entry.timeline->store()->remote().upload());
   }
   return {};
 }

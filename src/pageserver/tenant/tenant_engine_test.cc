@@ -21,8 +21,8 @@ class Window : public TestTimeline {
  protected:
   void forget_all() {
     ASSERT_TRUE(timeline_->checkpoint().has_value());
-    ASSERT_TRUE(timeline_->store()->forget_before(timeline_->last_record_lsn(), 0).has_value());
-    for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->run_job({Lsn::max(), Lsn::max()})).has_value());
+    ASSERT_TRUE(timeline_->store()->history().forget_before(timeline_->last_record_lsn(), 0).has_value());
+    for (Result<bool> more = true; *more;) ASSERT_TRUE((more = timeline_->store()->compactor().run_job({Lsn::max(), Lsn::max()})).has_value());
   }
 };
 
@@ -136,7 +136,7 @@ class Owners : public TestTimeline {
   }
   Status publish() {
     HELIUM_TRY(timeline_->checkpoint());
-    return timeline_->store()->upload();
+    return timeline_->store()->remote().upload();
   }
   NewTimeline a_branch() const { return {.id = random_id<TimelineId>(), .ancestor_id = root_id_.timeline}; }
 
@@ -157,7 +157,7 @@ TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
   const std::vector<ObjectInfo> before = *objects_->list("");
   const Lsn later = ingest(full_page(kRel, 0, 8));
   EXPECT_EQ(publish().error().code, ErrorCode::kFenced);
-  EXPECT_EQ(timeline_->store()->remote_consistent_lsn(), first_);
+  EXPECT_EQ(timeline_->store()->remote().remote_consistent_lsn(), first_);
   EXPECT_EQ(a->create_timeline(tenant_, a_branch()).error().code, ErrorCode::kFenced);
   EXPECT_EQ((*a->tenant(tenant_))->delete_timeline(branch.id).error().code, ErrorCode::kFenced);
   EXPECT_EQ(a->delete_tenant(tenant_).error().code, ErrorCode::kFenced);
@@ -263,7 +263,7 @@ TEST_F(Owners, AStoreThatIsAwayStopsNoReadsAndNoWal) {
   EXPECT_EQ(publish().error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(a->create_timeline(tenant_, a_branch()).error().code, ErrorCode::kUnavailable);
   is_away_ = false;
-  ASSERT_TRUE(comes_true([&] { return timeline_->store()->remote_consistent_lsn() == later; }));
+  ASSERT_TRUE(comes_true([&] { return timeline_->store()->remote().remote_consistent_lsn() == later; }));
   a.reset();
   std::filesystem::remove_all(folder_ / "a");
   is_away_ = true;

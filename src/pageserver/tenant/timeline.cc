@@ -126,7 +126,7 @@ Error Timeline::waits_for_ancestor() const {
 // --- WAL positions ---
 
 Result<pg::Checkpoint> Timeline::checkpoint_at(Lsn lsn, const WalPosition& position) const {
-  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::checkpoint(), lsn));
+  HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::checkpoint(), lsn));
   if (!stored) return fail(ErrorCode::kCorrupt, "the timeline has no checkpoint at " + to_string(lsn));
   HELIUM_ASSIGN(pg::Checkpoint checkpoint, pg::decode_checkpoint(stored->bytes, metadata_.pg_version));
   checkpoint.next_full_xid = position.next_full_xid;
@@ -150,7 +150,7 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
     position = recent_.find(lsn);
   }
   if (!position) {
-    HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), lsn));
+    HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
     if (!stored || stored->lsn != lsn)
       return fail(ErrorCode::kInvalid, fmt::format("no WAL position is kept at exactly {} of timeline {}: either no "
                                                    "record ends there, or nobody asked for it in time",
@@ -164,7 +164,7 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
 Result<bool> Timeline::is_last_inherited_commit(Lsn lsn) const {
   if (!ancestor_ || lsn >= start_lsn()) return false;
   if (!inherits_all()) return fail(waits_for_ancestor());
-  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
+  HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), start_lsn()));
   HELIUM_ASSIGN(const WalPosition position, stored ? decode_wal_position(stored->bytes) : WalPosition());
   return lsn.is_valid() && position.commit_lsn == lsn;
 }
@@ -194,7 +194,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   Result<StartPoint> exactly = start_point(lsn);
   if (exactly) return BranchPoint{lsn, std::move(*exactly)};
   if (exactly.error().code != ErrorCode::kInvalid) return fail(std::move(exactly).error());
-  HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), lsn));
+  HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
   if (!stored)
     return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} keeps no WAL position at or before {}", id_.timeline, lsn));
   HELIUM_ASSIGN(StartPoint start, start_point(stored->lsn));
@@ -220,7 +220,7 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
     HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
-  return store_->forget_before(cutoff_lsn, now);
+  return store_->history().forget_before(cutoff_lsn, now);
 }
 
 Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
@@ -284,7 +284,7 @@ Result<Lsn> Timeline::start_ingest() {
     } else if (start.error().code == ErrorCode::kInvalid) {
       // The branch was created at a position that the ancestor did not store, and was rebuilt since. Its first record
       // provides the full state.
-      HELIUM_ASSIGN(const auto stored, store_->get_latest(Key::wal_position(), start_lsn()));
+      HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), start_lsn()));
       if (!stored) return fail(Error(start.error()));
       HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));
       HELIUM_ASSIGN(const pg::Checkpoint checkpoint, checkpoint_at(start_lsn(), before));
@@ -452,14 +452,14 @@ Status Timeline::freeze_locked() {
   metadata.state = std::move(state);
   const Lsn upto = metadata.state->last_record_lsn;
   last_freeze_ = Clock::now();
-  return store_->freeze(upto, encode(metadata));
+  return store_->writer().freeze(upto, encode(metadata));
 }
 
 bool Timeline::freeze_is_due_locked(Clock::time_point now) {
-  const uint64_t open = store_->open_bytes();
+  const uint64_t open = store_->writer().open_bytes();
   const bool owes_memory = still_owes_memory();
   if (open == 0) last_freeze_ = now;
-  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->should_freeze() || owes_memory ||
+  return open > 0 && (open >= options_.checkpoint_distance_bytes || store_->writer().should_freeze() || owes_memory ||
                       now - last_freeze_ >= options_.checkpoint_timeout);
 }
 
@@ -467,7 +467,7 @@ Status Timeline::freeze_if_due(Clock::time_point now) {
   while (true) {
     {
       MutexLock lock(ingest_mutex_);
-      const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->freeze_would_wait();
+      const bool is_due = freeze_is_due_locked(now), must_wait = is_due && store_->writer().freeze_would_wait();
       if (is_due && !must_wait) HELIUM_TRY(freeze_locked());
       if (!must_wait && !still_owes_memory()) return {};
     }
@@ -477,13 +477,13 @@ Status Timeline::freeze_if_due(Clock::time_point now) {
 }
 
 bool Timeline::still_owes_memory() {
-  if (owes_memory_ && store_->memory_bytes() == 0) owes_memory_ = false;
+  if (owes_memory_ && store_->writer().memory_bytes() == 0) owes_memory_ = false;
   return owes_memory_;
 }
 
 void Timeline::rest() {
   MutexLock lock(ingest_mutex_);
-  if (!ingest_ || store_->freeze_would_wait() || !freeze_locked()) return;
+  if (!ingest_ || store_->writer().freeze_would_wait() || !freeze_locked()) return;
   metadata_.state = ingest_->state();
   ingest_.reset();
   MutexLock progress_lock(progress_mutex_);
@@ -494,21 +494,21 @@ Status Timeline::checkpoint() {
   while (true) {
     {
       MutexLock lock(ingest_mutex_);
-      if (!store_->freeze_would_wait()) {
+      if (!store_->writer().freeze_would_wait()) {
         HELIUM_TRY(freeze_locked());
         break;
       }
     }
-    HELIUM_TRY(store_->flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
+    HELIUM_TRY(store_->writer().flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
   }
-  return store_->flush_and_wait();
+  return store_->writer().flush_and_wait();
 }
 
 void Timeline::housekeep(Clock::time_point now) {
   waiters_.expire(now, ingest_error());
   // Skip this while ingest is running, because ingest freezes the layer itself.
   MutexLock lock(ingest_mutex_, std::try_to_lock);
-  if (lock.owns_lock() && freeze_is_due_locked(now) && !store_->freeze_would_wait()) {
+  if (lock.owns_lock() && freeze_is_due_locked(now) && !store_->writer().freeze_would_wait()) {
     if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)
       log::warn("freeze failed", {{"timeline", to_string(id_)}, {"error", frozen.error()}});
   }

@@ -102,7 +102,7 @@ TEST_F(Branches, AWantedPositionIsKeptAcrossRestarts) {
   ingest(next);
   for (int i = 0; i < 20; ++i) ingest(full_page(kRel, 0, 9));
   // The position is in the store, not only in memory.
-  const auto stored = timeline_->store()->get_latest(layer::Key::wal_position(), middle);
+  const auto stored = timeline_->store()->reader().get_latest(layer::Key::wal_position(), middle);
   ASSERT_TRUE(stored.has_value() && stored->has_value());
   EXPECT_EQ((*stored)->lsn, middle);
 }
@@ -225,7 +225,7 @@ TEST_F(FullDisk, WhoWaitsForItHoldsNoLockThatRequestsNeed) {
   ingest(full_page(kRel, 0, 1));
   EXPECT_EQ(timeline_->checkpoint().error().code, ErrorCode::kNoSpace);
   ingest(full_page(kRel, 1, 1));
-  ASSERT_TRUE(timeline_->store()->freeze_would_wait());
+  ASSERT_TRUE(timeline_->store()->writer().freeze_would_wait());
   // The ingest thread blocks, because the open layer is due for freezing and the disk is full.
   const auto late = Clock::now() + std::chrono::hours(1);
   auto freezing = std::async(std::launch::async, [&] { return timeline_->freeze_if_due(late); });

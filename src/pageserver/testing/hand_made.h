@@ -172,7 +172,7 @@ inline std::shared_ptr<layer::TimelineStore> create_test_root(const std::filesys
   create.store = options;
   auto store = layer::TimelineStore::create(dir, std::move(create));
   CHECK(store.has_value());
-  auto import = *(*store)->begin_import();
+  auto import = *(*store)->writer().begin_import();
   const auto add = [&](const layer::Key& key, const Bytes& bytes) {
     CHECK(import->add(key, layer::ValueKind::kData, bytes).has_value());
   };

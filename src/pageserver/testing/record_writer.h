@@ -33,7 +33,7 @@ class RecordWriter {
 
   Status write(layer::TimelineStore& store, Lsn lsn) const {
     if (puts_.empty()) return {};
-    return store.write(lsn, puts_);
+    return store.writer().write(lsn, puts_);
   }
   std::span<const layer::Put> puts() const { return puts_; }
 

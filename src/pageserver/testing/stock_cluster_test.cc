@@ -250,7 +250,7 @@ class StockClusterTest : public testing::Test {
     RecordProperty("ingest_mb_per_second", static_cast<int>(static_cast<double>(at - *start) / 1e6 / seconds));
     fprintf(stderr, "ingested %llu records, %.0f MB/s\n", static_cast<unsigned long long>(records),
             static_cast<double>(at - *start) / 1e6 / seconds);
-    ASSERT_TRUE(timeline->store()->flush_and_wait().has_value());
+    ASSERT_TRUE(timeline->store()->writer().flush_and_wait().has_value());
   }
 
   static std::vector<std::string> relation_files(const fs::path& data_dir) {

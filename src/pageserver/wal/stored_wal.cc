@@ -48,7 +48,7 @@ Status read_through(const HostPort& safekeeper, const Timeline& timeline, Lsn en
     if (now - last_feedback > kStoredWalLook) {
       last_feedback = now;
       const Lsn at = decoder.record_end_lsn();
-      HELIUM_TRY(feed->feedback(at, std::min(at, timeline.store()->remote_consistent_lsn())));
+      HELIUM_TRY(feed->feedback(at, std::min(at, timeline.store()->remote().remote_consistent_lsn())));
     }
   }
   if (decoder.record_end_lsn() == end) return {};

@@ -37,7 +37,7 @@ Result<WalNeed> need_of_users(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) 
     read = lower_to_slot(timeline, log_term_at(history, at) == 0 ? Lsn() : history.back().lsn, version.bytes.view(), need);
     return read.has_value();
   };
-  HELIUM_TRY(timeline.store()->scan_latest(layer::KeyRange::all_of(layer::KeyKind::kAuxFile), at, visit));
+  HELIUM_TRY(timeline.store()->reader().scan_latest(layer::KeyRange::all_of(layer::KeyKind::kAuxFile), at, visit));
   HELIUM_TRY(read);
   return need;
 }
@@ -75,8 +75,8 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
   HELIUM_ASSIGN(const Lsn lsn, find_horizon(*remote.store(), folder, content.segments, segno));
   if (lsn.is_valid()) {
     const WalHorizon horizon{lsn, witness_term(history, lsn)};
-    HELIUM_TRY(timeline.store()->upload());
-    if (timeline.store()->remote_consistent_lsn() < horizon.kept_from_lsn()) return false;
+    HELIUM_TRY(timeline.store()->remote().upload());
+    if (timeline.store()->remote().remote_consistent_lsn() < horizon.kept_from_lsn()) return false;
     // Confirm the claim before the put, so that a former owner writes nothing. Confirm it again after the put, so that
     // a successor has seen the horizon before any WAL is removed.
     HELIUM_TRY(remote.confirm());
@@ -94,7 +94,7 @@ Result<WalNeed> oldest_wal_need(const Timeline& timeline) {
   const Lsn window_lsn = std::max(timeline.oldest_lsn(), timeline.start_lsn());
   if (timeline.is_archived()) return WalNeed{window_lsn, "archive"};
   HELIUM_ASSIGN(const WalNeed need, need_of_users(timeline, window_lsn, timeline.last_record_lsn()));
-  const Lsn uploaded_lsn = std::max(timeline.store()->uploaded_lsn(), timeline.start_lsn());
+  const Lsn uploaded_lsn = std::max(timeline.store()->remote().uploaded_lsn(), timeline.start_lsn());
   return uploaded_lsn < need.from_lsn ? WalNeed{uploaded_lsn, "upload"} : need;
 }
 

@@ -51,7 +51,7 @@ bool WalReceiver::fits_locked(int unattended_max) {
 void WalReceiver::wake_locked() {
   if (stopping_) return;
   if (!running_ && (sources_.choose(timeline_->last_record_lsn(), Clock::now(), timeline_->wanted_lsn()) ||
-                    choose_for_report_locked(timeline_->store()->remote_consistent_lsn()))) {
+                    choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn()))) {
     const bool has_turn = fits_locked(kUnattendedMax / 2) || (fits_locked(kUnattendedMax) && timeline_->inherits_all());
     if (!has_turn) return set_unattended_locked(false);  // The next look() retries.
     if (thread_.joinable()) thread_.join();
@@ -102,7 +102,7 @@ std::optional<HostPort> WalReceiver::choose_for_report_locked(Lsn uploaded) cons
 Status WalReceiver::report(const HostPort& safekeeper) {
   const Lsn have = timeline_->last_record_lsn();
   HELIUM_ASSIGN(const auto feed, WalFeed::connect(safekeeper, timeline_->id(), have, std::chrono::seconds(1)));
-  HELIUM_TRY(feed->feedback(have, timeline_->store()->remote_consistent_lsn()));
+  HELIUM_TRY(feed->feedback(have, timeline_->store()->remote().remote_consistent_lsn()));
   // Read the term history and the keepalive, because closing with unread data would reset the connection.
   for (int i = 0; i < 2; ++i) HELIUM_TRY(feed->next(std::chrono::milliseconds(200)));
   return {};
@@ -128,7 +128,7 @@ std::optional<HostPort> WalReceiver::next_source() {
       continue;
     }
     if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) return source;
-    if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote_consistent_lsn())) {
+    if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn())) {
       sources_.on_report(now);
       lock.unlock();
       (void)report(*safekeeper);  // A later broker update shows whether the report arrived.
@@ -189,7 +189,7 @@ Status WalReceiver::stream(const HostPort& source) {
   Clock::time_point gathered_at;    // Until this time, the safekeeper delays further commits to batch them.
   while (true) {
     if (Clock::now() < gathered_at && feed->is_quiet() && timeline_->wait_for_demand(std::exchange(gathered_at, {})))
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn(), WalFeed::Hurry::kYes));
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn(), WalFeed::Hurry::kYes));
     auto event = feed->next(std::chrono::milliseconds(500));
     const auto now = Clock::now();
     if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
@@ -221,7 +221,7 @@ Status WalReceiver::stream(const HostPort& source) {
     }
     if (now - last_feedback > std::chrono::milliseconds(200)) {
       last_feedback = now;
-      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote_consistent_lsn()));
+      HELIUM_TRY(feed->feedback(timeline_->last_record_lsn(), timeline_->store()->remote().remote_consistent_lsn()));
     }
     MutexLock lock(mutex_);
     if (!sources_.others_may_have_more(source, decoder.fed_lsn(), now, timeline_->wanted_lsn())) {

@@ -5,17 +5,72 @@
 
 namespace helium::layer {
 
-bool Compactor::step(const Interpreter& interpreter, const JobOrder& order, uint64_t deep_reads) {
+Compactor::Compactor(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled,
+                     const StoreReader& reader)
+    : state_(state),
+      options_(options),
+      canceled_(canceled),
+      reader_(reader),
+      timeline_id_(state.map()->index.timeline_id),
+      task_(options.scheduler ? &options.scheduler->jobs : nullptr, timeline_id_,
+            [this] { return background_step(); }) {}
+
+void Compactor::set_interpreter(const Interpreter* interpreter) {
+  interpreter_ = interpreter;
+  if (state_.map()->files.size() > 1) task_.wake();
+}
+
+void Compactor::stop() {
+  task_.end();
+  const MutexLock lock(job_mutex_);  // waits for a job that a caller runs on its own thread
+}
+
+Status Compactor::with_jobs_paused(const std::function<Status(const Interpreter&)>& work) {
+  ++waiting_callers_;
+  const MutexLock lock(job_mutex_);
+  --waiting_callers_;
+  if (canceled_) return fail(ErrorCode::kCanceled, "the timeline is closed");
+  if (interpreter_ == nullptr || !interpreter_.load()->is_ready()) {
+    return fail(ErrorCode::kUnavailable,
+                "timeline " + to_string(timeline_id_) + " waits for its ancestor to come to the branch point");
+  }
+  return work(*interpreter_);
+}
+
+Result<bool> Compactor::run_job(const JobOrder& order) {
+  bool ran_job = false;
+  const auto run_one = [&](const Interpreter& interpreter) REQUIRES(job_mutex_) {
+    ran_job = step(interpreter, order);
+    return ran_job ? Status() : take_trouble();
+  };
+  HELIUM_TRY(with_jobs_paused(run_one));
+  return ran_job;
+}
+
+Result<NextStep> Compactor::background_step() {
+  if (interpreter_ == nullptr) return NextStep::kWhenWoken;
+  if (waiting_callers_ > 0 || !interpreter_.load()->is_ready()) return NextStep::kLater;
+  NextStep next = NextStep::kAtOnce;
+  const auto run_one = [&](const Interpreter& interpreter) REQUIRES(job_mutex_) {
+    if (!step(interpreter, {})) next = error_ ? NextStep::kLater : NextStep::kWhenWoken;
+    return Status();
+  };
+  HELIUM_TRY(with_jobs_paused(run_one));
+  return next;
+}
+
+bool Compactor::step(const Interpreter& interpreter, const JobOrder& order) {
+  const uint64_t deep_reads = reader_.deep_reads();
   if (error_ && std::abs(options_.clock() - failed_at_) >= rest_) (void)take_trouble();
   const std::shared_ptr<const LayerMap> map = state_.map();
-  const auto live = [&] { return live_blocks(interpreter, map->index.compacted_lsn()); };
+  const auto live = [&]() REQUIRES(job_mutex_) { return live_blocks(interpreter, map->index.compacted_lsn()); };
   if (const auto job =
           plan_job({map->index, options_.limits, trouble_, live, deep_reads, order.compact_upto_lsn, order.image_upto_lsn})) {
     run(*job, *map, interpreter);
     return true;
   }
   if (error_) return false;
-  if (std::exchange(rest_, 0) > 0) log::info("compacting layers works again", {{"timeline", store_.timeline_id()}});
+  if (std::exchange(rest_, 0) > 0) log::info("compacting layers works again", {{"timeline", timeline_id_}});
   live_at_ = {};
   live_.reset();
   return false;
@@ -39,7 +94,7 @@ const LiveBlocks* Compactor::live_blocks(const Interpreter& interpreter, Lsn at)
 
 void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& interpreter) {
   const LiveBlocks* live = job.kind == Job::Kind::kImage ? live_blocks(interpreter, map.index.compacted_lsn()) : nullptr;
-  JobRun run({store_, map, state_.home(), interpreter, options_.limits, live, canceled_}, job);
+  JobRun run({reader_, map, state_.home(), interpreter, options_.limits, live, canceled_}, job);
   run.output().keep_to(options_.job_pace.get());
   const auto run_and_publish = [&]() -> Status {
     HELIUM_ASSIGN(std::vector<Column> columns, run.run());
@@ -78,7 +133,7 @@ void Compactor::note(Error error) {
   ++options_.counters->job_errors;
   if (error_) return;
   if (rest_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
-    log::warn("compacting layers failed, trying again", {{"timeline", store_.timeline_id()}, {"error", error}});
+    log::warn("compacting layers failed, trying again", {{"timeline", timeline_id_}, {"error", error}});
   }
   error_ = std::move(error);
   failed_at_ = options_.clock();

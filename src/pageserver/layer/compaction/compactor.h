@@ -1,44 +1,79 @@
-// Compactor plans a timeline's next compaction job (job_plan.h), runs it (job_run.h) and publishes the result.
+// Compactor runs the compaction jobs of a TimelineStore. It picks the next job (job_plan.h), executes it (job_run.h)
+// and publishes the result.
 //
-// A job that fails, for example on a damaged file, is retried after a backoff that doubles up to five minutes. Other
-// jobs continue meanwhile. The caller must run one step at a time and must not change the retention during a step.
-// Flushes may run concurrently, because they only add to level 0.
+// Jobs limit the number of files that a read needs, and remove versions that are not visible at any retained LSN
+// (docs/internals/engine.md). They run in the background, one at a time. Flushes may run concurrently, because they
+// only add to level 0. A job that fails, for example on a damaged file, is retried after a backoff that doubles up to
+// five minutes. Other jobs continue meanwhile.
+//
+// All functions are safe from any thread. Errors: see store.h.
 
 #pragma once
 
+#include "common/base/threads/mutex.h"
 #include "pageserver/layer/compaction/job_plan.h"
-#include "pageserver/layer/store.h"
+#include "pageserver/layer/compaction/scheduler.h"
+#include "pageserver/layer/store_reader.h"
 #include "pageserver/layer/store_state.h"
 
 namespace helium::layer {
 
+// Requests compaction work that is not otherwise due.
+struct JobOrder {
+  Lsn compact_upto_lsn;  // compact level 0 up to this LSN
+  Lsn image_upto_lsn;    // cover all deltas up to this LSN with an image
+};
+
 class Compactor {
  public:
-  Compactor(const TimelineStore& store, StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled)
-      : store_(store), state_(state), options_(options), canceled_(canceled) {}
+  Compactor(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled,
+            const StoreReader& reader);
 
-  // Runs one job. Returns false if no job is due, apart from failed jobs that wait for their retry.
-  bool step(const Interpreter& interpreter, const JobOrder& order, uint64_t deep_reads);
-  bool has_trouble() const { return error_.has_value(); }
-  Status take_trouble();  // Returns and clears the first error. Failed jobs become due again.
-  bool level0_is_stuck() const { return level0_is_stuck_; }  // safe from any thread
+  // Runs one job on the calling thread. Returns false if no job is left.
+  // Errors: the error of a failed job is returned once all other jobs are done. kUnavailable if the interpreter is not
+  // ready.
+  Result<bool> run_job(const JobOrder& order);
+
+  // Waits for a running job, and calls `work` while no job can start. The retention may change only inside such a call.
+  // Errors: those of `work`, kCanceled, and kUnavailable if the interpreter is not ready.
+  Status with_jobs_paused(const std::function<Status(const Interpreter&)>& work);
+
+  const Interpreter* interpreter() const { return interpreter_; }  // null until TimelineStore::set_interpreter()
+  bool level0_is_stuck() const { return level0_is_stuck_; }        // true if the last level 0 job failed
 
  private:
-  const LiveBlocks* live_blocks(const Interpreter& interpreter, Lsn at);
-  void run(const Job& job, const LayerMap& map, const Interpreter& interpreter);
-  void note(Error error);
+  friend class TimelineStore;
 
-  const TimelineStore& store_;
+  void set_interpreter(const Interpreter* interpreter);
+  void wake() { task_.wake(); }
+  void stop();  // Waits for a running job. `canceled` must already be true.
+
+  Result<NextStep> background_step();
+  // Runs one job. Returns false if no job is due, apart from failed jobs that wait for their retry.
+  bool step(const Interpreter& interpreter, const JobOrder& order) REQUIRES(job_mutex_);
+  Status take_trouble() REQUIRES(job_mutex_);  // Returns and clears the first error. Failed jobs become due again.
+  const LiveBlocks* live_blocks(const Interpreter& interpreter, Lsn at) REQUIRES(job_mutex_);
+  void run(const Job& job, const LayerMap& map, const Interpreter& interpreter) REQUIRES(job_mutex_);
+  void note(Error error) REQUIRES(job_mutex_);
+
   StoreState& state_;
   const StoreOptions& options_;
   const std::atomic<bool>& canceled_;
+  const StoreReader& reader_;
+  const TimelineId timeline_id_;
+  std::atomic<const Interpreter*> interpreter_{nullptr};
   std::atomic<bool> level0_is_stuck_{false};
+  std::atomic<int> waiting_callers_{0};  // Number of callers waiting for job_mutex_. Background jobs yield to them.
 
-  JobTrouble trouble_;
-  std::optional<Error> error_;
-  UnixSeconds failed_at_ = 0, rest_ = 0;
-  Lsn live_at_;
-  std::optional<LiveBlocks> live_;  // cached while jobs are due
+  Mutex job_mutex_;  // held for the whole of a job
+  JobTrouble trouble_ GUARDED_BY(job_mutex_);
+  std::optional<Error> error_ GUARDED_BY(job_mutex_);
+  UnixSeconds failed_at_ GUARDED_BY(job_mutex_) = 0;
+  UnixSeconds rest_ GUARDED_BY(job_mutex_) = 0;
+  Lsn live_at_ GUARDED_BY(job_mutex_);
+  std::optional<LiveBlocks> live_ GUARDED_BY(job_mutex_);  // cached while jobs are due
+
+  Task task_;
 };
 
 }  // namespace helium::layer

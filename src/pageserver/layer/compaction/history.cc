@@ -4,6 +4,8 @@
 #include <set>
 
 #include "common/base/threads/mutex.h"
+#include "pageserver/layer/compaction/compactor.h"
+#include "pageserver/layer/remote/remote_timeline.h"
 
 namespace helium::layer {
 
@@ -13,16 +15,31 @@ Status check_retained(const TimelineIndex& index, const Retention& retention, co
                                          to_string(index.timeline_id) + ", which begins at " + to_string(retention.cutoff_lsn));
 }
 
+History::History(StoreState& state, const StoreOptions& options, Compactor& compactor, RemoteTimeline& remote,
+                 History* ancestor)
+    : state_(state),
+      options_(options),
+      compactor_(compactor),
+      remote_(remote),
+      ancestor_(ancestor),
+      start_lsn_(state.map()->index.start_lsn),
+      granted_(state.map()->index.retention) {}
+
+// A branch point that was rounded down may be in the inherited history. In that case an ancestor holds it.
 Status History::hold(const TimelineId& branch, Lsn lsn) {
-  const MutexLock lock(mutex_);
-  HELIUM_TRY(check_retained(state_.map()->index, granted_, KeyRange::all(), lsn));
-  branch_points_[branch] = lsn;
+  History* owner = this;
+  while (owner->ancestor_ != nullptr && lsn < owner->start_lsn_) owner = owner->ancestor_;
+  const MutexLock lock(owner->mutex_);
+  HELIUM_TRY(check_retained(owner->state_.map()->index, owner->granted_, KeyRange::all(), lsn));
+  owner->branch_points_[branch] = lsn;
   return {};
 }
 
 void History::release(const TimelineId& branch) {
-  const MutexLock lock(mutex_);
-  branch_points_.erase(branch);
+  for (History* history = this; history != nullptr; history = history->ancestor_) {
+    const MutexLock lock(history->mutex_);
+    history->branch_points_.erase(branch);
+  }
 }
 
 std::vector<Lsn> History::branch_points() {
@@ -33,6 +50,11 @@ std::vector<Lsn> History::branch_points() {
 }
 
 Status History::lease(LsnAndTime lease) {
+  HELIUM_TRY(publish_lease(lease));
+  return remote_.upload();
+}
+
+Status History::publish_lease(LsnAndTime lease) {
   const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (lease.lsn < map->index.first_lsn()) {
@@ -90,7 +112,14 @@ Status History::complete(Retention& retention, const TimelineIndex& index, const
   return add_points_read_from(retention, index, interpreter);
 }
 
-Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
+Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now) {
+  return compactor_.with_jobs_paused([&](const Interpreter& interpreter) {
+    if (state_.map()->index.is_archived()) return Status();
+    return publish_cutoff(cutoff_lsn, now, interpreter);
+  });
+}
+
+Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter) {
   const MutexLock change_lock(change_mutex_);
   const std::shared_ptr<const LayerMap> map = state_.map();
   const TimelineIndex& before = map->index;
@@ -106,6 +135,14 @@ Status History::forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter
     index.retention = retention;
     index.leases = leases;
     std::erase_if(index.samples, [&](const LsnAndTime& sample) { return sample.lsn < retention.cutoff_lsn; });
+  });
+}
+
+Status History::correct_samples() {
+  const UnixSeconds now = options_.clock();
+  if (const auto map = state_.map(); map->index.samples.empty() || map->index.samples.back().time <= now) return {};
+  return state_.publish([&](TimelineIndex& index) {
+    for (LsnAndTime& sample : index.samples) sample.time = std::min(sample.time, now);
   });
 }
 

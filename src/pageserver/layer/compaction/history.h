@@ -14,29 +14,52 @@
 
 namespace helium::layer {
 
+class Compactor;       // pageserver/layer/compaction/compactor.h
+class RemoteTimeline;  // pageserver/layer/remote/remote_timeline.h
+
 // Fails with kLsnTooOld, naming the history window, unless `retention` allows reading `keys` at `lsn`. An LSN at or
 // before the branch point passes, because the ancestor checks it.
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn);
 
 class History {
  public:
-  explicit History(StoreState& state) : state_(state), granted_(state.map()->index.retention) {}
+  // `ancestor` is null for a root timeline, and otherwise must outlive this object.
+  History(StoreState& state, const StoreOptions& options, Compactor& compactor, RemoteTimeline& remote,
+          History* ancestor);
 
-  // See the corresponding functions of TimelineStore.
+  // Retains `lsn` for `branch` until release() is called. This is recorded only in memory, so after a restart all
+  // branch points must be held again before the cutoff advances.
   Status hold(const TimelineId& branch, Lsn lsn);
   void release(const TimelineId& branch);
+  // Retains an LSN until the given time. When the call returns, the lease is durable, also in the object store. An
+  // existing lease is never shortened.
   Status lease(LsnAndTime lease);
-  Status forget_before(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
+  // Advances the cutoff to `cutoff_lsn`, which must be the end of a record, but not past disk_consistent_lsn(). Before
+  // the cutoff, the store still retains branch points, leases that have not expired at `now`, and the points that reads
+  // at those LSNs depend on. Later jobs free the space. Waits for a running job.
+  Status forget_before(Lsn cutoff_lsn, UnixSeconds now);
+  // Moves time samples that lie in the future, because the clock was wrong, to the current time. Call it only when the
+  // clock is known to be correct.
+  Status correct_samples();
 
+  // Returns the LSNs that hold() retains in this timeline.
   std::vector<Lsn> branch_points();
   // Adds to the points of `retention` the earlier points that reads at those points, or inside its window, depend on.
   Status complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
  private:
+  Status publish_lease(LsnAndTime lease);
+  Status publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
   Retention narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
   Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
   StoreState& state_;
+  const StoreOptions& options_;
+  Compactor& compactor_;
+  RemoteTimeline& remote_;
+  History* const ancestor_;
+  const Lsn start_lsn_;
+
   Mutex change_mutex_;  // serializes changes of the index; lock it before mutex_
   // Cached results of Interpreter::points_read_from(), which never change.
   std::map<RetainedPoint, std::vector<RetainedPoint>> read_from_;

@@ -154,7 +154,7 @@ Status JobRun::write_image(const Column& column) {
   if (blocks == 0 && column.keys.start.is_block()) return output_.end();
   Status added;
   std::optional<Key> rest;
-  HELIUM_TRY(context_.store.scan_latest(column.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
+  HELIUM_TRY(context_.reader.scan_latest(column.keys, index_.compacted_lsn(), [&](const Key& key, const Version& newest) {
     if (!context_.live_blocks->contains(key)) return true;
     if (output_.entry_weight() >= enough) rest = key;
     else added = add_to_image(key, newest);
@@ -171,7 +171,7 @@ Status JobRun::add_to_image(const Key& key, const Version& newest) {
   }
   // Redo failed, so the image stores the records themselves. No older layer is needed then, and a later release may be
   // able to redo them.
-  HELIUM_ASSIGN(const std::vector<Version> chain, context_.store.get_versions(key, index_.compacted_lsn()));
+  HELIUM_ASSIGN(const std::vector<Version> chain, context_.reader.get_versions(key, index_.compacted_lsn()));
   for (auto version = chain.rbegin(); version != chain.rend(); ++version) HELIUM_TRY(output_.add(key, *version));
   return {};
 }

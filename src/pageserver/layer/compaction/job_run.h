@@ -8,14 +8,14 @@
 #include "pageserver/layer/compaction/job_plan.h"
 #include "pageserver/layer/files/layer_map.h"
 #include "pageserver/layer/files/layer_output.h"
-#include "pageserver/layer/store.h"
+#include "pageserver/layer/store_reader.h"
 
 namespace helium::layer {
 
 class JobRun {
  public:
   struct Context {
-    const TimelineStore& store;
+    const StoreReader& reader;
     const LayerMap& map;  // the snapshot on which the job was planned
     const std::shared_ptr<const LayerHome>& home;
     const Interpreter& interpreter;

@@ -2,7 +2,7 @@
 
 #include "pageserver/layer/compaction/history.h"
 #include "pageserver/layer/files/layer_reader.h"
-#include "pageserver/layer/store.h"
+#include "pageserver/layer/store_reader.h"
 
 namespace helium::layer {
 namespace {

@@ -3,7 +3,7 @@
 //
 // An entry covers only LSNs at which nothing can be written any more, in the ancestors too. It therefore never becomes
 // wrong, and writes, flushes and jobs need not invalidate it. A later read searches only the LSNs after checked_lsn
-// (store_read.cc).
+// (store_reader.cc).
 // All stores of a process share the cache, whose capacity is in bytes. Entries own their bytes and pin no layer. Safe
 // from any thread.
 

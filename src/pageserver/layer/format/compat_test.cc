@@ -70,7 +70,7 @@ void write_golden(const std::filesystem::path& dir) {
   options.timeline_id.bytes.fill(0xDE);
   options.start_lsn = kStart;
   auto store = *TimelineStore::create(dir, options);
-  auto import = *store->begin_import();
+  auto import = *store->writer().begin_import();
   for (const auto& [key, bytes] : golden_images()) {
     ASSERT_TRUE(is_ok(import->add(key, bytes.size() == 8192 ? ValueKind::kImage : ValueKind::kData, bytes)));
   }
@@ -81,12 +81,12 @@ void write_golden(const std::filesystem::path& dir) {
     for (const GoldenPut& put : golden) {
       puts.push_back({put.key, put.kind, put.will_init, put.bytes == golden[0].bytes ? golden[0].bytes : put.bytes});
     }
-    ASSERT_TRUE(is_ok(store->write(golden_lsn(i), puts)));
+    ASSERT_TRUE(is_ok(store->writer().write(golden_lsn(i), puts)));
     if (i % (kGoldenWrites / 2) == 0) {
-      ASSERT_TRUE(is_ok(store->freeze(golden_lsn(i), bytes_of("after " + std::to_string(i)))));
+      ASSERT_TRUE(is_ok(store->writer().freeze(golden_lsn(i), bytes_of("after " + std::to_string(i)))));
     }
   }
-  ASSERT_TRUE(is_ok(store->flush_and_wait()));
+  ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
 }
 
 // Redo fails for every page here, so the image layers contain the records, each under its own LSN.
@@ -94,9 +94,9 @@ void compact_golden(const std::filesystem::path& dir) {
   const TestInterpreter interpreter([](const Key&, Lsn) { return fail(ErrorCode::kRedo, "refused"); });
   const auto store = *TimelineStore::open(dir, nullptr);
   store->set_interpreter(&interpreter);
-  ASSERT_TRUE(is_ok(store->lease({golden_lsn(kGoldenLease), 1'800'000'000})));
-  ASSERT_TRUE(is_ok(store->forget_before(golden_lsn(kGoldenCutoff), 0)));
-  for (Result<bool> more = true; *more;) ASSERT_TRUE(is_ok(more = store->run_job({Lsn::max(), Lsn::max()})));
+  ASSERT_TRUE(is_ok(store->history().lease({golden_lsn(kGoldenLease), 1'800'000'000})));
+  ASSERT_TRUE(is_ok(store->history().forget_before(golden_lsn(kGoldenCutoff), 0)));
+  for (Result<bool> more = true; *more;) ASSERT_TRUE(is_ok(more = store->compactor().run_job({Lsn::max(), Lsn::max()})));
 }
 
 void check_golden(const std::filesystem::path& dir, bool is_compacted) {
@@ -122,9 +122,9 @@ void check_golden(const std::filesystem::path& dir, bool is_compacted) {
     for (uint64_t i = 0; i <= kGoldenWrites; ++i) {
       const auto chain = model.chain(key, golden_lsn(i));
       if (is_compacted && i < kGoldenCutoff && i != kGoldenLease && key != Key::control_file()) {
-        EXPECT_EQ(store.get_versions(key, golden_lsn(i)).error().code, ErrorCode::kLsnTooOld);
+        EXPECT_EQ(store.reader().get_versions(key, golden_lsn(i)).error().code, ErrorCode::kLsnTooOld);
       } else if (is_compacted && i == kGoldenWrites && chain[0].second.kind == ValueKind::kTombstone) {
-        EXPECT_TRUE(store.get_versions(key, golden_lsn(i))->empty());  // an image layer omits tombstones
+        EXPECT_TRUE(store.reader().get_versions(key, golden_lsn(i))->empty());  // an image layer omits tombstones
       } else {
         expect_same(store, model, key, golden_lsn(i));
       }

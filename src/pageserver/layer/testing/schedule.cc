@@ -137,7 +137,7 @@ class World {
       opened = {member.store, std::make_unique<ToyReader>(*member.store, fate_.bug, is_ready), member.store->disk_consistent_lsn()};
       member.store->set_interpreter(opened.reader.get());
       if (fate_.bug == Bug::kForgottenPoint && before.size() == server.timelines.size() && member.ancestor_id)
-        member.store->ancestor()->release(member.id);
+        member.store->ancestor()->history().release(member.id);
     }
   }
 
@@ -187,33 +187,33 @@ class World {
     TimelineStore& store = *opened.store;
     const uint64_t dice = fate_.below(100);
     // the store must refuse this
-    for (int i = 0; i < 8 && !inherits_all(server, branch); ++i) (void)store.run_job({Lsn::max(), Lsn::max()});
+    for (int i = 0; i < 8 && !inherits_all(server, branch); ++i) (void)store.compactor().run_job({Lsn::max(), Lsn::max()});
     if (dice < 36) {
       for (uint64_t i = fate_.below(14); i > 0; --i) branch.wal.push_back(next_record(branch.wal.back(), fate_));
       if (inherits_all(server, branch)) ingest(opened, branch);
-      if (!fate_.one_in(4) && !store.freeze_would_wait()) (void)store.freeze(opened.last_lsn, {});
-      if (!fate_.one_in(6)) (void)store.flush_and_wait();
+      if (!fate_.one_in(4) && !store.writer().freeze_would_wait()) (void)store.writer().freeze(opened.last_lsn, {});
+      if (!fate_.one_in(6)) (void)store.writer().flush_and_wait();
     } else if (dice < 56) {
       const Lsn upto = fate_.one_in(4) ? store.disk_consistent_lsn() : Lsn();
-      for (uint64_t i = 1 + fate_.below(8); i > 0 && store.run_job({upto, dice % 2 == 0 ? upto : Lsn()}).value_or(false);) --i;
+      for (uint64_t i = 1 + fate_.below(8); i > 0 && store.compactor().run_job({upto, dice % 2 == 0 ? upto : Lsn()}).value_or(false);) --i;
     } else if (dice < 68) {
       if (!server.tenant->check_may_forget()) return;
       branch.cutoff_lsn = std::max(branch.cutoff_lsn, std::min(recent(branch).lsn, store.disk_consistent_lsn()));
-      outcome_.cutoffs += store.forget_before(branch.cutoff_lsn, fate_.bug == Bug::kForgottenLease ? INT64_MAX : now_).has_value();
+      outcome_.cutoffs += store.history().forget_before(branch.cutoff_lsn, fate_.bug == Bug::kForgottenLease ? INT64_MAX : now_).has_value();
     } else if (dice < 78) {
-      (void)store.upload();
-      branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote_consistent_lsn());
+      (void)store.remote().upload();
+      branch.wal_dropped_lsn = std::max(branch.wal_dropped_lsn, store.remote().remote_consistent_lsn());
     } else if (dice < 80) {
-      store.evict();
+      store.remote().evict();
     } else if (dice < 82) {
-      (void)(dice % 2 == 0 ? store.archive() : store.unarchive());
+      (void)(dice % 2 == 0 ? store.remote().archive() : store.remote().unarchive());
     } else if (dice < 86) {
       promote(server, branches_[fate_.below(branches_.size())]);
     } else if (dice < 88) {
       damage(server, store);
     } else if (dice < 91) {
       const LsnAndTime lease{recent(branch).lsn, now_ + static_cast<UnixSeconds>(fate_.below(4000))};
-      if (store.lease(lease)) branch.leases.push_back(lease);
+      if (store.history().lease(lease)) branch.leases.push_back(lease);
     } else if (dice < 97) {
       if (branch.state == Branch::State::kThere && branches_.size() < 6) create(server, &branch);
     } else if (server.timelines.size() > 1) {
@@ -235,7 +235,7 @@ class World {
   // Damages the local copy of a layer that is also in the object store.
   void damage(Pageserver& server, TimelineStore& store) {
     const std::vector<LayerDesc> layers = store.index()->layout.layers();
-    if (!has_store_ || layers.empty() || !store.upload()) return;
+    if (!has_store_ || layers.empty() || !store.remote().upload()) return;
     server.machine->flip_a_bit("timelines/" + to_string(store.timeline_id()) + "/layers/" +
                                layer_name(layers[fate_.below(layers.size())]));
   }
@@ -262,8 +262,8 @@ class World {
     if (!server.timelines.contains(branch.id) || branch.state != Branch::State::kThere) return;
     const std::shared_ptr<TimelineStore> ancestor = server.timelines.at(branch.id).store->ancestor();
     if (!ancestor) return;
-    if (!ancestor->freeze_would_wait()) (void)ancestor->freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
-    (void)ancestor->flush_and_wait();
+    if (!ancestor->writer().freeze_would_wait()) (void)ancestor->writer().freeze(server.timelines.at(ancestor->timeline_id()).last_lsn, {});
+    (void)ancestor->writer().flush_and_wait();
     may_have_promoted_ = true;
     if (server.tenant->promote(branch.id, [&] { follow_members(server); })) {
       branch.is_promoted = true;
@@ -348,14 +348,14 @@ class World {
     Opened& opened = server.timelines.at(branch.id);
     TimelineStore& store = *opened.store;
     ingest(opened, branch);
-    demand(store.freeze(opened.last_lsn, {}));
-    demand(store.flush_and_wait());
-    if (store.index()->is_archived()) demand(store.unarchive());
+    demand(store.writer().freeze(opened.last_lsn, {}));
+    demand(store.writer().flush_and_wait());
+    if (store.index()->is_archived()) demand(store.remote().unarchive());
     int jobs = 0;
-    for (Result<bool> more = true; demand(more) && *more; more = store.run_job({})) {
+    for (Result<bool> more = true; demand(more) && *more; more = store.compactor().run_job({})) {
       if (++jobs > 500) return violate("jobs do not end");
     }
-    demand(store.upload());
+    demand(store.remote().upload());
     const Layout layout = store.index()->layout;
     const auto is_deep = [&](const Column& column) { return column.top_deltas() > options_.limits.deltas; };
     if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.columns, is_deep))

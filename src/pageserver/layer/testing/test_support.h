@@ -133,10 +133,10 @@ inline std::vector<std::pair<Lsn, Content>> contents(const std::vector<Version>&
 
 // Compares the store with the model. A failure reports the key and the LSN, but not the differing bytes.
 inline void expect_same(const TimelineStore& store, const Model& model, const Key& key, Lsn at) {
-  const auto versions = store.get_versions(key, at);
+  const auto versions = store.reader().get_versions(key, at);
   ASSERT_TRUE(is_ok(versions)) << to_string(key) << " at " << to_string(at);
   EXPECT_TRUE(contents(*versions) == model.chain(key, at)) << to_string(key) << " at " << to_string(at);
-  const auto latest = store.get_latest(key, at);
+  const auto latest = store.reader().get_latest(key, at);
   ASSERT_TRUE(is_ok(latest)) << to_string(key) << " at " << to_string(at);
   const auto expected = model.all(key, Lsn(), at);
   ASSERT_EQ(latest->has_value(), !expected.empty()) << to_string(key) << " at " << to_string(at);
@@ -149,7 +149,7 @@ inline void expect_same(const TimelineStore& store, const Model& model, const Ke
 inline void expect_same_scan(const TimelineStore& store, const Model& model, const KeyRange& range, Lsn at) {
   std::map<Key, std::pair<Lsn, Content>> found;
   Key last;
-  const Status scanned = store.scan_latest(range, at, [&](const Key& key, const Version& v) {
+  const Status scanned = store.reader().scan_latest(range, at, [&](const Key& key, const Version& v) {
     EXPECT_TRUE(found.empty() || last < key) << "not ascending: " << to_string(key);
     last = key;
     found[key] = {v.lsn, {v.kind, v.will_init, v.bytes.to_bytes()}};

@@ -49,7 +49,7 @@ struct Record {
       const bool is_shared = !puts.empty() && std::ranges::equal(puts.back().bytes, change.bytes);
       puts.push_back({change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
     }
-    return store.write(lsn, puts);
+    return store.writer().write(lsn, puts);
   }
 };
 
@@ -143,7 +143,7 @@ class ToyReader final : public Interpreter {
  private:
   Result<Database> sizes(Lsn at) const {
     Database database;
-    HELIUM_TRY(store_.scan_latest(KeyRange::all_of(KeyKind::kRelSize), at, [&](const Key& key, const Version& version) {
+    HELIUM_TRY(store_.reader().scan_latest(KeyRange::all_of(KeyKind::kRelSize), at, [&](const Key& key, const Version& version) {
       database[key] = {load<Size>(version.bytes.data()), {}, version.lsn};
       return true;
     }));
@@ -151,12 +151,12 @@ class ToyReader final : public Interpreter {
   }
 
   Result<uint64_t> number(const pg::RelTag& rel, uint32_t block, Lsn at) const {
-    HELIUM_ASSIGN(const auto stored, store_.get_latest(Key::rel_size(rel), at));
+    HELIUM_ASSIGN(const auto stored, store_.reader().get_latest(Key::rel_size(rel), at));
     const Size size = stored && stored->kind == ValueKind::kData ? load<Size>(stored->bytes.data()) : Size();
     if (block >= size.blocks) return fail(ErrorCode::kNotFound, "no such block");
     const bool is_copied = block < size.from_blocks;
     const BlockQuery query{Key::rel_block(rel, block), is_copied ? size.from_lsn : Lsn()};
-    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.get_many({&query, 1}, at));
+    HELIUM_ASSIGN(const std::vector<BlockHistory> histories, store_.reader().get_many({&query, 1}, at));
     if (!histories[0].versions) return fail(histories[0].versions.error());
     const std::vector<Version>& versions = *histories[0].versions;
     uint64_t page = 0;
@@ -169,7 +169,7 @@ class ToyReader final : public Interpreter {
       page = version->will_init ? value : redo(page, value);
     }
     // Cache only some pages, because the cache would hide a layer that was removed too early.
-    if (block % 2 == 1) store_.remember(histories[0], SharedBytes::copy_of(padded(page)));
+    if (block % 2 == 1) store_.reader().remember(histories[0], SharedBytes::copy_of(padded(page)));
     return page;
   }
 

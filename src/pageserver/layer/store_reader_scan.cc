@@ -1,6 +1,9 @@
+// StoreReader::scan_latest() merges one cursor for each layer that overlaps the key range.
+
 #include <queue>
 
-#include "pageserver/layer/store_impl.h"
+#include "pageserver/layer/compaction/history.h"
+#include "pageserver/layer/store_reader.h"
 
 namespace helium::layer {
 namespace {
@@ -142,14 +145,14 @@ struct ScanSources {
 
 }  // namespace
 
-Status StoreImpl::scan_latest(const KeyRange& range, Lsn at,
+Status StoreReader::scan_latest(const KeyRange& range, Lsn at,
                               const std::function<bool(const Key&, const Version&)>& visit) const {
   // The LSN is capped at each branch point, so all visible versions of an ancestor are older than those of its branch.
   // The newest version of a key is therefore simply the one with the highest LSN.
   ScanSources found;
   std::vector<KeyRange> open(range.empty() ? 0 : 1, range);
-  for (const StoreImpl* store = this; store != nullptr && !open.empty(); store = store->source_) {
-    const std::shared_ptr<const StoreSnapshot> now = store->state_->snapshot();
+  for (const StoreReader* store = this; store != nullptr && !open.empty(); store = store->source_) {
+    const std::shared_ptr<const StoreSnapshot> now = store->state_.snapshot();
     for (const KeyRange& keys : std::exchange(open, {})) HELIUM_TRY(found.add(*now, keys, at, open));
     at = std::min(at, store->start_lsn_);
   }

@@ -1,7 +1,8 @@
+#include "pageserver/layer/store_writer.h"
+
 #include <fmt/format.h>
 
 #include "common/base/threads/mutex.h"
-#include "pageserver/layer/store_impl.h"
 #include "pageserver/layer/compaction/version_sieve.h"
 
 namespace helium::layer {
@@ -19,14 +20,36 @@ Status check_put(const Put& put) {
   return {};
 }
 
-Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
+StoreWriter::StoreWriter(StoreState& state, const StoreOptions& options, const std::atomic<bool>& stopping,
+                         const Compactor& compactor)
+    : state_(state),
+      options_(options),
+      stopping_(stopping),
+      compactor_(compactor),
+      last_write_lsn_(state.map()->index.disk_consistent_lsn),
+      open_layer_(state.snapshot()->open.get()),
+      frozen_lsn_(state.map()->index.disk_consistent_lsn),
+      metadata_queued_(state.map()->index.metadata),
+      flush_task_(options.scheduler ? &options.scheduler->flushes : nullptr, state.map()->index.timeline_id,
+                  [this] { return flush_step(); }) {}
+
+void StoreWriter::stop() {
+  {
+    const MutexLock lock(queue_mutex_);
+    queue_changed_.notify_all();
+  }
+  flush_task_.end();
+  const MutexLock lock(flush_mutex_);  // waits for a flush that a caller runs on its own thread
+}
+
+Status StoreWriter::write(Lsn lsn, std::span<const Put> puts) {
   for (const Put& put : puts) HELIUM_TRY(check_put(put));
   const MutexLock lock(write_mutex_);
   if (lsn < last_write_lsn_ || lsn <= frozen_lsn_ || lsn == Lsn::max()) {
     return fail(ErrorCode::kInvalid, fmt::format("write at {}: the last write was at {}, frozen is up to {}",
                                                  to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
-  if (lsn <= settled_lsn_.load() && !std::ranges::all_of(puts, may_come_late, &Put::key))
+  if (lsn <= state_.settled_lsn() && !std::ranges::all_of(puts, may_come_late, &Put::key))
     return fail(ErrorCode::kInvalid, fmt::format("write at {}: that LSN is settled", to_string(lsn)));
   last_write_lsn_ = lsn;
   settle(Lsn(lsn.bytes() - 1));
@@ -34,48 +57,46 @@ Status StoreImpl::write(Lsn lsn, std::span<const Put> puts) {
   return {};
 }
 
-void StoreImpl::expect(std::span<const uint64_t> key_hashes) {
+void StoreWriter::expect(std::span<const uint64_t> key_hashes) {
   const MutexLock lock(write_mutex_);
   open_layer_->expect(key_hashes);
 }
 
-void StoreImpl::settle(Lsn lsn) {
-  if (lsn > settled_lsn_.load()) settled_lsn_.store(lsn, std::memory_order_release);
-}
-
-uint64_t StoreImpl::open_bytes() const {
-  const std::shared_ptr<const StoreSnapshot> now = state_->snapshot();
+uint64_t StoreWriter::open_bytes() const {
+  const std::shared_ptr<const StoreSnapshot> now = state_.snapshot();
   return now->open->empty() ? 0 : now->open->memory();
 }
 
-uint64_t StoreImpl::memory_bytes() const {
-  const std::shared_ptr<const StoreSnapshot> now = state_->snapshot();
+uint64_t StoreWriter::memory_bytes() const {
+  const std::shared_ptr<const StoreSnapshot> now = state_.snapshot();
   uint64_t bytes = now->open->empty() ? 0 : now->open->memory();
   for (const auto& layer : now->frozen) bytes += layer->memory();
   return bytes;
 }
 
-bool StoreImpl::should_freeze() const {
+bool StoreWriter::should_freeze() const {
   const uint64_t bytes = open_bytes();
   return bytes > 0 && bytes >= options_.freeze_bytes;
 }
 
-bool StoreImpl::freeze_would_wait() const {
-  const MutexLock lock(mutex_);
+bool StoreWriter::freeze_would_wait() const {
+  const MutexLock lock(queue_mutex_);
   return queue_.size() >= options_.max_frozen_layers;
 }
 
-Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
+Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
   const MutexLock write_lock(write_mutex_);
   if (last_record_lsn < last_write_lsn_ || last_record_lsn < frozen_lsn_ || last_record_lsn == Lsn::max()) {
     return fail(ErrorCode::kInvalid, fmt::format("freeze at {}: the last write was at {}, frozen is up to {}",
                                                  to_string(last_record_lsn), to_string(last_write_lsn_),
                                                  to_string(frozen_lsn_)));
   }
-  MutexLock lock(mutex_);
-  const std::shared_ptr<MemLayer> open = state_->snapshot()->open;
+  MutexLock lock(queue_mutex_);
+  const std::shared_ptr<MemLayer> open = state_.snapshot()->open;
   if (open->empty() && last_record_lsn == frozen_lsn_ && metadata == metadata_queued_) return {};
-  changed_.wait(lock, [this] { return queue_.size() < options_.max_frozen_layers || stopping_; });
+  queue_changed_.wait(lock, [this]() REQUIRES(queue_mutex_) {
+    return queue_.size() < options_.max_frozen_layers || stopping_;
+  });
   if (stopping_) return fail(ErrorCode::kCanceled, "freeze: stopped");
 
   FlushItem item;
@@ -84,8 +105,8 @@ Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
   if (!open->empty()) {
     item.layer = open;
     item.lsns = LsnRange(frozen_lsn_ + 1, last_record_lsn + 1);
-    state_->freeze_open_layer();
-    open_layer_ = state_->snapshot()->open.get();
+    state_.freeze_open_layer();
+    open_layer_ = state_.snapshot()->open.get();
   }
   queue_.push_back(std::move(item));
   metadata_queued_ = std::move(metadata);
@@ -95,8 +116,8 @@ Status StoreImpl::freeze(Lsn last_record_lsn, Bytes metadata) {
   return {};
 }
 
-Status StoreImpl::flush_and_wait() {
-  MutexLock lock(mutex_);
+Status StoreWriter::flush_and_wait() {
+  MutexLock lock(queue_mutex_);
   size_t left = queue_.size();
   lock.unlock();
   for (; left > 0; --left) HELIUM_TRY(flush_oldest());
@@ -106,22 +127,22 @@ Status StoreImpl::flush_and_wait() {
 // Returns true if flushes must wait for compaction. This bounds the cost of reads when WAL arrives faster than jobs
 // run. Flushes do not wait while the level 0 job fails or the timeline is archived, nor for layers of the first
 // release, which kept its whole history in level 0.
-bool StoreImpl::waits_for_jobs() const {
-  const std::shared_ptr<const LayerMap> map = state_->map();
+bool StoreWriter::waits_for_jobs() const {
+  const std::shared_ptr<const LayerMap> map = state_.map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
-  return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 && interpreter_ != nullptr &&
-         !compactor_.level0_is_stuck() && !map->index.is_archived();
+  return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 &&
+         compactor_.interpreter() != nullptr && !compactor_.level0_is_stuck() && !map->index.is_archived();
 }
 
-Result<NextStep> StoreImpl::flush_step() {
+Result<NextStep> StoreWriter::flush_step() {
   if (waits_for_jobs()) return NextStep::kLater;
   HELIUM_ASSIGN(const bool flushed, flush_oldest());
   return flushed ? NextStep::kAtOnce : NextStep::kWhenWoken;
 }
 
-Result<bool> StoreImpl::flush_oldest() {
+Result<bool> StoreWriter::flush_oldest() {
   const MutexLock flush_lock(flush_mutex_);
-  MutexLock lock(mutex_);
+  MutexLock lock(queue_mutex_);
   if (queue_.empty()) return false;
   if (stopping_) return fail(ErrorCode::kCanceled, "flush: stopped");
   FlushItem& item = queue_.front();
@@ -134,13 +155,13 @@ Result<bool> StoreImpl::flush_oldest() {
   item.layer.reset();
   lock.lock();
   queue_.pop_front();
-  changed_.notify_all();
+  queue_changed_.notify_all();
   return true;
 }
 
-Status StoreImpl::flush(FlushItem& item) {
+Status StoreWriter::flush(FlushItem& item) {
   if (item.layer && !item.written) {
-    state_->make_room_for_flush(item.last_record_lsn);
+    state_.make_room_for_flush(item.last_record_lsn);
     HELIUM_ASSIGN(item.written, write_level0(item));
   }
   const auto change = [&](TimelineIndex& index) {
@@ -148,14 +169,14 @@ Status StoreImpl::flush(FlushItem& item) {
     index.metadata = item.metadata;
     if (item.written) index.layout.level0.push_back(*item.written);
   };
-  return state_->publish(change, item.layer.get());
+  return state_.publish(change, item.layer.get());
 }
 
-Result<LayoutEntry> StoreImpl::write_level0(const FlushItem& item) {
+Result<LayoutEntry> StoreWriter::write_level0(const FlushItem& item) {
   const LayerRange range{LayerKind::kDelta, {MemLayer::Iterator(*item.layer).key(), item.layer->last_key().next()}, item.lsns};
-  LayerOutput output(*state_->home(), range, kPackedFast, UINT64_MAX, stopping_);
+  LayerOutput output(*state_.home(), range, kPackedFast, UINT64_MAX, stopping_);
   const Retention everything;
-  VersionSieve sieve({everything, interpreter_, options_.limits.chain_records, range.last_lsn()}, output);
+  VersionSieve sieve({everything, compactor_.interpreter(), options_.limits.chain_records, range.last_lsn()}, output);
   output.begin(range);
   HELIUM_TRY(item.layer->for_each([&](const Key& key, const MemLayer::Entry& entry) {
     return sieve.add(key, {entry.lsn, entry.kind, entry.will_init, {nullptr, entry.value()}},
@@ -171,10 +192,23 @@ Result<LayoutEntry> StoreImpl::write_level0(const FlushItem& item) {
   return output.entries().front();
 }
 
-Status StoreImpl::set_metadata(Bytes metadata) {
+Status StoreWriter::set_metadata(Bytes metadata) {
   const MutexLock lock(write_mutex_);
   metadata_queued_.reset();
-  return state_->publish([&](TimelineIndex& index) { index.metadata = metadata; });
+  return state_.publish([&](TimelineIndex& index) { index.metadata = metadata; });
+}
+
+Status StoreWriter::check_importable() const {
+  const bool has_writes = memory_bytes() > 0;  // checked first, because a flush moves writes from memory to the map
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  const TimelineIndex& index = map->index;
+  if (!index.ancestor && !has_writes && map->files.empty() && index.disk_consistent_lsn == index.start_lsn) return {};
+  return fail(ErrorCode::kInvalid, "import: only into a new timeline without ancestor and without writes");
+}
+
+Result<std::unique_ptr<ImageImport>> StoreWriter::begin_import() {
+  HELIUM_TRY(check_importable());
+  return std::unique_ptr<ImageImport>(new ImageImport(*this));
 }
 
 }  // namespace helium::layer

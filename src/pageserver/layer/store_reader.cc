@@ -1,7 +1,8 @@
+#include "pageserver/layer/store_reader.h"
+
 #include <algorithm>
 
 #include "pageserver/layer/interpreter.h"
-#include "pageserver/layer/store_impl.h"
 #include "pageserver/layer/files/vectored_read.h"
 
 namespace helium::layer {
@@ -24,17 +25,39 @@ bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& 
 
 }  // namespace
 
+StoreReader::StoreReader(const StoreState& state, const StoreOptions& options, const StoreReader* ancestor,
+                         std::function<void()> on_deep_reads)
+    : state_(state),
+      options_(options),
+      start_lsn_(state.map()->index.start_lsn),
+      has_ancestor_(ancestor != nullptr),
+      source_(find_source(ancestor)),
+      on_deep_reads_(std::move(on_deep_reads)) {}
+
+// Returns the nearest ancestor that has data at or before our branch point. A branch has its own versions only after
+// its start LSN. At its start LSN it may have images, which save reads from going to older ancestors.
+const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
+  const auto has_something = [&](const StoreReader& store) {
+    if (!store.has_ancestor_ || store.start_lsn_ < start_lsn_) return true;
+    return std::ranges::any_of(store.state_.map()->index.layout.columns,
+                               [&](const Column& column) { return !entries_for(column.stack, start_lsn_).empty(); });
+  };
+  const StoreReader* source = ancestor;
+  while (source != nullptr && !has_something(*source)) source = source->source_;
+  return source;
+}
+
 // Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
 // whether `at` is retained.
-Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
+Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool asks_cache, Caching caching) const {
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
   size_t ancestors = 0;
-  for (const StoreImpl* store = this;; store = store->source_, ++ancestors) {
-    if (store->ancestor_ && at < store->start_lsn_) continue;
-    const uint64_t cache_id = store->cache_id_;
-    const Lsn settled_before = store->settled_lsn_;  // loaded before the snapshot, so that the snapshot includes it
-    const std::shared_ptr<const StoreSnapshot> snapshot = store->state_->snapshot();
+  for (const StoreReader* store = this;; store = store->source_, ++ancestors) {
+    if (store->has_ancestor_ && at < store->start_lsn_) continue;
+    const uint64_t cache_id = store->state_.cache_id();
+    const Lsn settled_before = store->state_.settled_lsn();  // loaded before the snapshot, so that the snapshot includes it
+    const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
     if (std::exchange(asks_cache, false)) {
       ticket = {cache_id, std::min(at, settled_lsn)};
@@ -47,13 +70,13 @@ Result<CacheTicket> StoreImpl::read(std::span<KeyRead> keys, Lsn at, Until until
     }
     HELIUM_TRY(read.through(*snapshot, at));
     at = std::min(at, store->start_lsn_);
-    if (!store->ancestor_ || !read.wants(at)) break;
+    if (!store->has_ancestor_ || !read.wants(at)) break;
   }
   count_reads(keys, ancestors);
   return ticket;
 }
 
-void StoreImpl::count_reads(std::span<const KeyRead> keys, size_t ancestors) const {
+void StoreReader::count_reads(std::span<const KeyRead> keys, size_t ancestors) const {
   auto& by_files = options_.counters->reads_by_files;
   for (const KeyRead& key : keys) {
     by_files[std::min<size_t>(key.files_visited + key.files_skipped, by_files.size() - 1)].fetch_add(1, std::memory_order_relaxed);
@@ -61,10 +84,10 @@ void StoreImpl::count_reads(std::span<const KeyRead> keys, size_t ancestors) con
     if (key.files_skipped > 0) filter_skips_.fetch_add(key.files_skipped, std::memory_order_relaxed);
   }
   const uint64_t deep = keys.size() * (ancestors / options_.limits.deep_ancestors);
-  if (deep > 0 && (deep_reads_ += deep) % options_.limits.deep_reads < deep) job_task_.wake();
+  if (deep > 0 && (deep_reads_ += deep) % options_.limits.deep_reads < deep) on_deep_reads_();
 }
 
-Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
+Result<std::vector<BlockHistory>> StoreReader::get_many(std::span<const BlockQuery> blocks, Lsn at) const {
   std::vector<KeyRead> keys;
   keys.reserve(blocks.size());
   for (const BlockQuery& block : blocks) {
@@ -85,14 +108,14 @@ Result<std::vector<BlockHistory>> StoreImpl::get_many(std::span<const BlockQuery
   return histories;
 }
 
-void StoreImpl::remember(const BlockHistory& history, SharedBytes page) const {
+void StoreReader::remember(const BlockHistory& history, SharedBytes page) const {
   if (!history.ticket) return;
   const Lsn lsn = history.versions->front().lsn;
   options_.versions->insert(history.ticket.store_id, history.key,
                             {lsn, history.ticket.checked_lsn, Version{lsn, ValueKind::kImage, true, std::move(page)}});
 }
 
-Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) const {
+Result<std::optional<Version>> StoreReader::get_latest(const Key& key, Lsn at) const {
   KeyRead one(key, Lsn());
   HELIUM_ASSIGN(const CacheTicket ticket, read({&one, 1}, at, Until::kFirst, !key.is_block() && !may_come_late(key)));
   HELIUM_TRY(one.status);
@@ -110,18 +133,18 @@ Result<std::optional<Version>> StoreImpl::get_latest(const Key& key, Lsn at) con
   return std::move(newest);
 }
 
-Result<std::vector<Version>> StoreImpl::read_stored(const VersionQuery& query) const {
+Result<std::vector<Version>> StoreReader::read_stored(const VersionQuery& query) const {
   KeyRead one(query.key, query.after);
   HELIUM_TRY(read({&one, 1}, query.at, query.until, false));
   HELIUM_TRY(one.status);
   return std::move(one.found);
 }
 
-Result<std::vector<Version>> StoreImpl::get_versions(const Key& key, Lsn at) const {
+Result<std::vector<Version>> StoreReader::get_versions(const Key& key, Lsn at) const {
   return read_stored({key, at, Lsn(), Until::kWillInit});
 }
 
-Result<std::vector<Version>> StoreImpl::list_versions(const Key& key, Lsn after, Lsn at) const {
+Result<std::vector<Version>> StoreReader::list_versions(const Key& key, Lsn after, Lsn at) const {
   return read_stored({key, at, after, Until::kAll});
 }
 

@@ -1,0 +1,53 @@
+// ImageImport writes the initial contents of a timeline as image layers at start_lsn. StoreWriter::begin_import()
+// creates one. It sorts the images in memory, and writes out the relation blocks or the SLRU blocks whenever they fill
+// a column.
+//
+// Relation blocks and SLRU blocks must each be added in ascending order if they exceed the size of one column. Other
+// keys may come in any order. If a key is added twice, the last value wins. The import keeps in memory one column of
+// relation blocks, one column of SLRU blocks, and all other keys.
+// Not thread safe. Destroying an unfinished import leaves the store unchanged. After a disk error, the import can only
+// be destroyed.
+
+#pragma once
+
+#include <map>
+
+#include "pageserver/layer/files/layer_output.h"
+
+namespace helium::layer {
+
+class StoreWriter;  // pageserver/layer/store_writer.h
+
+class ImageImport {
+ public:
+  // Adds a value of kind kImage, kZeroPage or kData. Copies the bytes.
+  Status add(const Key& key, ValueKind kind, ByteView bytes);
+  // Atomically makes the images and `metadata` durable, with disk_consistent_lsn() == start_lsn.
+  Status finish(Bytes metadata);
+
+ private:
+  friend class StoreWriter;
+
+  struct Blocks {
+    Key from;  // blocks before this key have been written to `spilled`
+    LayerOutput spilled;
+    uint64_t in_memory = 0;
+  };
+
+  explicit ImageImport(StoreWriter& writer);
+  LayerRange image_of(const KeyRange& keys) const;
+  LayerOutput new_output() const;
+  Blocks& blocks_like(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
+  Status spill_if_full(const Key& key);
+  Status write(LayerOutput& output, const KeyRange& keys);
+
+  StoreWriter& writer_;
+  const Lsn start_lsn_;
+  Blocks slru_blocks_{KeyRange::all_of(KeyKind::kSlruBlock).start, new_output()};
+  Blocks rel_blocks_{KeyRange::all_of(KeyKind::kRelBlock).start, new_output()};
+  LayerOutput unspilled_ = new_output();  // takes everything that is still in memory at finish()
+  Layout layout_;
+  std::map<Key, Version> images_;
+};
+
+}  // namespace helium::layer

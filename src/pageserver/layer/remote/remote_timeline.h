@@ -1,0 +1,50 @@
+// RemoteTimeline manages where the layers of a TimelineStore are. It uploads them to the object store in the background
+// (uploader.h), evicts them from the local disk, and archives the timeline.
+//
+// Without an object store, flushed data counts as uploaded. All functions are safe from any thread. Errors: see
+// store.h.
+
+#pragma once
+
+#include "pageserver/layer/compaction/compactor.h"
+#include "pageserver/layer/compaction/scheduler.h"
+#include "pageserver/layer/remote/uploader.h"
+#include "pageserver/layer/store_state.h"
+
+namespace helium::layer {
+
+class RemoteTimeline {
+ public:
+  RemoteTimeline(StoreState& state, const StoreOptions& options, const std::atomic<bool>& stopping,
+                 Compactor& compactor);
+
+  // Enables uploads. See Uploader::begin() for the arguments.
+  void begin_uploads(const RemoteObjects& there, UnixSeconds remove_from);
+  // Uploads all flushed data under our claim, and removes objects that are no longer needed.
+  Status upload();
+  // WAL up to this LSN will never be needed again. Returns 0 until this run of the process has uploaded an index.
+  Lsn remote_consistent_lsn() const;
+  Lsn uploaded_lsn() const;  // includes uploads of earlier runs; for display, not for releasing WAL
+  void evict();              // removes uploaded layers from the local disk
+  // Uploads all flushed data and removes it from the local disk. Jobs and the cutoff are paused until more data is
+  // flushed or unarchive() is called.
+  Status archive();
+  // Ends the archived state, and downloads the layers that reads at the end of the timeline need.
+  Status unarchive();
+
+ private:
+  friend class TimelineStore;
+
+  void wake() { upload_task_.wake(); }
+  void stop();  // Waits for a running upload. `stopping` must already be true.
+  Result<NextStep> upload_step();
+
+  StoreState& state_;
+  const StoreOptions& options_;
+  const std::atomic<bool>& stopping_;
+  Compactor& compactor_;
+  Uploader uploader_;
+  Task upload_task_;
+};
+
+}  // namespace helium::layer
