@@ -23,7 +23,9 @@ StoreState::StoreState(const std::filesystem::path& dir, const StoreOptions& opt
 Result<std::unique_ptr<StoreState>> StoreState::open(const std::filesystem::path& dir, const StoreOptions& options,
                                                      TimelineIndex index) {
   std::unique_ptr<StoreState> state(new StoreState(dir, options, index.timeline_id));
+  const MutexLock publish_lock(state->publish_mutex_);
   HELIUM_ASSIGN(LayerMap::Files files, state->open_files(index));
+  const MutexLock snapshot_lock(state->snapshot_mutex_);
   state->snapshot_ = std::make_shared<const StoreSnapshot>(StoreSnapshot{
       std::make_shared<MemLayer>(), {}, std::make_shared<const LayerMap>(LayerMap{std::move(index), std::move(files)})});
   return state;
@@ -72,7 +74,7 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
 }
 
 void StoreState::remove_leftovers(Lsn upto) {
-  std::erase_if(leftovers_, [&](const LayerDesc& layer) {
+  std::erase_if(leftovers_, [&](const LayerDesc& layer) REQUIRES(publish_mutex_) {
     if (layer.range.last_lsn() > upto && layer.range.lsns.start() > birth_lsn_) return false;
     const std::string path = home_->folder + "/" + layer_name(layer);
     log::info("removing a layer file that the index does not name", {{"path", path}});

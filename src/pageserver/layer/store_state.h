@@ -67,9 +67,9 @@ class StoreState {
 
  private:
   StoreState(const std::filesystem::path& dir, const StoreOptions& options, const TimelineId& timeline);
-  Result<LayerMap::Files> open_files(const TimelineIndex& index);
+  Result<LayerMap::Files> open_files(const TimelineIndex& index) REQUIRES(publish_mutex_);
   void change_snapshot(const std::function<void(StoreSnapshot&)>& change);
-  void remove_leftovers(Lsn upto);
+  void remove_leftovers(Lsn upto) REQUIRES(publish_mutex_);
 
   const std::string index_path_;
   const std::function<UnixSeconds()> clock_;
@@ -78,16 +78,16 @@ class StoreState {
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
   Mutex publish_mutex_;
-  // Files left by an earlier run. This and the next members are guarded by publish_mutex_.
-  std::vector<LayerDesc> leftovers_;
-  std::vector<LayerDesc> in_doubt_;   // layers that an index whose write failed may reference
+  // Files left by an earlier run.
+  std::vector<LayerDesc> leftovers_ GUARDED_BY(publish_mutex_);
+  std::vector<LayerDesc> in_doubt_ GUARDED_BY(publish_mutex_);   // layers that an index whose write failed may reference
   // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
-  Lsn birth_lsn_;
-  bool is_closed_ = false;
-  uint32_t generation_ = 0;
+  Lsn birth_lsn_ GUARDED_BY(publish_mutex_);
+  bool is_closed_ GUARDED_BY(publish_mutex_) = false;
+  uint32_t generation_ GUARDED_BY(publish_mutex_) = 0;
 
   mutable Mutex snapshot_mutex_;
-  std::shared_ptr<const StoreSnapshot> snapshot_;
+  std::shared_ptr<const StoreSnapshot> snapshot_ GUARDED_BY(snapshot_mutex_);
 };
 
 }  // namespace helium::layer

@@ -240,6 +240,11 @@ Status TenantStore::mark_deleted(const TimelineId& id) {
   return disk.sync_folder(dir_ / "timelines");
 }
 
+std::map<TimelineId, std::optional<TimelineId>> TenantStore::pending_removals() const {
+  const MutexLock lock(mutex_);
+  return removals_;
+}
+
 bool TenantStore::has_removals() const {
   const MutexLock lock(mutex_);
   return !removals_.empty();
@@ -247,7 +252,7 @@ bool TenantStore::has_removals() const {
 
 Status TenantStore::finish_removals(const std::function<Status(const TimelineId&)>& also) {
   HELIUM_TRY(check_attached());
-  for (const auto& [id, ancestor_id] : std::map(removals_)) {
+  for (const auto& [id, ancestor_id] : pending_removals()) {
     HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));  // the rename may not have been synced yet
     if (options_.remote) HELIUM_TRY(options_.remote->remove_timeline(id));
     if (also) HELIUM_TRY(also(id));

@@ -97,9 +97,11 @@ class TenantStore {
   Member open(const TimelineId& id, const Result<TimelineIndex>& index) const;
   std::optional<Member> find(const TimelineId& id) const;
   void put(Member member);
+  std::map<TimelineId, std::optional<TimelineId>> pending_removals() const;  // returns a copy of removals_
   Status prepare_store_for(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
   // tenant_store_promote.cc
+  std::optional<TimelineId> first_unfinished_promotion() const;
   Status upload_all_concerned(const Member& branch);
   Status finish_promotion(Member root, const OnReplaced& on_replaced);
   Status reopen_trees(std::set<TimelineId> tops, const OnReplaced& on_replaced);
@@ -118,13 +120,15 @@ class TenantStore {
   UnixSeconds remove_from_ = 0;
   std::map<TimelineId, Error> unreadable_;  // newer indexes in the object store that could not be decoded
 
-  mutable Mutex mutex_;  // guards the members below; never held during disk I/O
-  std::map<TimelineId, Member> members_;
-  std::set<TimelineId> being_created_, tombstones_, promotions_;
+  mutable Mutex mutex_;  // never held during disk I/O
+  std::map<TimelineId, Member> members_ GUARDED_BY(mutex_);
+  std::set<TimelineId> being_created_ GUARDED_BY(mutex_);
+  std::set<TimelineId> tombstones_ GUARDED_BY(mutex_);
+  std::set<TimelineId> promotions_ GUARDED_BY(mutex_);
   // Timelines that have layers but no index in the object store. The layers are kept until the timeline is deleted.
-  std::set<TimelineId> without_index_;
+  std::set<TimelineId> without_index_ GUARDED_BY(mutex_);
   // Pending deletions, each with the ancestor that holds its branch point.
-  std::map<TimelineId, std::optional<TimelineId>> removals_;
+  std::map<TimelineId, std::optional<TimelineId>> removals_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::layer

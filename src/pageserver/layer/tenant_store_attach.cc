@@ -77,7 +77,7 @@ Status TenantStore::claim(Take take) {
   if (is_foreign) {
     // Abandon the deletions that we did not finish while we owned the tenant. Other owners may have kept using those
     // timelines.
-    for (const auto& [id, ancestor_id] : removals_) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
+    for (const auto& [id, ancestor_id] : pending_removals()) HELIUM_TRY(options_.disk->remove_tree(folder_of(id, kDeletedSuffix)));
     HELIUM_TRY(options_.disk->sync_folder(dir_ / "timelines"));
     const MutexLock lock(mutex_);
     removals_.clear();
@@ -108,11 +108,12 @@ Status TenantStore::claim(Take take) {
 Status TenantStore::catch_up(const Listing& listing) {
   std::vector<TimelineIndex> later;
   std::vector<TimelineId> deleted;
+  const auto removals = pending_removals();
   bool must_load = std::exchange(was_interrupted_, true);
   for (const auto& [id, there] : listing) {
     const std::optional<Member> here = find(id);
     const bool is_ours = here && here->store && there.newest().generation == options_.remote->generation();
-    if (removals_.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
+    if (removals.contains(id) || unreadable_.contains(id) || is_ours || (here && there.newest() <= here->loaded)) continue;
     // This is an unfinished creation, or the interrupted first upload from another disk, which may come back.
     if (there.indexes.empty()) {
       const MutexLock lock(mutex_);

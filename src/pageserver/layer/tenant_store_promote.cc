@@ -107,11 +107,16 @@ Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
   return {};
 }
 
+std::optional<TimelineId> TenantStore::first_unfinished_promotion() const {
+  const MutexLock lock(mutex_);
+  return promotions_.empty() ? std::nullopt : std::optional(*promotions_.begin());
+}
+
 Status TenantStore::finish_promotions(const OnReplaced& on_replaced) {
   HELIUM_TRY(check_attached());
-  while (!promotions_.empty()) {
+  while (const std::optional<TimelineId> id = first_unfinished_promotion()) {
     HELIUM_TRY(check_none_is_broken(members()));
-    HELIUM_TRY(finish_promotion(*find(*promotions_.begin()), on_replaced));
+    HELIUM_TRY(finish_promotion(*find(*id), on_replaced));
   }
   return {};
 }

@@ -51,7 +51,8 @@ class History {
   Status publish_lease(LsnAndTime lease);
   Status publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interpreter& interpreter);
   Retention narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& leases);
-  Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
+  Status add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter)
+      REQUIRES(change_mutex_);
 
   StoreState& state_;
   const StoreOptions& options_;
@@ -60,13 +61,13 @@ class History {
   History* const ancestor_;
   const Lsn start_lsn_;
 
-  Mutex change_mutex_;  // serializes changes of the index; lock it before mutex_
+  Mutex change_mutex_;  // Serializes changes of the leases and the cutoff. Lock it before mutex_
   // Cached results of Interpreter::points_read_from(), which never change.
-  std::map<RetainedPoint, std::vector<RetainedPoint>> read_from_;
+  std::map<RetainedPoint, std::vector<RetainedPoint>> read_from_ GUARDED_BY(change_mutex_);
 
-  Mutex mutex_;   // guards the members below; never held during disk I/O
-  Retention granted_;  // the index retains at least these LSNs
-  std::map<TimelineId, Lsn> branch_points_;
+  Mutex mutex_;   // never held during disk I/O
+  Retention granted_ GUARDED_BY(mutex_);  // the index retains at least these LSNs
+  std::map<TimelineId, Lsn> branch_points_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::layer

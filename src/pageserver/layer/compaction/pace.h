@@ -24,6 +24,7 @@ class Pace {
     return paid_at_ = std::max(paid_at_, now - std::chrono::seconds(1)) + std::chrono::duration_cast<Clock::duration>(cost);
   }
 
+  // Accounts for `bytes`, and sleeps until they are within the limit or `canceled` is true.
   void spend(uint64_t bytes, const std::atomic<bool>& canceled) {
     const Clock::time_point until = book(bytes, Clock::now());
     while (!canceled && Clock::now() < until) std::this_thread::sleep_for(std::chrono::milliseconds(10));
@@ -32,7 +33,7 @@ class Pace {
  private:
   const uint64_t bytes_per_second_;
   Mutex mutex_;
-  Clock::time_point paid_at_;
+  Clock::time_point paid_at_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::layer

@@ -32,24 +32,27 @@ void Lane::work() {
       due_changed_.wait(lock);
       continue;
     }
-    const auto [when, task] = *due_.begin();
+    const TimePoint when = due_.begin()->first;
+    Task& task = *due_.begin()->second;
     if (when > std::chrono::steady_clock::now()) {
       due_changed_.wait_until(lock, when);
       continue;
     }
     due_.erase(due_.begin());
-    task->is_running_ = true;
-    task->is_woken_ = false;
+    task.lane_->mutex_.assume_held();  // task.lane_ is this lane
+    task.is_running_ = true;
+    task.is_woken_ = false;
     lock.unlock();
-    const Result<NextStep> next = task->step_();
+    const Result<NextStep> next = task.step_();
     lock.lock();
-    task->is_running_ = false;
-    after_step_locked(*task, next);
+    task.is_running_ = false;
+    after_step_locked(task, next);
     step_ended_.notify_all();
   }
 }
 
 void Lane::after_step_locked(Task& task, const Result<NextStep>& next) {
+  task.lane_->mutex_.assume_held();  // task.lane_ is this lane
   if (task.has_ended_ || (!next && next.error().code == ErrorCode::kCanceled)) return;
   const bool was_failing = task.retry_delay_ != kNoDelay;
   if (!next) {
@@ -64,6 +67,7 @@ void Lane::after_step_locked(Task& task, const Result<NextStep>& next) {
 }
 
 void Lane::enqueue_locked(Task& task, std::chrono::milliseconds delay) {
+  task.lane_->mutex_.assume_held();  // task.lane_ is this lane
   due_.erase({task.due_, &task});
   task.due_ = std::chrono::steady_clock::now() + delay;
   task.is_woken_ = delay == kNoDelay;
@@ -83,7 +87,7 @@ void Task::end() {
   MutexLock lock(lane_->mutex_);
   has_ended_ = true;
   lane_->due_.erase({due_, this});
-  lane_->step_ended_.wait(lock, [this] { return !is_running_; });
+  lane_->step_ended_.wait(lock, [this]() REQUIRES(lane_->mutex_) { return !is_running_; });
 }
 
 const std::shared_ptr<Scheduler>& Scheduler::process_wide() {

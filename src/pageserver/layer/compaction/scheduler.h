@@ -33,14 +33,14 @@ class Lane {
   friend class Task;
   using TimePoint = std::chrono::steady_clock::time_point;
   void work();
-  void enqueue_locked(Task& task, std::chrono::milliseconds delay);
-  void after_step_locked(Task& task, const Result<NextStep>& next);
+  void enqueue_locked(Task& task, std::chrono::milliseconds delay) REQUIRES(mutex_);
+  void after_step_locked(Task& task, const Result<NextStep>& next) REQUIRES(mutex_);
 
   const std::string what_;
   Mutex mutex_;  // also guards the state of the tasks
   CondVar due_changed_, step_ended_;
-  std::set<std::pair<TimePoint, Task*>> due_;
-  bool stopping_ = false;
+  std::set<std::pair<TimePoint, Task*>> due_ GUARDED_BY(mutex_);
+  bool stopping_ GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_;
 };
 
@@ -59,9 +59,11 @@ class Task {
   Lane* const lane_;
   const TimelineId timeline_;
   const std::function<Result<NextStep>()> step_;
-  Lane::TimePoint due_;
-  std::chrono::milliseconds retry_delay_{0};  // 0 if the last step succeeded
-  bool is_running_ = false, is_woken_ = false, has_ended_ = false;
+  Lane::TimePoint due_ GUARDED_BY(lane_->mutex_);
+  std::chrono::milliseconds retry_delay_ GUARDED_BY(lane_->mutex_){0};  // 0 if the last step succeeded
+  bool is_running_ GUARDED_BY(lane_->mutex_) = false;
+  bool is_woken_ GUARDED_BY(lane_->mutex_) = false;
+  bool has_ended_ GUARDED_BY(lane_->mutex_) = false;
 };
 
 struct Scheduler {

@@ -15,8 +15,8 @@ namespace {
 // The huge pages of a flushed layer are reused for the next open layer, because the kernel would have to zero new ones.
 // The spare pages form a linked list: each page starts with the address of the next.
 Mutex spare_huge_pages_mutex;
-void* spare_huge_pages = nullptr;
-uint64_t spare_bytes = 0;
+void* spare_huge_pages GUARDED_BY(spare_huge_pages_mutex) = nullptr;
+uint64_t spare_bytes GUARDED_BY(spare_huge_pages_mutex) = 0;
 
 void* take_spare_huge_page(uint64_t leave_bytes = 0) {
   const MutexLock lock(spare_huge_pages_mutex);

@@ -70,7 +70,9 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
   const Extents extents = extents_of(offset, size);
   MutexLock lock(mutex_);
   if (coming_.contains(extents.first)) HELIUM_TRY(ReachLimit::allows(Reach::kObjectStore));
-  fetched_.wait(lock, [&] { return !coming_.contains(extents.first) || home_->budget->store_is_away_; });
+  fetched_.wait(lock, [&]() REQUIRES(mutex_) {
+    return !coming_.contains(extents.first) || home_->budget->store_is_away_;
+  });
   bool is_in_part = !have_.empty();
   for (size_t i = extents.first; i < extents.end && is_in_part; ++i) is_in_part = have_[i];
   if (!is_whole_ && !is_in_part && home_->store) return decoded(fetch_and_keep(offset, size, lock));
@@ -120,8 +122,8 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   return bytes;
 }
 
-// Returns with `lock` released.
-Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) {
+// Returns with `lock` released. The analysis is off because it cannot follow a lock that is passed by reference.
+Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) NO_THREAD_SAFETY_ANALYSIS {
   const Extents extents = extents_of(offset, size);
   const uint64_t begin = extents.first * home_->extent_bytes;
   coming_.insert(extents.first);

@@ -49,9 +49,9 @@ class DiskBudget {
   const uint64_t limit_bytes_;
   std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, uses_{0};
   std::atomic<bool> store_is_away_{false};  // the last fetch found the object store unavailable
-  Mutex probe_mutex_;
+  Mutex probe_mutex_;  // Serializes fetches while the object store is unavailable.
   Mutex mutex_;  // lock it before the mutex of a layer
-  std::set<LayerBytes*> layers_;
+  std::set<LayerBytes*> layers_ GUARDED_BY(mutex_);
 };
 
 // The context that all layers of one timeline share.
@@ -102,12 +102,12 @@ class LayerBytes {
     size_t first, end;
   };
 
-  std::string part_path() const;
+  std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
-  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock);
-  Status keep_locked(Extents extents, ByteView bytes);
-  void drop_locked();
+  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_);
+  Status keep_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);
+  void drop_locked() REQUIRES(mutex_);
 
   const std::shared_ptr<const LayerHome> home_;
   const std::string name_;
@@ -115,13 +115,13 @@ class LayerBytes {
   std::atomic<bool> is_stored_{false}, is_retired_{false};
   std::atomic<uint64_t> last_use_, local_bytes_{0};
 
-  // Guards the members below. It is held while extents are written, but never during an object store request.
+  // This mutex is held while extents are written, but never during an object store request.
   Mutex mutex_;
   CondVar fetched_;
-  bool is_whole_;
-  uint64_t copy_ = 0;       // changes whenever the local file is removed or renamed
-  std::vector<bool> have_;  // one flag per extent; empty if there is no partial file
-  std::set<size_t> coming_;  // the first extent of each fetch in progress
+  bool is_whole_ GUARDED_BY(mutex_);
+  uint64_t copy_ GUARDED_BY(mutex_) = 0;       // changes whenever the local file is removed or renamed
+  std::vector<bool> have_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
+  std::set<size_t> coming_ GUARDED_BY(mutex_);  // the first extent of each fetch in progress
 };
 
 }  // namespace helium::layer

@@ -87,9 +87,9 @@ class LayerFile {
   const LayerDesc desc_;
   mutable LayerBytes bytes_;
   const uint64_t file_id_;
-  mutable Mutex mutex_;                        // guards the assignment of header_
-  mutable std::atomic<bool> header_loaded_{false};  // once true, header_ no longer changes
-  mutable LayerHeader header_;
+  mutable Mutex mutex_;
+  mutable std::atomic<bool> header_loaded_{false};  // once true, header_ is constant and may be read without mutex_
+  mutable LayerHeader header_ GUARDED_BY(mutex_);
 };
 
 // Iterates over the versions of a layer in ascending (key, LSN) order. Pins one data block and one index page.

@@ -49,7 +49,7 @@ class ShardedLru {
     if (bytes > shard_capacity_) return;
     Shard& shard = shard_of(id);
     Items evicted;  // freed after the lock is released
-    const auto evict = [&](typename Items::iterator item) {
+    const auto evict = [&](typename Items::iterator item) REQUIRES(shard.mutex) {
       shard.bytes -= item->bytes;
       evicted.splice(evicted.end(), shard.items, item);
     };
@@ -90,9 +90,11 @@ class ShardedLru {
   };
   struct Shard {
     mutable Mutex mutex;
-    Items items;  // most recently used first
-    std::unordered_map<Id, typename Items::iterator, Hash> by_id;
-    uint64_t bytes = 0, hits = 0, misses = 0;
+    Items items GUARDED_BY(mutex);  // most recently used first
+    std::unordered_map<Id, typename Items::iterator, Hash> by_id GUARDED_BY(mutex);
+    uint64_t bytes GUARDED_BY(mutex) = 0;
+    uint64_t hits GUARDED_BY(mutex) = 0;
+    uint64_t misses GUARDED_BY(mutex) = 0;
   };
 
   Shard& shard_of(const Id& id) { return shards_[(id.hash() >> 40) % kShards]; }

@@ -29,7 +29,7 @@ class Uploader {
   // Removes objects that the uploaded index no longer references. Call it after upload(). Layers that readers still use
   // are left for a later call.
   Status remove_unnamed();
-  void wait() const { const MutexLock lock(mutex_); }
+  void wait() const { const MutexLock lock(mutex_); }  // waits for a running upload or removal
 
   Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
   Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // the latest upload by this run; 0 before the first
@@ -40,23 +40,23 @@ class Uploader {
     // The highest sequence of an index that references this layer and was, or may have been, uploaded.
     uint64_t named_at = 0;
   };
-  Status put_layers(const LayerMap& map);
-  Status take_own_version();
+  Status put_layers(const LayerMap& map) REQUIRES(mutex_);
+  Status take_own_version() REQUIRES(mutex_);
 
   StoreState& state_;
   const StoreOptions& options_;
   const std::atomic<bool>& canceled_;
   std::atomic<uint64_t> uploaded_lsn_{0}, confirmed_lsn_{0};
 
-  // Guards the members below. It is held during uploads, and nothing but uploading needs it.
+  // This mutex is held during uploads, and nothing but uploading needs it.
   mutable Mutex mutex_;
-  bool has_begun_ = false;
-  UnixSeconds remove_from_ = 0;
+  bool has_begun_ GUARDED_BY(mutex_) = false;
+  UnixSeconds remove_from_ GUARDED_BY(mutex_) = 0;
   // The local index version at begin(). The object store may have different content under that version.
-  IndexVersion found_;
-  IndexVersion uploaded_;
-  std::set<IndexVersion> indexes_;
-  std::map<std::string, StoredLayer> layers_;  // the layers that may be in the object store, by name
+  IndexVersion found_ GUARDED_BY(mutex_);
+  IndexVersion uploaded_ GUARDED_BY(mutex_);
+  std::set<IndexVersion> indexes_ GUARDED_BY(mutex_);
+  std::map<std::string, StoredLayer> layers_ GUARDED_BY(mutex_);  // the layers that may be in the object store, by name
 };
 
 }  // namespace helium::layer

@@ -162,9 +162,9 @@ class FaultDisk : public Disk {
     const std::unique_ptr<WritableFile> real_;
   };
 
-  Status step() {
+  Status step() REQUIRES(mutex_) {
     const uint64_t operation = operations_++;
-    if (operation == fail_once_) return fail(ErrorCode::kIo, "a passing failure");
+    if (operation == fail_once_) return fail(ErrorCode::kIo, "injected transient failure");
     if (operation >= cut_before_) return fail(ErrorCode::kIo, "the power is off");
     return {};
   }
@@ -174,15 +174,15 @@ class FaultDisk : public Disk {
   }
 
   mutable Mutex mutex_;
-  std::mt19937_64 random_;
-  uint64_t operations_ = 0;
-  uint64_t cut_before_ = UINT64_MAX;
-  uint64_t fail_once_ = UINT64_MAX;
-  bool full_ = false;
-  std::function<Status()> before_read_;
-  std::map<std::filesystem::path, uint64_t> unsynced_;  // number of synced bytes of each file
-  std::set<std::filesystem::path> new_names_;
-  std::map<std::filesystem::path, std::optional<Bytes>> replaced_;  // content of each path before an unsynced rename
+  std::mt19937_64 random_ GUARDED_BY(mutex_);
+  uint64_t operations_ GUARDED_BY(mutex_) = 0;
+  uint64_t cut_before_ GUARDED_BY(mutex_) = UINT64_MAX;
+  uint64_t fail_once_ GUARDED_BY(mutex_) = UINT64_MAX;
+  bool full_ GUARDED_BY(mutex_) = false;
+  std::function<Status()> before_read_ GUARDED_BY(mutex_);
+  std::map<std::filesystem::path, uint64_t> unsynced_ GUARDED_BY(mutex_);  // number of synced bytes of each file
+  std::set<std::filesystem::path> new_names_ GUARDED_BY(mutex_);
+  std::map<std::filesystem::path, std::optional<Bytes>> replaced_ GUARDED_BY(mutex_);  // content of each path before an unsynced rename
 };
 
 }  // namespace helium::layer
