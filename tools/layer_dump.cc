@@ -24,8 +24,8 @@ Status dump_index(ByteView bytes) {
   fmt::print("timeline {}\nstart_lsn {}\ndisk_consistent_lsn {}\n", to_string(index.timeline_id),
              to_string(index.start_lsn), to_string(index.disk_consistent_lsn));
   if (index.ancestor) fmt::print("ancestor {} at {}\n", to_string(index.ancestor->id), to_string(index.ancestor->lsn));
-  if (index.inherited_lsn.is_valid()) fmt::print("promoted, with the history from {} on\n", to_string(index.inherited_lsn));
-  if (index.former_ancestor.is_valid()) fmt::print("still leaving {}\n", to_string(index.former_ancestor));
+  if (index.inherited_lsn.is_valid()) fmt::print("promoted, with inherited history from {}\n", to_string(index.inherited_lsn));
+  if (index.former_ancestor.is_valid()) fmt::print("unfinished promotion, former ancestor {}\n", to_string(index.former_ancestor));
   if (index.is_archived()) fmt::print("archived\n");
   fmt::print("generation {}\nsequence {}\nmetadata {} bytes\ngc_cutoff_lsn {}\n", index.version.generation, index.version.sequence,
              index.metadata.size(), to_string(index.retention.cutoff_lsn));
@@ -42,11 +42,11 @@ Status dump_index(ByteView bytes) {
     fmt::print("{}\n", title);
     for (auto entry = stack.rbegin(); entry != stack.rend(); ++entry) {
       fmt::print("  {:5} up to {:>12}, weight {:>10}, {}\n", to_string(entry->covers.kind), to_string(entry->covers.last_lsn()),
-                 entry->weight, entry->layer ? fmt::format("of layer {:016x}", entry->layer->identity()) : "nothing lives");
+                 entry->weight, entry->layer ? fmt::format("of layer {:016x}", entry->layer->identity()) : "no live keys");
     }
   };
   print_stack("level 0", index.layout.level0);
-  for (const Column& column : index.layout.columns) print_stack("column from " + to_string(column.keys.start), column.stack);
+  for (const Column& column : index.layout.columns) print_stack("key partition from " + to_string(column.keys.start), column.stack);
   return {};
 }
 
@@ -99,11 +99,11 @@ Status dump(const std::filesystem::path& path, bool entries) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  CLI::App app{"Lists what a layer file or a timeline's index holds, and checks it."};
+  CLI::App app{"Print and verify the contents of layer files and timeline index files."};
   std::vector<std::string> paths;
   bool entries = false;
-  app.add_option("file", paths, "layer files or index files")->required();
-  app.add_flag("-e,--entries", entries, "list every version: key, LSN, kind, size");
+  app.add_option("file", paths, "Layer files or index files to print.")->required();
+  app.add_flag("-e,--entries", entries, "Also list the key, LSN, kind and size of every version.");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
@@ -112,7 +112,7 @@ int main(int argc, char** argv) {
   for (const std::string& path : paths) {
     if (paths.size() > 1) fmt::print("{}:\n", path);
     if (const Status done = dump(path, entries); !done) {
-      fmt::print(stderr, "layer_dump: {}: {}\n", path, done.error().message);
+      fmt::print(stderr, "layer_dump: {}: {}\n", path, done.error().full_text());
       return 1;
     }
   }

@@ -10,7 +10,7 @@ ImageImport::ImageImport(StoreWriter& writer) : writer_(writer), start_lsn_(writ
 Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
   HELIUM_TRY(check_put({key, kind, true, bytes}));
   if (kind == ValueKind::kRecord || kind == ValueKind::kTombstone) {
-    return fail(ErrorCode::kInvalid, "import " + to_string(key) + ": a " + to_string(kind) + " is no image");
+    return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": a " + to_string(kind) + " is not an image");
   }
   if (key.is_block()) HELIUM_TRY(spill_if_full(key));
   images_[key] = {start_lsn_, kind, true, SharedBytes::copy_of(bytes)};
@@ -49,7 +49,7 @@ LayerOutput ImageImport::new_output() const {
 
 Status ImageImport::spill_if_full(const Key& key) {
   Blocks& blocks = blocks_like(key);
-  if (key < blocks.from) return fail(ErrorCode::kInvalid, "import " + to_string(key) + ": blocks must ascend");
+  if (key < blocks.from) return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": blocks are not in ascending order");
   if (++blocks.in_memory * kPageBytes <= writer_.options_.limits.column_bytes || key == blocks.from) return {};
   HELIUM_TRY(write(blocks.spilled, {blocks.from, key}));
   layout_.split(key, nullptr);

@@ -1,10 +1,10 @@
 // ImageImport writes the initial contents of a timeline as image layers at start_lsn. StoreWriter::begin_import()
 // creates one. It sorts the images in memory, and writes out the relation blocks or the SLRU blocks whenever they fill
-// a column.
+// a partition.
 //
-// Relation blocks and SLRU blocks must each be added in ascending order if they exceed the size of one column. Other
-// keys may come in any order. If a key is added twice, the last value wins. The import keeps in memory one column of
-// relation blocks, one column of SLRU blocks, and all other keys.
+// Relation blocks and SLRU blocks must each be added in ascending order if they exceed the size of one partition. Other
+// keys may come in any order. If a key is added twice, the last value wins. The import keeps in memory one partition of
+// relation blocks, one partition of SLRU blocks, and all other keys.
 // Not thread safe. Destroying an unfinished import leaves the store unchanged. After a disk error, the import can only
 // be destroyed.
 

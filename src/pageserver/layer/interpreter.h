@@ -21,7 +21,7 @@ class LiveBlocks {
   void add(const KeyRange& blocks);  // Adds the blocks of one fork or segment. Ranges must be added in ascending order.
 
   bool contains(const Key& key) const;  // always true for keys other than blocks and zero ranges
-  uint64_t count(const KeyRange& keys) const;
+  uint64_t count(const KeyRange& keys) const;  // returns the number of live blocks in the range
 
  private:
   std::vector<KeyRange> runs_;

@@ -58,7 +58,7 @@ Key Key::next() const {
   for (size_t i = kKeySize; i-- > 0;) {
     if (++key.bytes_[i] != 0) return key;
   }
-  CHECK(!"the largest key has no next");
+  CHECK(!"the maximum key has no successor");
   return key;
 }
 

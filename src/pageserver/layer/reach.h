@@ -11,7 +11,8 @@
 
 namespace helium::layer {
 
-enum class Reach { kMemory, kDisk, kObjectStore };  // kMemory includes the kernel's page cache
+// The storage tiers, fastest first. kMemory includes the kernel's page cache.
+enum class Reach { kMemory, kDisk, kObjectStore };
 
 class ReachLimit {
  public:
@@ -22,6 +23,7 @@ class ReachLimit {
 
   bool was_exceeded() const { return was_exceeded_; }
 
+  // Returns true if the current thread may wait for the given tier.
   static bool includes(Reach reach) { return current_ == nullptr || reach <= current_->reach_; }
 
   // Call this before accessing the tier `reach`. If the limit excludes that tier, it fails and marks the limit as
@@ -29,7 +31,7 @@ class ReachLimit {
   static Status allows(Reach reach) {
     if (includes(reach)) return {};
     current_->was_exceeded_ = true;
-    return fail(ErrorCode::kUnavailable, "out of reach");
+    return fail(ErrorCode::kUnavailable, "the read needs a slower storage tier than this thread may wait for");
   }
 
  private:

@@ -34,9 +34,9 @@ StoreOptions StoreOptions::defaults() {
 
 Result<std::shared_ptr<TimelineStore>> TimelineStore::create(const fs::path& dir, CreateOptions create) {
   Disk& disk = *create.store.disk;
-  if (!create.start_lsn.is_valid()) return fail(ErrorCode::kInvalid, "create timeline: start_lsn is 0");
+  if (!create.start_lsn.is_valid()) return fail(ErrorCode::kInvalid, "could not create timeline: start_lsn is 0");
   if (disk.exists(dir / "index"))
-    return fail(ErrorCode::kExists, "create timeline in '" + dir.string() + "': there is one already");
+    return fail(ErrorCode::kExists, "could not create timeline: directory '" + dir.string() + "' already has one");
   TimelineIndex index;
   index.timeline_id = create.timeline_id;
   index.start_lsn = index.disk_consistent_lsn = create.start_lsn;
@@ -44,7 +44,7 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::create(const fs::path& dir
   if (create.store.remote) index.version.generation = create.store.remote->generation();
   if (create.ancestor) {
     if (create.ancestor_lsn != create.start_lsn)
-      return fail(ErrorCode::kInvalid, "create timeline: start_lsn of a branch is its ancestor_lsn");
+      return fail(ErrorCode::kInvalid, "could not create timeline: start_lsn of a branch must equal its ancestor_lsn");
     index.ancestor = TimelineIndex::Ancestor{create.ancestor->timeline_id(), create.ancestor_lsn};
     HELIUM_TRY(create.ancestor->history().hold(index.timeline_id, create.ancestor_lsn));
   }
@@ -63,7 +63,8 @@ Result<std::shared_ptr<TimelineStore>> TimelineStore::open(const fs::path& dir, 
     HELIUM_ASSIGN(ancestor, resolve(index.ancestor->id));
     CHECK(ancestor != nullptr);
     if (ancestor->timeline_id() != index.ancestor->id) {
-      return fail(ErrorCode::kInvalid, "open timeline '" + dir.string() + "': resolved to another ancestor");
+      return fail(ErrorCode::kInvalid,
+                  "could not open timeline '" + dir.string() + "': the given ancestor is not the one in its index");
     }
     HELIUM_TRY(ancestor->history().hold(index.timeline_id, index.ancestor->lsn));
   }

@@ -62,6 +62,7 @@ struct CreateOptions {
   StoreOptions store = StoreOptions::defaults();
 };
 
+// The sizes of a store in bytes, and its counters since it was opened.
 struct StoreStats {
   uint64_t open_bytes = 0;       // memory of the open layer
   uint64_t frozen_bytes = 0;     // memory of frozen layers

@@ -97,7 +97,7 @@ void measure(const std::filesystem::path& dir) {
     const double start = Clock::now();
     const uint64_t count = 1'000'000;
     const Lsn last = write_records(*created, Lsn(1000), count, true);
-    fmt::print("sustained with 16 MB layers flushed behind: {:.0f} puts/s (wall), {} layers\n", count / (Clock::now() - start),
+    fmt::print("sustained with 16 MB layers flushed in the background: {:.0f} puts/s (wall), {} layers\n", count / (Clock::now() - start),
                created->stats().delta_layers + created->stats().frozen_layers);
     must(created->writer().freeze(last, {}));
     must(created->writer().flush_and_wait());
@@ -128,7 +128,7 @@ void measure(const std::filesystem::path& dir) {
       for (uint64_t i = 0; i < reads; ++i) (void)opened->reader().get_versions(block_key(random() % kKeys), last).value();
       const double reading = CpuClock::now() - start;
       const StoreStats after = opened->stats();
-      fmt::print("get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} spared by the filter, {:.1f} block loads each\n",
+      fmt::print("get_versions from files, {}: {:.1f} us (CPU); {:.1f} layers read, {:.1f} skipped by the filter, {:.1f} block loads each\n",
                  state, reading / reads * 1e6, static_cast<double>(after.layers_visited - before.layers_visited) / reads,
                  static_cast<double>(after.filter_skips - before.filter_skips) / reads,
                  static_cast<double>(options.store.cache->stats().misses - misses) / reads);
@@ -154,7 +154,7 @@ void measure(const std::filesystem::path& dir) {
 int main(int argc, char** argv) {
   std::string dir = std::string(argc > 1 ? argv[1] : "/tmp") + "/layer_bench_XXXXXX";
   if (::mkdtemp(dir.data()) == nullptr) {
-    fmt::print(stderr, "cannot create a folder like {}\n", dir);
+    fmt::print(stderr, "could not create a temporary directory from the template {}\n", dir);
     return 1;
   }
   helium::layer::measure(dir);

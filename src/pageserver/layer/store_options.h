@@ -26,10 +26,10 @@ struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 // Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + deltas + 1 files
 // of a timeline. While they lag, it searches at most level0_files_max + 2 * deltas + 1.
 struct JobLimits {
-  size_t level0_files = 4;           // level 0 is compacted into the columns when it has this many files
+  size_t level0_files = 4;           // level 0 is compacted into the partitions when it has this many files
   size_t level0_files_max = 9;       // flushes wait while level 0 has this many files
-  size_t deltas = 4;                 // more deltas than this above a column's newest image are merged
-  // The target size of a column and of a layer file. An entry of twice this size splits its column.
+  size_t deltas = 4;                 // more deltas than this above a partition's newest image are merged
+  // The target size of a partition and of a layer file. An entry of twice this size splits its partition.
   // HELIUM_LAYER_COLUMN_BYTES overrides the default.
   uint64_t column_bytes = 64 << 20;
   uint64_t job_bytes = 256 << 20;    // how much of level 0 one job compacts
@@ -49,6 +49,7 @@ struct StoreCounters {
   std::atomic<uint64_t> jobs{0}, job_errors{0}, upload_errors{0};
 };
 
+// Stores copy these options, and share the objects that they point to.
 struct StoreOptions {
   // should_freeze() is true from this size on. HELIUM_LAYER_FREEZE_BYTES overrides the default.
   uint64_t freeze_bytes = 64 << 20;

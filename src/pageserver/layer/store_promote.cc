@@ -22,7 +22,7 @@ struct Heritage {
 Status take_layers(Heritage& from, const LayerHome& home, LayerMap::Files& files, const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
   for (const LayerDesc& layer : from.layout.layers()) {
-    if (canceled) return fail(ErrorCode::kCanceled, "promote: stopping");
+    if (canceled) return fail(ErrorCode::kCanceled, "promotion was canceled because the timeline is stopping");
     const uint64_t id = ids[layer.identity()] = new_layer_id(home.random());
     const auto& file = files[id] = from.map->files.at(layer.identity());
     HELIUM_TRY(file->bytes().share_with(home, layer_name(layer.range, id)));
@@ -62,7 +62,7 @@ std::vector<LsnAndTime> joint_leases(const std::vector<Heritage>& line) {
   return joint;
 }
 
-// The combined history window extends back to the first gap. Before the gap, the leases and the branch points in the
+// The combined retention period extends back to the first gap. Before the gap, the leases and the branch points in the
 // branch's history stay retained.
 Retention joint_retention(const std::vector<Heritage>& line) {
   Retention joint;
@@ -99,7 +99,8 @@ Result<TimelineIndex> TimelineStore::stop_as_root() {
   for (TimelineStore* above = ancestor_.get(); above != nullptr; above = above->ancestor_.get()) {
     if (above->disk_consistent_lsn() < upto_lsn || compactor_.interpreter() == nullptr) {
       return fail(ErrorCode::kUnavailable,
-                  "timeline " + to_string(above->timeline_id_) + " has not come to the branch point yet: try again");
+                  "ancestor timeline " + to_string(above->timeline_id_) + " has not reached the branch point yet",
+                  "Try again later.");
     }
     line.push_back({above->state_->map(), upto_lsn, above->history_.branch_points()});
     upto_lsn = std::min(upto_lsn, above->start_lsn_);

@@ -21,6 +21,7 @@ namespace helium::layer {
 
 struct KeyRead;  // pageserver/layer/files/vectored_read.h
 
+// One block that get_many() should read.
 struct BlockQuery {
   Key key;    // must satisfy is_block()
   Lsn after;  // versions at or before this LSN are ignored
@@ -37,6 +38,7 @@ struct CacheTicket {
   explicit operator bool() const { return store_id != 0; }
 };
 
+// The result of get_many() for one block. The versions are ordered newest first.
 struct BlockHistory {
   Key key;
   Result<std::vector<Version>> versions;

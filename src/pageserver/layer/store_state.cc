@@ -49,7 +49,7 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
     const auto& file = files[layer.identity()] = std::make_shared<const LayerFile>(home_, layer, !found.empty());
     if ((found && found.mapped() == layer.file_size) || (home_->store && index.version.generation > 0)) continue;
     has_all = false;
-    log::error(found ? "layer file has a wrong size, reads that need it will fail"
+    log::error(found ? "layer file has the wrong size, reads that need it will fail"
                      : "layer file is missing, reads that need it will fail",
                {{"path", file->bytes().path()}, {"expected", layer.file_size}});
   }
@@ -61,7 +61,7 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
     } else if (layer && has_all && (layer->id != 0 || layer->range.last_lsn() > index.disk_consistent_lsn)) {
       leftovers_.push_back(*layer);
     } else {
-      log::warn("a file that the index does not name: it is not used, and stays", {{"path", path}});
+      log::warn("ignoring a file that is not listed in the timeline index", {{"path", path}});
     }
   }
   // A killed process may have renamed its index into place without syncing the directory. Sync it now, because the
@@ -77,7 +77,7 @@ void StoreState::remove_leftovers(Lsn upto) {
   std::erase_if(leftovers_, [&](const LayerDesc& layer) REQUIRES(publish_mutex_) {
     if (layer.range.last_lsn() > upto && layer.range.lsns.start() > birth_lsn_) return false;
     const std::string path = home_->folder + "/" + layer_name(layer);
-    log::info("removing a layer file that the index does not name", {{"path", path}});
+    log::info("removing a layer file that is not listed in the timeline index", {{"path", path}});
     const Status removed = home_->disk->remove_file(path);
     return removed || removed.error().code == ErrorCode::kNotFound;
   });

@@ -35,7 +35,7 @@ class StoreState {
                                                   TimelineIndex index);
 
   const std::shared_ptr<const LayerHome>& home() const { return home_; }
-  std::shared_ptr<const StoreSnapshot> snapshot() const;
+  std::shared_ptr<const StoreSnapshot> snapshot() const;  // pins its layers, so do not hold it for long
   std::shared_ptr<const LayerMap> map() const { return snapshot()->map; }
   void freeze_open_layer();  // makes the open layer the newest frozen one, and starts an empty open layer
 
@@ -56,6 +56,7 @@ class StoreState {
   // Returns true if publish() may have written the index, in which case the new layers must be kept.
   static bool may_be_on_disk(const Status& published);
   void make_room_for_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
+  // Removes the layers of a failed publish() once a later index, which does not list them, is durable.
   void remove_after_next_index(const std::vector<LayerDesc>& layers);
   // Call this once the local index has been compared with the one in the object store. With an object store, the index
   // version does not advance before that. Otherwise a stale local index could overtake the remote one while the object

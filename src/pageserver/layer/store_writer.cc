@@ -10,13 +10,13 @@ namespace helium::layer {
 Status check_put(const Put& put) {
   const auto kind = static_cast<uint8_t>(put.kind);
   if (kind < static_cast<uint8_t>(ValueKind::kImage) || kind > static_cast<uint8_t>(ValueKind::kData)) {
-    return fail(ErrorCode::kInvalid, fmt::format("put {}: unknown value kind {}", to_string(put.key), kind));
+    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: unknown value kind {}", to_string(put.key), kind));
   }
   if (!put.will_init && put.kind != ValueKind::kRecord) {
-    return fail(ErrorCode::kInvalid, fmt::format("put {}: a {} stands by itself", to_string(put.key), to_string(put.kind)));
+    return fail(ErrorCode::kInvalid, fmt::format("could not write {}: a value of kind {} must have will_init set", to_string(put.key), to_string(put.kind)));
   }
-  if (put.bytes.size() > kValueSizeMax) return fail(ErrorCode::kInvalid, fmt::format("put {}: too large", to_string(put.key)));
-  if (!(put.key < Key::max())) return fail(ErrorCode::kInvalid, "put: no such key");
+  if (put.bytes.size() > kValueSizeMax) return fail(ErrorCode::kInvalid, fmt::format("could not write {}: the value is too large", to_string(put.key)));
+  if (!(put.key < Key::max())) return fail(ErrorCode::kInvalid, "could not write a value: the maximum key is reserved");
   return {};
 }
 
@@ -46,11 +46,11 @@ Status StoreWriter::write(Lsn lsn, std::span<const Put> puts) {
   for (const Put& put : puts) HELIUM_TRY(check_put(put));
   const MutexLock lock(write_mutex_);
   if (lsn < last_write_lsn_ || lsn <= frozen_lsn_ || lsn == Lsn::max()) {
-    return fail(ErrorCode::kInvalid, fmt::format("write at {}: the last write was at {}, frozen is up to {}",
+    return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the last write was at {} and the last freeze at {}",
                                                  to_string(lsn), to_string(last_write_lsn_), to_string(frozen_lsn_)));
   }
   if (lsn <= state_.settled_lsn() && !std::ranges::all_of(puts, may_come_late, &Put::key))
-    return fail(ErrorCode::kInvalid, fmt::format("write at {}: that LSN is settled", to_string(lsn)));
+    return fail(ErrorCode::kInvalid, fmt::format("could not write at LSN {}: the writes at that LSN were already declared complete", to_string(lsn)));
   last_write_lsn_ = lsn;
   settle(Lsn(lsn.bytes() - 1));
   open_layer_->put(lsn, puts);
@@ -87,7 +87,7 @@ bool StoreWriter::freeze_would_wait() const {
 Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
   const MutexLock write_lock(write_mutex_);
   if (last_record_lsn < last_write_lsn_ || last_record_lsn < frozen_lsn_ || last_record_lsn == Lsn::max()) {
-    return fail(ErrorCode::kInvalid, fmt::format("freeze at {}: the last write was at {}, frozen is up to {}",
+    return fail(ErrorCode::kInvalid, fmt::format("could not freeze at LSN {}: the last write was at {} and the last freeze at {}",
                                                  to_string(last_record_lsn), to_string(last_write_lsn_),
                                                  to_string(frozen_lsn_)));
   }
@@ -97,7 +97,7 @@ Status StoreWriter::freeze(Lsn last_record_lsn, Bytes metadata) {
   queue_changed_.wait(lock, [this]() REQUIRES(queue_mutex_) {
     return queue_.size() < options_.max_frozen_layers || stopping_;
   });
-  if (stopping_) return fail(ErrorCode::kCanceled, "freeze: stopped");
+  if (stopping_) return fail(ErrorCode::kCanceled, "could not freeze the open layer: the timeline is stopping");
 
   FlushItem item;
   item.last_record_lsn = last_record_lsn;
@@ -144,7 +144,7 @@ Result<bool> StoreWriter::flush_oldest() {
   const MutexLock flush_lock(flush_mutex_);
   MutexLock lock(queue_mutex_);
   if (queue_.empty()) return false;
-  if (stopping_) return fail(ErrorCode::kCanceled, "flush: stopped");
+  if (stopping_) return fail(ErrorCode::kCanceled, "could not flush a layer: the timeline is stopping");
   FlushItem& item = queue_.front();
   lock.unlock();
   if (Status done = flush(item); !done) {
@@ -203,7 +203,7 @@ Status StoreWriter::check_importable() const {
   const std::shared_ptr<const LayerMap> map = state_.map();
   const TimelineIndex& index = map->index;
   if (!index.ancestor && !has_writes && map->files.empty() && index.disk_consistent_lsn == index.start_lsn) return {};
-  return fail(ErrorCode::kInvalid, "import: only into a new timeline without ancestor and without writes");
+  return fail(ErrorCode::kInvalid, "could not import into a timeline that has an ancestor or already has data");
 }
 
 Result<std::unique_ptr<ImageImport>> StoreWriter::begin_import() {

@@ -104,7 +104,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
     return member;
   }
   if (index->timeline_id != id) {
-    member.broken = "'" + (folder_of(id) / "index").string() + "' is the index of timeline " + to_string(index->timeline_id);
+    member.broken = "'" + (folder_of(id) / "index").string() + "' belongs to another timeline, " + to_string(index->timeline_id);
     return member;
   }
   member.loaded = index->version;
@@ -116,7 +116,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
     // Otherwise open() holds the branch point next, or there is no ancestor to hold it.
     member.hides_point = ancestor && !ancestor->store;
     if (ancestor && ancestor->store) return ancestor->store;
-    return fail(ErrorCode::kNotFound, "its ancestor " + to_string(ancestor_id) + " is not there");
+    return fail(ErrorCode::kNotFound, "ancestor timeline " + to_string(ancestor_id) + " is missing or broken");
   };
   auto store = TimelineStore::open(folder_of(id), resolve, options_);
   if (store) member.store = std::move(*store);
@@ -146,10 +146,11 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
   const TimelineId id = create.timeline_id;
   {
     const MutexLock lock(mutex_);
-    if (members_.contains(id)) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " exists already");
+    if (members_.contains(id)) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " already exists");
     if (removals_.contains(id) || tombstones_.contains(id)) {
       return fail(ErrorCode::kInvalid,
-                  "timeline " + to_string(id) + " was deleted, or its creation failed: begin again, with another id");
+                  "timeline " + to_string(id) + " was deleted, or its creation failed",
+                  "Create the timeline with a new id.");
     }
     if (!being_created_.insert(id).second) return fail(ErrorCode::kExists, "timeline " + to_string(id) + " is being created");
   }
@@ -194,8 +195,9 @@ Status TenantStore::prepare_store_for(const CreateOptions& create) {
     may_hold = may_hold && create.ancestor_lsn < above->start_lsn();
     if (is_there) continue;
     if (const uint64_t bytes = above->stats().unstored_bytes; bytes > kUploadWaitedFor) {
-      return fail(ErrorCode::kUnavailable, "timeline " + to_string(above->timeline_id()) + " has " + format_size(bytes) +
-                                               " to upload first: try again later");
+      return fail(ErrorCode::kUnavailable, "timeline " + to_string(above->timeline_id()) + " must first upload " +
+                                               format_size(bytes) + " to the object store",
+                  "Try again later.");
     }
     HELIUM_TRY(above->remote().upload());
   }
@@ -212,11 +214,12 @@ Status TenantStore::remove(const TimelineId& id) {
     const MutexLock lock(mutex_);
     const bool has_remains = tombstones_.contains(id) || (without_index_.contains(id) && !being_created_.contains(id));
     if (has_remains && !member) removals_[id];
-    if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
+    if (!member) return removals_.contains(id) ? Status() : fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
     for (const auto& [other_id, other] : members_) {
       if (other_id == id || (other.ancestor_id != id && (other.ancestor_id || !other.hides_point || member->hides_point))) continue;
-      return fail(ErrorCode::kExists, "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken, and may be") +
-                                          " a branch of " + to_string(id) + ": delete that first");
+      return fail(ErrorCode::kExists, "timeline " + to_string(other_id) + (other.ancestor_id ? " is" : " is broken and may be") +
+                                          " a branch of timeline " + to_string(id),
+                  "Delete timeline " + to_string(other_id) + " first.");
     }
   }
   if (options_.remote) HELIUM_TRY(options_.remote->confirm());
@@ -271,11 +274,13 @@ Status TenantStore::check_may_forget() const {
   HELIUM_TRY(check_no_promotion());
   const MutexLock lock(mutex_);
   if (!removals_.empty())
-    return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted: try again");
+    return fail(ErrorCode::kUnavailable, "timeline " + to_string(removals_.begin()->first) + " is being deleted",
+                "Try again later.");
   for (const auto& [id, member] : members_) {
     if (!member.hides_point) continue;
     return fail(ErrorCode::kCorrupt,
-                "all history stays until timeline " + to_string(id) + " is mended or deleted: " + member.broken);
+                "could not delete old history because timeline " + to_string(id) + " is broken: " + member.broken,
+                "Repair or delete that timeline.");
   }
   return {};
 }

@@ -30,11 +30,12 @@ inline constexpr UnixSeconds kLeasePeriod = 600;
 
 class TenantStore {
  public:
+  // One timeline of the tenant.
   struct Member {
     TimelineId id;
     std::optional<TimelineId> ancestor_id;
     std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
-    std::string broken;
+    std::string broken;  // the reason why the timeline is broken, or empty
     IndexVersion loaded;       // the version of the index that was loaded from the disk
     bool hides_point = false;  // the timeline may have a branch point that is not being held
     TimelineId former_ancestor;  // set while the timeline is being promoted
@@ -46,9 +47,10 @@ class TenantStore {
   ~TenantStore() { stop(); }
 
   Status load();  // reads the index of each timeline, but no layer
-  void stop();
+  void stop();    // stops the stores of all timelines
   std::vector<Member> members() const;  // ancestors first
 
+  // Whether attach() may take the tenant over from another pageserver.
   enum class Take { kIfOurs, kFromAnybody };
   // Claims the tenant in the object store. If that has newer indexes than the disk, all stores are stopped and loaded
   // again, even if the call then fails.
@@ -70,14 +72,14 @@ class TenantStore {
   // Completes all pending deletions, including those of earlier runs. For each timeline it writes the tombstone,
   // removes the objects, calls `also`, removes the directory, and finally releases the branch point.
   Status finish_removals(const std::function<Status(const TimelineId&)>& also = {});
-  bool has_removals() const;
+  bool has_removals() const;  // true if finish_removals() has work to do
   // promote() makes a branch independent by giving it the data that it sees in its ancestors. Siblings that branched
   // off at or before its branch point become its branches. The stores of all these timelines are replaced, even if the
   // call fails. `on_replaced` is called immediately afterwards, because the old stores no longer flush.
   // May be repeated. Precondition: the ancestors are flushed.
   using OnReplaced = std::function<void()>;
   Status promote(const TimelineId& id, const OnReplaced& on_replaced);
-  // completes interrupted promotions, including those of earlier runs
+  // Completes interrupted promotions, including those of earlier runs.
   Status finish_promotions(const OnReplaced& on_replaced);
   // Fails while a promotion is unfinished, because no timeline may be created and no cutoff may advance then. If `of`
   // is given, it fails only if that timeline is the promoted branch or its former ancestor, which must not be deleted.

@@ -32,7 +32,7 @@ Status TenantStore::check_attached() const {
   if (options_.remote->is_lost()) return fail(options_.remote->lose());
   if (is_attached_) return {};
   return fail(ErrorCode::kUnavailable,
-              "the tenant waits for the object store, " + options_.remote->store()->describe() + ": try again");
+              "the tenant is waiting for the object store " + options_.remote->store()->describe(), "Try again later.");
 }
 
 Status TenantStore::attach(Take take) {
@@ -91,14 +91,16 @@ Status TenantStore::claim(Take take) {
     elsewhere += stats.layer_file_bytes - stats.resident_bytes;
   }
   if (newest.generation == 0 && generation > 0 && elsewhere > 0) {
-    return fail(ErrorCode::kUnavailable, remote.store()->describe() + " does not know the tenant, and " + format_size(elsewhere) +
-                                             " of its layers are in its earlier store only: put that back, or copy it here");
+    return fail(ErrorCode::kUnavailable,
+                "the tenant is not in object store " + remote.store()->describe() + ", and " + format_size(elsewhere) +
+                    " of its layers exist only in the previous object store",
+                "Configure the previous object store again, or copy its contents to the new one.");
   }
   if (generation > newest.generation && take == Take::kIfOurs) {
     return fail(ErrorCode::kUnavailable,
-                remote.store()->describe() +
-                    " lacks the tenant's last claim: is it mounted, and the right one? "
-                    "If it is meant to be new, 'helium tenant attach' uploads what the pageserver's disk has");
+                "object store " + remote.store()->describe() + " does not have the tenant's latest ownership claim",
+                "Check that the object store is mounted and is the right one. If it is meant to be new, run "
+                "'helium tenant attach' to upload the data on the pageserver's disk.");
   }
   return remote.claim({generation + 1, owner_});
 }
@@ -139,7 +141,7 @@ Status TenantStore::catch_up(const Listing& listing) {
   Status done;
   for (size_t i = 0; i < later.size() && done; ++i) done = put_local_index(later[i]);
   for (size_t i = 0; i < deleted.size() && done; ++i) done = mark_deleted(deleted[i]);
-  if (!later.empty()) log::info("indexes taken from the object store", {{"path", dir_.string()}, {"timelines", later.size()}});
+  if (!later.empty()) log::info("downloaded timeline indexes from the object store", {{"path", dir_.string()}, {"timelines", later.size()}});
   if (must_load) HELIUM_TRY(load());
   was_interrupted_ = false;
   return done;

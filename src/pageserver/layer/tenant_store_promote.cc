@@ -23,7 +23,8 @@ Status check_none_is_broken(const std::vector<Member>& members) {
   for (const Member& member : members) {
     if (member.store) continue;
     return fail(ErrorCode::kCorrupt,
-                "no branch is promoted until timeline " + to_string(member.id) + " is mended or deleted: " + member.broken);
+                "could not promote a branch because timeline " + to_string(member.id) + " is broken: " + member.broken,
+                "Repair or delete that timeline.");
   }
   return {};
 }
@@ -65,7 +66,7 @@ std::vector<TimelineId> trees_of(std::set<TimelineId> tops, const std::vector<Me
 Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced) {
   HELIUM_TRY(finish_promotions(on_replaced));
   const std::optional<Member> member = find(id);
-  if (!member) return fail(ErrorCode::kNotFound, "there is no timeline " + to_string(id));
+  if (!member) return fail(ErrorCode::kNotFound, "timeline " + to_string(id) + " does not exist");
   HELIUM_TRY(check_none_is_broken(members()));
   if (!member->ancestor_id) return {};
   HELIUM_TRY(check_may_forget());
@@ -102,7 +103,8 @@ Status TenantStore::check_no_promotion(std::optional<TimelineId> of) const {
   for (const TimelineId& id : promotions_) {
     if (of && of != id && of != members_.at(id).former_ancestor) continue;
     return fail(ErrorCode::kUnavailable,
-                "timeline " + to_string(id) + " is being promoted: try again; to promote it again tells what that waits for");
+                "timeline " + to_string(id) + " is being promoted",
+                "Try again later. To see what the promotion is waiting for, run it again.");
   }
   return {};
 }

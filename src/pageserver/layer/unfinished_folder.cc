@@ -18,7 +18,7 @@ UnfinishedFolder::~UnfinishedFolder() {
 
 Status UnfinishedFolder::publish() {
   // Check first, because rename() would silently replace an empty directory.
-  if (disk_.exists(final_)) return fail(ErrorCode::kExists, "'" + final_.string() + "' is there already: move it away");
+  if (disk_.exists(final_)) return fail(ErrorCode::kExists, "directory '" + final_.string() + "' already exists", "Move it away.");
   HELIUM_TRY(disk_.rename(partial_, final_));
   published_ = true;
   return disk_.sync_folder(final_.parent_path());
@@ -29,12 +29,12 @@ std::string UnfinishedFolder::name_of(const std::string& name) {
 }
 
 void UnfinishedFolder::remove(Disk& disk, const std::filesystem::path& folder) {
-  log::info("removing what a creation or removal did not finish", {{"path", folder.string()}});
-  if (const Status removed = disk.remove_tree(folder); !removed) log::warn("cannot remove it", {{"error", removed.error()}});
+  log::info("removing a directory left by an unfinished creation or deletion", {{"path", folder.string()}});
+  if (const Status removed = disk.remove_tree(folder); !removed) log::warn("could not remove a leftover directory", {{"error", removed.error()}});
 }
 
 std::string missing_file(const std::filesystem::path& file) {
-  return "'" + file.string() + "' is missing: put it back, or move its folder away; nothing in there was touched";
+  return "'" + file.string() + "' is missing (restore it, or move its directory away; the directory was not modified)";
 }
 
 }  // namespace helium::layer

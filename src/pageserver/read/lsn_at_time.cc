@@ -117,7 +117,7 @@ class TimeSearch {
   std::unexpected<Error> too_old(Timestamp begins) const {
     const bool is_branch_point = timeline_.ancestor() && first_ == timeline_.start_lsn();
     return fail(ErrorCode::kLsnTooOld,
-                fmt::format("{} lies before the window of history of timeline {}, which begins at {} ({}){}",
+                fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({}){}",
                             format_timestamp(time_), timeline_.id().timeline, format_timestamp(begins), first_,
                             is_branch_point ? "; name its ancestor (after a restore: the backup) to go further back" : ""));
   }

@@ -51,7 +51,7 @@ json describe(const Tenant& tenant) {
   json info = {{"id", to_string(tenant.id())}, {"state", "Active"}, {"generation", tenant.generation()}};
   if (const Status active = tenant.check_active(); !active) {
     info["state"] = tenant.is_broken() ? "Broken" : active.error().code == ErrorCode::kFenced ? "Stale" : "Attaching";
-    info["reason"] = tenant.is_broken() ? tenant.why_broken() : active.error().message;
+    info["reason"] = tenant.is_broken() ? tenant.why_broken() : active.error().full_text();
     if (const std::string why = tenant.attach_error(); info["state"] == "Attaching" && !why.empty())
       info["reason"] = active.error().message + " (" + why + ")";
   }

@@ -144,7 +144,7 @@ Status Tenant::catch_up() {
     loaded_at_ = options_.store.clock();
     follow_stores();
     const MutexLock lock(mutex_);
-    attach_error_ = active ? "" : active.error().message;
+    attach_error_ = active ? "" : active.error().full_text();
   }
   if (active && !is_compared_with_store()) note_offloaded_wal();
   first_attach_ended_ = true;

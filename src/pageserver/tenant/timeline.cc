@@ -232,7 +232,7 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   if (lease.lsn < store_->gc_cutoff_lsn())
-    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the window of history of timeline {}, which begins at {}", lease.lsn,
+    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is older than the retained history of timeline {}, which begins at {}", lease.lsn,
                                                    id_.timeline, store_->gc_cutoff_lsn()));
   constexpr size_t kStandbysMax = 1000, kNameMax = 100;
   if (name.size() > kNameMax || (standby_leases_.size() >= kStandbysMax && !standby_leases_.contains(name)))

@@ -202,7 +202,7 @@ def test_leases_keep_what_is_read_and_lag_is_shown(cluster):
         wait_until(lambda: standby.status()["lease_valid_until"] != until, what="a lease of the new pageserver")
     wait_until(lambda: forget_history(cluster, main) > parse_lsn(unleased) > parse_lsn(first), what="the window to move")
     assert "standby standby" in cluster.helium("timeline", "size")
-    assert "window of history" in cluster.refused("endpoint", "create", "late", "--lsn", unleased)
+    assert "older than the retained history" in cluster.refused("endpoint", "create", "late", "--lsn", unleased)
     static.restart()
     assert numbers(static) == [1] and numbers(standby) == [3]  # neither had read the table before
 

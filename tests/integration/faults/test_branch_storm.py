@@ -23,7 +23,7 @@ from system import fault_seed
 def run_storm(make_cluster_of, usual_seconds):
     seconds = int(os.environ.get("HELIUM_STORM_SECONDS", usual_seconds))
     cluster = make_cluster_of(StormCluster)
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "the tenant is no longer ours")
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "tenant no longer belongs to this pageserver, stopping")
     rng = random.Random(fault_seed())
     storm = Storm(cluster, rng)
     began = time.monotonic()

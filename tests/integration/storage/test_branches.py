@@ -254,7 +254,7 @@ def test_positions_by_both_of_their_names_and_those_that_are_none(cluster):
 
 
 def test_a_damaged_branch_is_made_anew_from_its_wal(cluster):
-    cluster.expect_log("uploading layers failed", "compacting layers failed", "layer file is missing")
+    cluster.expect_log("layer upload failed", "layer compaction failed", "layer file is missing")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     kid_id, _ = cluster.branch("kid")

@@ -58,7 +58,7 @@ def test_history_goes_but_for_what_somebody_needs(cluster):
     after = size(cluster)
     assert after["physical_bytes"] < before["physical_bytes"] - 200_000 * 16, "the md5 sums of the dropped table"
     for option in (["--ancestor-start-lsn", lost], ["--at", lost_time]):
-        assert "window of history" in cluster.refused("timeline", "branch", "--branch-name", "late", *option)
+        assert "older than the retained history" in cluster.refused("timeline", "branch", "--branch-name", "late", *option)
 
     assert "no differences" in cluster.helium("verify", "main")
     main.restart()
@@ -83,7 +83,7 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     assert parse_lsn(first_lsn) < parse_lsn(cluster.helium("timeline", "lsn-at", second))
     assert "zone" in cluster.refused("timeline", "lsn-at", "2026-11-22 06:00:00")
     assert "is in the future" in cluster.refused("timeline", "lsn-at", "9999-01-01 00:00:00Z")
-    assert "window of history" in cluster.refused("timeline", "lsn-at", "2001-01-01 00:00:00Z")
+    assert "older than the retained history" in cluster.refused("timeline", "lsn-at", "2001-01-01 00:00:00Z")
     cluster.helium("timeline", "branch", "--branch-name", "dev", "--at", first)
     dev = cluster.endpoint("dev")
     assert dev.value("SELECT sum(x) FROM t") == 1

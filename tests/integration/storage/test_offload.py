@@ -165,7 +165,7 @@ def test_an_idle_branch_leaves_memory_and_disk_and_wakes_by_itself(make_cluster,
 
 def test_a_store_that_is_away_stops_nothing_and_catches_up_later(make_cluster):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
-    cluster.expect_log("cannot offload WAL", "cannot trim WAL", "WAL stays here until the object store is back", "uploading layers failed")
+    cluster.expect_log("cannot offload WAL", "cannot trim WAL", "WAL stays here until the object store is back", "layer upload failed")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
     store, away = cluster.repo / "object_store", cluster.repo / "object_store.away"

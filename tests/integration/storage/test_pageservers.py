@@ -26,7 +26,7 @@ class TwoPageservers(Cluster):
 
     def port_options(self):
         self.pageserver_port, self.pageserver_http = self.first_port + 14, self.first_port + 17
-        self.expect_log("the tenant is no longer ours")
+        self.expect_log("tenant no longer belongs to this pageserver, stopping")
         return [*super().port_options(), "--num-pageservers", "2"]
 
     def pid_file(self, daemon):
@@ -197,7 +197,7 @@ def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two)
 
 
 def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
-    two.expect_log("timeline cannot be loaded", "all history stays")
+    two.expect_log("timeline cannot be loaded", "could not delete old history")
     kid, _ = two.branch("kid")
     two.helium("pageserver", "stop", "1")
     for path in [*two.stored("index", kid), *two.repo.glob(f"pageserver_1/tenants/*/timelines/{kid}/index")]:

@@ -300,7 +300,7 @@ def test_an_old_control_db_loses_no_project(restored):
 
 def test_an_old_object_store_is_filled_again_from_the_pageserver(restored):
     cluster = restored(STORE)
-    wait_until(lambda: "lacks the tenant's last claim" in doctor(cluster), 60, "the report")
+    wait_until(lambda: "does not have the tenant's latest ownership claim" in doctor(cluster), 60, "the report")
     cluster.helium("tenant", "attach")
     cluster.helium("tenant", "compact")
     cluster.lose_pageserver_disk()

@@ -131,6 +131,6 @@ def test_a_commit_with_a_wrong_clock_distorts_no_time(cluster):
     cluster.helium("tenant", "config", "--pitr-interval", "0")
     cluster.helium("tenant", "gc")
     cluster.helium("tenant", "config", "--pitr-interval", "7d")
-    assert "window of history" in cluster.refused("timeline", "lsn-at", right[0])
+    assert "older than the retained history" in cluster.refused("timeline", "lsn-at", right[0])
     cluster.helium("timeline", "lsn-at", moment(main))
     check([commit()])

@@ -106,7 +106,7 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
 def begin_stuck_import(cluster):
     """Starts an import that cannot upload. Returns the file that blocks the upload, and a function that gets the
     state."""
-    cluster.expect_log("uploading layers failed", "an import waits")
+    cluster.expect_log("layer upload failed", "an import waits")
     timeline = "ab" * 16
     path = cluster.timeline_path(timeline) + "/import"
     shutil.copytree(export(cluster, "source").data, cluster.repo / f"pageserver_1/imports/{cluster.tenant_id}-{timeline}/pgdata")

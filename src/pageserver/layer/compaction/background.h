@@ -17,6 +17,7 @@ inline constexpr int kBackgroundNice = 19;  // about 1/70 of the scheduling weig
 // Returns true if Linux divides CPU time by session: autogroups are enabled and no cgroup overrides them. `root` is the
 // directory that contains proc and sys.
 bool schedules_by_session(const std::filesystem::path& root = "/");
+// Returns kBackgroundNice if this process leads a session that Linux schedules as a group, and otherwise 0.
 int default_background_nice();
 
 // Sets the nice value, relative to that of the process, for background threads that start later. The initial value is

@@ -32,7 +32,7 @@ Status Compactor::with_jobs_paused(const std::function<Status(const Interpreter&
   if (canceled_) return fail(ErrorCode::kCanceled, "the timeline is closed");
   if (interpreter_ == nullptr || !interpreter_.load()->is_ready()) {
     return fail(ErrorCode::kUnavailable,
-                "timeline " + to_string(timeline_id_) + " waits for its ancestor to come to the branch point");
+                "timeline " + to_string(timeline_id_) + " is waiting for its ancestor to reach the branch point");
   }
   return work(*interpreter_);
 }
@@ -70,7 +70,7 @@ bool Compactor::step(const Interpreter& interpreter, const JobOrder& order) {
     return true;
   }
   if (error_) return false;
-  if (std::exchange(rest_, 0) > 0) log::info("compacting layers works again", {{"timeline", timeline_id_}});
+  if (std::exchange(rest_, 0) > 0) log::info("layer compaction succeeded after earlier failures", {{"timeline", timeline_id_}});
   live_at_ = {};
   live_.reset();
   return false;
@@ -118,13 +118,13 @@ void Compactor::run(const Job& job, const LayerMap& map, const Interpreter& inte
       options_.budget->give_back(options_.limits.job_bytes);
       for (const Column& column : map.index.layout.columns) trouble_.columns.insert(column.keys.start);
     }
-    return note(std::move(done).error().context(std::string(to_string(job.kind)) + " job"));
+    return note(std::move(done).error().context(std::string("run ") + to_string(job.kind) + " compaction job"));
   }
   uint64_t bytes = 0;
   for (const LayerDesc& layer : run.output().layers()) bytes += layer.file_size;
   options_.counters->compacted_bytes += bytes;
   ++options_.counters->jobs;
-  log::debug("job done",
+  log::debug("compaction job finished",
              {{"timeline", map.index.timeline_id}, {"kind", to_string(job.kind)}, {"parts", job.parts.size()}, {"bytes", bytes}});
 }
 
@@ -133,7 +133,7 @@ void Compactor::note(Error error) {
   ++options_.counters->job_errors;
   if (error_) return;
   if (rest_ == 0 && !canceled_ && error.code != ErrorCode::kCanceled) {
-    log::warn("compacting layers failed, trying again", {{"timeline", timeline_id_}, {"error", error}});
+    log::warn("layer compaction failed, retrying", {{"timeline", timeline_id_}, {"error", error}});
   }
   error_ = std::move(error);
   failed_at_ = options_.clock();

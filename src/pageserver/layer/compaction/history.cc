@@ -11,7 +11,7 @@ namespace helium::layer {
 
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn) {
   if (retention.retains(keys, lsn) || (index.ancestor && lsn <= index.start_lsn)) return {};
-  return fail(ErrorCode::kLsnTooOld, to_string(lsn) + " lies before the window of history of timeline " +
+  return fail(ErrorCode::kLsnTooOld, "LSN " + to_string(lsn) + " is older than the retained history of timeline " +
                                          to_string(index.timeline_id) + ", which begins at " + to_string(retention.cutoff_lsn));
 }
 
@@ -59,7 +59,7 @@ Status History::publish_lease(LsnAndTime lease) {
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (lease.lsn < map->index.first_lsn()) {
     return fail(ErrorCode::kLsnTooOld,
-                to_string(lease.lsn) + " lies before the timeline began, at " + to_string(map->index.first_lsn()));
+                "LSN " + to_string(lease.lsn) + " is before the start of the timeline, which begins at " + to_string(map->index.first_lsn()));
   }
   {
     const MutexLock lock(mutex_);
@@ -84,8 +84,8 @@ Retention History::narrow_grants(Lsn cutoff_lsn, const std::vector<LsnAndTime>& 
   return granted_;
 }
 
-// For the window it is enough to check its first LSN, because a database that is copied later has its source inside the
-// window.
+// Of the LSNs from the cutoff on, it is enough to check the cutoff itself, because a database that is copied later has
+// its source after the cutoff.
 Status History::add_points_read_from(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter) {
   std::map<RetainedPoint, std::vector<RetainedPoint>> reached;
   std::vector<RetainedPoint> open = std::exchange(retention.points, {});

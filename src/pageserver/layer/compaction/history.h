@@ -17,7 +17,7 @@ namespace helium::layer {
 class Compactor;       // pageserver/layer/compaction/compactor.h
 class RemoteTimeline;  // pageserver/layer/remote/remote_timeline.h
 
-// Fails with kLsnTooOld, naming the history window, unless `retention` allows reading `keys` at `lsn`. An LSN at or
+// Fails with kLsnTooOld, naming the GC cutoff, unless `retention` allows reading `keys` at `lsn`. An LSN at or
 // before the branch point passes, because the ancestor checks it.
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn);
 
@@ -44,7 +44,7 @@ class History {
 
   // Returns the LSNs that hold() retains in this timeline.
   std::vector<Lsn> branch_points();
-  // Adds to the points of `retention` the earlier points that reads at those points, or inside its window, depend on.
+  // Adds to the points of `retention` the earlier points that reads at those points, or after its cutoff, depend on.
   Status complete(Retention& retention, const TimelineIndex& index, const Interpreter& interpreter);
 
  private:

@@ -97,7 +97,7 @@ class Planner {
 
   bool is_troubled(const Column& column) const { return facts_.trouble.columns.contains(column.keys.start); }
 
-  // Combines the due work of several columns into one job, as far as it fits into one output file. A file holds either
+  // Combines the due work of several partitions into one job, as far as it fits into one output file. A file holds either
   // deltas or images of a single LSN.
   std::optional<Job> gather(const std::function<Span(const Column&)>& due) const {
     Job job{Job::Kind::kMerge};
@@ -114,7 +114,7 @@ class Planner {
     return job.parts.empty() ? std::nullopt : std::optional(job);
   }
 
-  // A column needs an image when its newest image and the deltas above it weigh twice as much as a new image would.
+  // A partition needs an image when its newest image and the deltas above it weigh twice as much as a new image would.
   // That happens after many changes, or after a relation is dropped.
   bool wants_image(const Column& column) const {
     const size_t deltas = column.top_deltas_begin();

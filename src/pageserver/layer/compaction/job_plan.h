@@ -13,7 +13,7 @@
 
 namespace helium::layer {
 
-// The adjacent entries [begin, end) in the stack of one column.
+// The adjacent entries [begin, end) in the stack of one partition.
 struct StackPart {
   size_t column = 0;
   size_t begin = 0;
@@ -21,11 +21,12 @@ struct StackPart {
   friend bool operator==(const StackPart&, const StackPart&) = default;
 };
 
+// The description of one compaction job.
 struct Job {
   enum class Kind {
     kDrop,    // removes `parts`, which are not visible at any retained LSN
-    kLevel0,  // turns the oldest `level0_files` files into one delta in each column
-    kImage,   // creates an image at compacted_lsn() in the column of the single, empty part
+    kLevel0,  // turns the oldest `level0_files` files into one delta in each partition
+    kImage,   // creates an image at compacted_lsn() in the partition of the single, empty part
     kMerge,   // merges each part into one entry, dropping versions that are not visible at any retained LSN
   };
   Kind kind = Kind::kDrop;
@@ -37,9 +38,10 @@ const char* to_string(Job::Kind kind);
 // The work that failed recently. The planner skips it so that it does not block other jobs.
 struct JobTrouble {
   bool level0 = false, drops = false;
-  std::set<Key> columns;  // each column is identified by its first key
+  std::set<Key> columns;  // each partition is identified by its first key
 };
 
+// Everything that the choice of the next job depends on.
 struct JobFacts {
   const TimelineIndex& index;
   const JobLimits& limits;
@@ -56,7 +58,7 @@ struct JobFacts {
 std::optional<Job> plan_job(const JobFacts& facts);
 
 std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
-uint64_t weight_of(std::span<const LayoutEntry> entries);
+uint64_t weight_of(std::span<const LayoutEntry> entries);  // the total size in bytes before compression
 // Returns the number of retained points that need stack[i], if that entry lies under an image at or before the cutoff.
 // Returns 0 for all other entries.
 uint32_t points_that_keep(const Column& column, size_t i, const Retention& retention);

@@ -13,7 +13,7 @@ namespace {
 class JobPlan : public ::testing::Test {
  protected:
   static constexpr uint64_t kMb = 1 << 20;
-  static constexpr size_t kBlocks = 4;  // index of the column that holds relation blocks
+  static constexpr size_t kBlocks = 4;  // index of the partition that holds relation blocks
 
   // Returns a delta over the next 100 LSNs, or an image at the last LSN.
   LayoutEntry next(LayerKind kind, uint64_t megabytes) {

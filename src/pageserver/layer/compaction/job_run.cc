@@ -58,7 +58,7 @@ LayerRange JobRun::bounds() const {
   return all;
 }
 
-// Returns the weight at which to split `whole` into equal parts, none of them smaller than the target size of a column.
+// Returns the weight at which to split `whole` into equal parts, none of them smaller than the target size of a partition.
 uint64_t JobRun::split_weight(uint64_t whole) const {
   const uint64_t parts = whole / context_.limits.column_bytes;
   return parts < 2 ? 3 * context_.limits.column_bytes : whole / parts + 1;
@@ -80,7 +80,7 @@ Result<std::vector<Column>> JobRun::run() {
   }
   for (const Key& key : output_.splits()) split(layout, key);
   for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
-  // A heavily modified block gets its own column, so that it gets images. On a branch it could otherwise share a column
+  // A heavily modified block gets its own partition, so that it gets images. On a branch it could otherwise share a partition
   // with a terabyte of the ancestor's data, and its deltas would be merged forever.
   for (const Key& key : output_.heavy_keys()) {
     split(layout, key);
@@ -145,7 +145,7 @@ Status JobRun::copy(std::span<const LayoutEntry> entries, const KeyRange& keys, 
   return sieve.finish();
 }
 
-// If the column has grown too large, this writes only its first part. The remainder becomes a separate column with its
+// If the partition has grown too large, this writes only its first part. The remainder becomes a separate partition with its
 // own job.
 Status JobRun::write_image(const Column& column) {
   const uint64_t blocks = context_.live_blocks->count(column.keys);

@@ -1,4 +1,4 @@
-// JobRun executes one compaction job. It reads the input layers, writes new layers and returns the resulting columns.
+// JobRun executes one compaction job. It reads the input layers, writes new layers and returns the resulting partitions.
 //
 // The output takes effect only when the caller writes an index that references it, so a job can be interrupted at any
 // point. It needs memory for one block per input, plus what LayerWriter and VersionSieve need. Not thread safe.
@@ -28,7 +28,7 @@ class JobRun {
   // Runs the job. Errors: those of reading and writing layers, and kCanceled.
   Result<std::vector<Column>> run();
   LayerOutput& output() { return output_; }
-  const Key& column_at_work() const { return column_at_work_; }  // the first key of the column being processed
+  const Key& column_at_work() const { return column_at_work_; }  // the first key of the partition being processed
 
  private:
   LayerRange bounds() const;

@@ -20,6 +20,7 @@ inline bool keeps_whole_history(const KeyRange& keys) {
   return keys.start.kind() == KeyKind::kControlFile && keys.end <= Key::checkpoint();
 }
 
+// A single LSN before the GC cutoff at which the timeline can still be read.
 struct RetainedPoint {
   Lsn lsn;
   // Limits which relation blocks the point retains. All other kinds of keys are always retained.
@@ -35,6 +36,7 @@ struct Retention {
   Lsn cutoff_lsn;                     // 0 if the whole history is retained
   std::vector<RetainedPoint> points;  // ascending, all before the cutoff
 
+  // Returns true if all of the keys can be read at `lsn`.
   bool retains(const KeyRange& keys, Lsn lsn) const;
   // Returns the lowest LSN at or after `lsn` at which any of the keys may be read.
   Lsn next_retained(const KeyRange& keys, Lsn lsn) const;

@@ -39,7 +39,7 @@ void Lane::work() {
       continue;
     }
     due_.erase(due_.begin());
-    task.lane_->mutex_.assume_held();  // task.lane_ is this lane
+    task.lane_->mutex_.assume_held();  // task.lane_ is this pool
     task.is_running_ = true;
     task.is_woken_ = false;
     lock.unlock();
@@ -52,22 +52,22 @@ void Lane::work() {
 }
 
 void Lane::after_step_locked(Task& task, const Result<NextStep>& next) {
-  task.lane_->mutex_.assume_held();  // task.lane_ is this lane
+  task.lane_->mutex_.assume_held();  // task.lane_ is this pool
   if (task.has_ended_ || (!next && next.error().code == ErrorCode::kCanceled)) return;
   const bool was_failing = task.retry_delay_ != kNoDelay;
   if (!next) {
-    if (!was_failing) log::warn(what_ + " failed, trying again", {{"timeline", task.timeline_}, {"error", next.error()}});
+    if (!was_failing) log::warn(what_ + " failed, retrying", {{"timeline", task.timeline_}, {"error", next.error()}});
     task.retry_delay_ = std::clamp(2 * task.retry_delay_, kFirstRetryDelay, kLongestRetryDelay);
     return enqueue_locked(task, task.retry_delay_);
   }
-  if (was_failing) log::info(what_ + " works again", {{"timeline", task.timeline_}});
+  if (was_failing) log::info(what_ + " succeeded after earlier failures", {{"timeline", task.timeline_}});
   task.retry_delay_ = kNoDelay;
   if (task.is_woken_ || *next == NextStep::kAtOnce) return enqueue_locked(task, kNoDelay);
   if (*next == NextStep::kLater) enqueue_locked(task, kLaterDelay);
 }
 
 void Lane::enqueue_locked(Task& task, std::chrono::milliseconds delay) {
-  task.lane_->mutex_.assume_held();  // task.lane_ is this lane
+  task.lane_->mutex_.assume_held();  // task.lane_ is this pool
   due_.erase({task.due_, &task});
   task.due_ = std::chrono::steady_clock::now() + delay;
   task.is_woken_ = delay == kNoDelay;

@@ -1,7 +1,7 @@
-// Scheduler has the thread pools, called lanes, on which all stores of a process flush, compact and upload. The number
+// Scheduler has the thread pools on which all stores of a process flush, compact and upload. The number
 // of threads does not depend on the number of timelines.
 //
-// A lane runs one step of each ready task in turn, so a busy timeline cannot starve the others. A failing step is
+// A pool runs one step of each ready task in turn, so a busy timeline cannot starve the others. A failing step is
 // logged once and retried after a delay that doubles up to five seconds. Safe from any thread.
 
 #pragma once
@@ -19,15 +19,17 @@
 
 namespace helium::layer {
 
+// The result of a step: when the next step of the task should run. kLater means after one second.
 enum class NextStep { kWhenWoken, kAtOnce, kLater };
 
 class Task;
 
+// A pool of threads that runs the steps of tasks.
 class Lane {
  public:
-  // `what` is used in log messages, such as "<what> failed, trying again".
+  // `what` is used in log messages, such as "<what> failed, retrying".
   Lane(std::string what, size_t threads);
-  ~Lane();  // all tasks of the lane must be destroyed first
+  ~Lane();  // all tasks of the pool must be destroyed first
 
  private:
   friend class Task;
@@ -44,6 +46,7 @@ class Lane {
   std::vector<std::thread> threads_;
 };
 
+// A recurring background activity of one timeline. At most one of its steps runs at a time.
 class Task {
  public:
   // A task with a null `lane` never runs.
@@ -67,9 +70,9 @@ class Task {
 };
 
 struct Scheduler {
-  Lane flushes{"flushing a layer", 2};
-  Lane jobs{"compacting layers", std::max(2u, std::thread::hardware_concurrency() / 4)};
-  Lane uploads{"uploading layers", 4};
+  Lane flushes{"layer flush", 2};
+  Lane jobs{"layer compaction", std::max(2u, std::thread::hardware_concurrency() / 4)};
+  Lane uploads{"layer upload", 4};
 
   static const std::shared_ptr<Scheduler>& process_wide();
 };

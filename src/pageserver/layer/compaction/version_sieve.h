@@ -28,8 +28,8 @@ class VersionSieve {
   VersionSieve(const Rules& rules, LayerOutput& output) : rules_(rules), output_(output) {}
 
   Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
-  Status finish() { return pass_on(true); }
-  uint64_t images() const { return images_; }
+  Status finish() { return pass_on(true); }  // writes the versions that are still buffered
+  uint64_t images() const { return images_; }  // the number of images that were created
 
  private:
   Status pass_on(bool ends_key);

@@ -32,6 +32,7 @@ class Arena {
     return taken;
   }
   uint64_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
+  // Returns the spare huge pages of the process to the kernel, except for `leave_bytes`.
   static void release_spare_pages(uint64_t leave_bytes = 0);
 
  private:

@@ -54,7 +54,7 @@ LayerBytes::Extents LayerBytes::extents_of(uint64_t offset, size_t size) const {
 }
 
 Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decode) {
-  if (offset > size_ || size > size_ - offset) return fail(ErrorCode::kTruncated, "the file ends before that");
+  if (offset > size_ || size > size_ - offset) return fail(ErrorCode::kTruncated, "unexpected end of file");
   const auto decoded = [&](Result<Bytes> bytes) -> Result<Bytes> {
     if (bytes) HELIUM_TRY(decode(*bytes));
     return bytes;
@@ -95,7 +95,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     // A missing partial file is not damage. It can be removed during a read when the timeline is reopened or the tenant
     // is detached.
     if (!is_missing || !is_in_part)
-      log::warn("the local copy of a layer is damaged: the object store's is taken", {{"path", from}, {"error", local.error()}});
+      log::warn("local layer file is damaged, using the copy in the object store", {{"path", from}, {"error", local.error()}});
     drop_locked();
   }
   return fetched;
@@ -108,22 +108,22 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   DiskBudget& shared = *home_->budget;
   MutexLock probe(shared.probe_mutex_, std::defer_lock);
   if (shared.store_is_away_ && !probe.try_lock())
-    return fail(ErrorCode::kUnavailable, home_->store->describe() + " does not answer");
+    return fail(ErrorCode::kUnavailable, "object store " + home_->store->describe() + " is not responding");
   Bytes bytes(size);
   Status got = home_->store->get_range(home_->key_prefix + name_, offset, bytes);
   shared.store_is_away_ = !got && got.error().code == ErrorCode::kUnavailable;
   if (!got) {
     const ErrorCode code = got.error().code;
-    if (code == ErrorCode::kNotFound) return fail(ErrorCode::kCorrupt, "the file is missing, also in " + home_->store->describe());
+    if (code == ErrorCode::kNotFound) return fail(ErrorCode::kCorrupt, "the file is missing from the local disk and from " + home_->store->describe());
     return fail(code == ErrorCode::kTruncated || code == ErrorCode::kCanceled ? code : ErrorCode::kUnavailable,
-                "from the object store: " + got.error().message);
+                "could not download from the object store: " + got.error().message, got.error().hint);
   }
   home_->budget->fetched_bytes_ += size;
   return bytes;
 }
 
-// Returns with `lock` released. The analysis is off because it cannot follow a lock that is passed by reference.
-Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) NO_THREAD_SAFETY_ANALYSIS {
+// Returns with `lock` released.
+Result<Bytes> LayerBytes::fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) {
   const Extents extents = extents_of(offset, size);
   const uint64_t begin = extents.first * home_->extent_bytes;
   coming_.insert(extents.first);
@@ -189,7 +189,7 @@ Status LayerBytes::share_with(const LayerHome& other, const std::string& name) c
 Status LayerBytes::download(const std::atomic<bool>& canceled) {
   const uint64_t piece = 16 * home_->extent_bytes;
   for (uint64_t offset = 0; offset < size_ && local_bytes_ < size_; offset += piece) {
-    if (canceled) return fail(ErrorCode::kCanceled, "download: stopping");
+    if (canceled) return fail(ErrorCode::kCanceled, "layer download was canceled because the timeline is stopping");
     // Later reads validate the content.
     HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));
   }
@@ -198,11 +198,12 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
 
 Status LayerBytes::upload(const std::atomic<bool>& canceled) const {
   return home_->store->put_from(home_->key_prefix + name_, size_, [&](uint64_t offset, MutableByteView to) -> Status {
-    if (canceled) return fail(ErrorCode::kCanceled, "upload: stopping");
+    if (canceled) return fail(ErrorCode::kCanceled, "layer upload was canceled because the timeline is stopping");
     Status read = home_->disk->read(path(), offset, to);
     if (read) return read;
     return fail(ErrorCode::kCorrupt,
-                "layer '" + path() + "' is not in " + home_->store->describe() + ", nor whole here: " + read.error().message);
+                "layer '" + path() + "' is not in " + home_->store->describe() +
+                    ", and its local file could not be read: " + read.error().message);
   });
 }
 

@@ -91,6 +91,7 @@ class LayerBytes {
   // Downloads the whole file to the local disk. The disk budget may evict it again.
   Status download(const std::atomic<bool>& canceled);
 
+  // True if the object store is known to have the whole file.
   bool is_stored() const { return is_stored_; }
   void set_stored() { is_stored_ = true; }
   void evict();  // Removes the local copy. A whole file is kept until set_stored() has been called.
@@ -105,7 +106,9 @@ class LayerBytes {
   std::string part_path() const REQUIRES(mutex_);
   Extents extents_of(uint64_t offset, size_t size) const;
   Result<Bytes> fetch(uint64_t offset, size_t size) const;
-  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock) REQUIRES(mutex_);
+  // The analysis is off because it cannot follow a lock that is passed by reference.
+  Result<Bytes> fetch_and_keep(uint64_t offset, size_t size, MutexLock& lock)
+      REQUIRES(mutex_) NO_THREAD_SAFETY_ANALYSIS;
   Status keep_locked(Extents extents, ByteView bytes) REQUIRES(mutex_);
   void drop_locked() REQUIRES(mutex_);
 

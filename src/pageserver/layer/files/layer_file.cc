@@ -58,7 +58,7 @@ Result<const LayerHeader*> LayerFile::loaded_header() const {
   HELIUM_TRY(load_part("header", 0, kLayerHeaderSize, Caching::kPassBy, [&](Bytes& bytes) -> Status {
     HELIUM_ASSIGN(header, decode_layer_header(bytes));
     if (header.range == desc_.range && header.file_size == desc_.file_size) return {};
-    return fail(ErrorCode::kCorrupt, "the timeline's index describes another file");
+    return fail(ErrorCode::kCorrupt, "range or size does not match the timeline index");
   }));
   const MutexLock lock(mutex_);
   if (!header_loaded_.load(std::memory_order_relaxed)) header_ = header;
@@ -77,7 +77,7 @@ Result<BlockCache::Block> LayerFile::filter_page(const LayerHeader& header, uint
 }
 
 Result<BlockCache::Block> LayerFile::data_block(const LayerHeader& header, const BlockRef& ref, Caching caching) const {
-  if (!lies_in_data(header, ref)) return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": lies outside of the data");
+  if (!lies_in_data(header, ref)) return fail(ErrorCode::kCorrupt, at("data block", ref.offset) + ": block is outside the data section");
   const auto decode = [&](Bytes& block) -> Status {
     HELIUM_ASSIGN(block, open_data_block(block, ref.offset));
     return {};
@@ -100,7 +100,7 @@ Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const 
     const IndexPage page(*block);
     if (page.level() != level) {
       return fail(ErrorCode::kCorrupt, at("index page", header.index_offset + uint64_t{page_no} * kIndexPageSize) +
-                                           ": not on the level that its parent says");
+                                           ": page level does not match its parent page");
     }
     const size_t up_to = page.count_up_to(position);
     if (up_to == 0) return Place{};
@@ -113,7 +113,7 @@ Result<LayerFile::Place> LayerFile::find_place(const LayerHeader& header, const 
 
 Result<LayerFile::Place> LayerFile::first_place(const LayerHeader& header) const {
   HELIUM_ASSIGN(BlockCache::Block block, index_page(header, 0));
-  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": no leaf");
+  if (!IndexPage(*block).is_leaf()) return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": first index page is not a leaf");
   return Place{std::move(block), 0, 0};
 }
 
@@ -125,7 +125,7 @@ Result<bool> LayerFile::move_back(const LayerHeader& header, Place& place) const
   if (place.page_no == 0) return false;
   HELIUM_ASSIGN(place.page, index_page(header, place.page_no - 1));
   if (!IndexPage(*place.page).is_leaf()) {
-    return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": leaves are not together");
+    return fail(ErrorCode::kCorrupt, at("index page", header.index_offset) + ": leaf pages are not contiguous");
   }
   --place.page_no;
   place.slot = IndexPage(*place.page).count() - 1;
@@ -177,21 +177,21 @@ Status LayerFile::verify() const {
     expected_offset += ref.size;
     HELIUM_ASSIGN(const BlockCache::Block block, data_block(header, ref));
     const DataBlock entries(*block);
-    if (entries.entry(0).position != page.position(place.slot)) return corrupt("index and data block differ");
+    if (entries.entry(0).position != page.position(place.slot)) return corrupt("first entry of a data block does not match the index");
     HELIUM_ASSIGN(const Place found, find_place(header, page.position(place.slot)));
     if (!found.page || found.page_no != place.page_no || found.slot != place.slot) {
-      return corrupt("a data block that the index does not lead to");
+      return corrupt("a data block is not reachable from the index root");
     }
     for (size_t i = 0; i < entries.count(); ++i) {
       const EntryView entry = entries.entry(i);
       if (!range().may_hold(entry.position.key, entry.position.lsn)) {
-        return corrupt("a version outside of the layer's range");
+        return corrupt("a version is outside the layer's range");
       }
       if (entry_count > 0 && !(last < entry.position)) return corrupt("data blocks are not sorted");
       if (entry_count == 0 || entry.position.key != last.key) {
         ++key_count;
         HELIUM_ASSIGN(const bool in_filter, reader.may_contain(entry.position.key.hash()));
-        if (!in_filter) return corrupt("a key that the filter lacks");
+        if (!in_filter) return corrupt("a key is missing from the key filter");
       }
       HELIUM_TRY(value_of(header, block, entry));
       last = entry.position;
@@ -200,7 +200,7 @@ Status LayerFile::verify() const {
     HELIUM_ASSIGN(more, move_on(header, place));
   }
   if (expected_offset != header.index_offset || entry_count != header.entry_count || key_count != header.key_count) {
-    return corrupt("the header's counts differ from the content");
+    return corrupt("counts in the header do not match the content");
   }
   return {};
 }

@@ -27,7 +27,7 @@
 
 namespace helium::layer {
 
-// kPassBy bypasses the block cache, so that reading a whole file once evicts nothing.
+// Whether a read adds blocks to the block cache. kPassBy bypasses it, so that reading a whole file evicts nothing.
 enum class Caching { kKeep, kPassBy };
 
 class LayerFile {

@@ -36,7 +36,7 @@ Status LayerOutput::begin_key(const Key& key) {
 }
 
 Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_id) {
-  if (canceled_.load(std::memory_order_relaxed)) return fail(ErrorCode::kCanceled, "write a layer: stopping");
+  if (canceled_.load(std::memory_order_relaxed)) return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
   // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise the
   // planner would schedule another image, which would be no smaller.

@@ -31,7 +31,7 @@ class LayerOutput {
   Status add(const Key& key, const Version& version, uint64_t share_id = 0);
   uint64_t entry_weight() const { return entry_.weight; }
   Status end();
-  Status end_before(const Key& key);  // ends the entry before `key`, and records a column split there
+  Status end_before(const Key& key);  // ends the entry before `key`, and records a partition split there
   Status finish();                    // makes the files and their directory entries durable
   void keep() { is_kept_ = true; }
 

@@ -54,7 +54,7 @@ void VectoredRead::note_collected(KeyRead& read, bool has_ended) const {
   if (has_ended || read.is_put_off) end_in_layer(read);
   if (!read.is_put_off) return;
   read.found = std::vector<Version>();
-  read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read with others");
+  read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read together with other blocks");
 }
 
 void VectoredRead::through(const MemLayer& layer) {

@@ -11,13 +11,14 @@
 
 namespace helium::layer {
 
+// The progress and the result of the lookup of one key.
 struct KeyRead {
   KeyRead(const Key& key, Lsn after) : key(key), hash(key.hash()), after(after) {}
 
   Key key;
   uint64_t hash;
   Lsn after;                            // the reader wants only versions after this LSN
-  // after the read, this is set only if it directly precedes the versions in `found`
+  // The entry of the version cache. After the read, it is set only if it directly precedes the versions in `found`.
   std::optional<CachedVersion> cached;
   std::vector<Version> found;           // the versions found in layers, newest first
   Status status;
@@ -32,6 +33,7 @@ class VectoredRead {
  public:
   VectoredRead(std::span<KeyRead> keys, Until until, Caching caching) : keys_(keys), until_(until), caching_(caching) {}
 
+  // Searches the layers of one timeline for versions at or before `at`. Call it for each ancestor in turn.
   Status through(const StoreSnapshot& snapshot, Lsn at);
   bool wants(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
 

@@ -37,11 +37,11 @@ size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
 
 Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
   // zstd needs at least 4 bytes for each 128 kB
-  if (raw_size / 32768 > payload.size()) return corrupt_block("impossible compression ratio");
+  if (raw_size / 32768 > payload.size()) return corrupt_block("invalid compression ratio");
   thread_local const std::unique_ptr<ZSTD_DCtx, decltype(&ZSTD_freeDCtx)> context(ZSTD_createDCtx(), ZSTD_freeDCtx);
   Bytes raw(raw_size);
   if (ZSTD_decompressDCtx(context.get(), raw.data(), raw.size(), payload.data(), payload.size()) != raw_size) {
-    return corrupt_block("does not decompress");
+    return corrupt_block("decompression failed");
   }
   return raw;
 }
@@ -65,27 +65,27 @@ size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableB
 }
 
 Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
-  if (sealed.size() < kBlockHeaderSize) return fail(ErrorCode::kTruncated, "data block: the header is cut off");
+  if (sealed.size() < kBlockHeaderSize) return fail(ErrorCode::kTruncated, "data block: header is truncated");
   const auto stored_size = load<uint32_t>(&sealed[0]);
   const auto raw_size = load<uint32_t>(&sealed[4]);
   const auto codec = load<uint32_t>(&sealed[8]);
   const ByteView payload = sealed.subspan(kBlockHeaderSize);
-  if (payload.size() < stored_size) return fail(ErrorCode::kTruncated, "data block: the payload is cut off");
-  if (payload.size() != stored_size) return corrupt_block("size differs from the index");
+  if (payload.size() < stored_size) return fail(ErrorCode::kTruncated, "data block: payload is truncated");
+  if (payload.size() != stored_size) return corrupt_block("size does not match the index");
   if (load<uint32_t>(&sealed[12]) != block_checksum(file_offset, sealed, payload)) return corrupt_block("checksum mismatch");
-  if (raw_size > kRawBlockSizeMax) return corrupt_block("impossible size");
+  if (raw_size > kRawBlockSizeMax) return corrupt_block("invalid size");
 
   if (codec == static_cast<uint32_t>(BlockCodec::kNone)) {
-    if (raw_size != stored_size) return corrupt_block("sizes of an uncompressed block differ");
+    if (raw_size != stored_size) return corrupt_block("stored size and raw size of an uncompressed block differ");
     return Bytes(payload.begin(), payload.end());
   }
   if (codec == static_cast<uint32_t>(BlockCodec::kZstd)) return unpack_zstd(payload, raw_size);
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
-  if (raw_size / 255 > stored_size) return corrupt_block("impossible compression ratio");  // LZ4's maximum ratio
+  if (raw_size / 255 > stored_size) return corrupt_block("invalid compression ratio");  // LZ4's maximum ratio
   Bytes raw(raw_size);
   const int got = LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),
                                       static_cast<int>(stored_size), static_cast<int>(raw_size));
-  if (got < 0 || static_cast<uint32_t>(got) != raw_size) return corrupt_block("does not decompress");
+  if (got < 0 || static_cast<uint32_t>(got) != raw_size) return corrupt_block("decompression failed");
   return raw;
 }
 
@@ -134,10 +134,10 @@ ByteView DataBlockBuilder::finish() {
 }
 
 Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
-  if (raw.size() < sizeof(uint32_t)) return corrupt_block("no entry count");
+  if (raw.size() < sizeof(uint32_t)) return corrupt_block("entry count is missing");
   const uint64_t count = load<uint32_t>(raw.data());
-  if (count == 0) return corrupt_block("no entries");
-  if (sizeof(uint32_t) + count * (kEntryHeaderSize + sizeof(uint32_t)) > raw.size()) return corrupt_block("impossible count");
+  if (count == 0) return corrupt_block("block has no entries");
+  if (sizeof(uint32_t) + count * (kEntryHeaderSize + sizeof(uint32_t)) > raw.size()) return corrupt_block("invalid entry count");
 
   const uint64_t entries_end = raw.size() - count * sizeof(uint32_t);
   const DataBlock block(raw);
@@ -152,24 +152,24 @@ Status DataBlock::validate(ByteView raw, uint64_t file_offset) {
     const auto value_size = load<uint32_t>(header + 28);
     if (!is_value_kind(kind)) return corrupt_block(fmt::format("unknown value kind {}", kind));
     if ((flags & ~(kEntryWillInit | kEntryReference)) != 0) return corrupt_block("unknown flags");
-    if (value_size > kValueSizeMax) return corrupt_block("impossible value size");
+    if (value_size > kValueSizeMax) return corrupt_block("invalid value size");
     if (static_cast<ValueKind>(kind) != ValueKind::kRecord && (flags & kEntryWillInit) == 0) {
-      return corrupt_block("a value that does not stand by itself");
+      return corrupt_block("a value that is not a WAL record lacks the will_init flag");
     }
     const Position position = block.position(i);
     if (i > 0 && !(previous < position)) return corrupt_block("entries are not sorted");
     previous = position;
     const bool reference = (flags & kEntryReference) != 0;
     expected_offset = offset + kEntryHeaderSize + (reference ? kReferenceSize : value_size);
-    if (expected_offset > entries_end) return corrupt_block("a value runs past the block");
+    if (expected_offset > entries_end) return corrupt_block("a value extends past the end of the block");
     if (reference) {
       const EntryView entry = block.entry(i);
       const bool same_block = entry.reference->block.offset == file_offset && entry.reference->block.size == 0;
       const bool earlier_block = entry.reference->block.offset < file_offset && entry.reference->block.size != 0;
-      if (!same_block && !earlier_block) return corrupt_block("a reference that does not lead back");
+      if (!same_block && !earlier_block) return corrupt_block("a value reference points to neither this block nor an earlier one");
     }
   }
-  if (expected_offset != entries_end) return corrupt_block("bytes between entries and offsets");
+  if (expected_offset != entries_end) return corrupt_block("unexpected bytes between the entries and the offset array");
   return {};
 }
 
@@ -210,10 +210,10 @@ Result<ByteView> DataBlock::value_at(uint32_t value_offset, uint32_t value_size)
   const auto value_begin = [this](size_t i) { return uint64_t{entry_offset(i)} + kEntryHeaderSize; };
   const size_t i = count_while(count_, [&](size_t at) { return value_begin(at) < value_offset; });
   if (i == count_ || value_begin(i) != value_offset) {
-    return corrupt_block("a reference to no entry");
+    return corrupt_block("a value reference does not point to an entry");
   }
   const EntryView target = entry(i);
-  if (target.reference || target.value_size != value_size) return corrupt_block("a reference to another value");
+  if (target.reference || target.value_size != value_size) return corrupt_block("a value reference does not match the entry that it points to");
   return target.value;
 }
 

@@ -85,16 +85,16 @@ BuiltIndex build_index(std::span<const LeafEntry> leaves) {
 Status IndexPage::validate(ByteView page, uint32_t page_no) {
   if (page.size() != kIndexPageSize) return corrupt_page("wrong size");
   if (load<uint32_t>(&page[0]) != crc32c(page.subspan(4))) return corrupt_page("checksum mismatch");
-  if (load<uint32_t>(&page[4]) != page_no) return corrupt_page("another page's number");
+  if (load<uint32_t>(&page[4]) != page_no) return corrupt_page("wrong page number");
   const IndexPage view(page);
   const uint8_t level = view.level();
   const size_t count = view.count();
-  if (count == 0 || count > (level == 0 ? kLeafEntriesMax : kInnerEntriesMax)) return corrupt_page("impossible count");
+  if (count == 0 || count > (level == 0 ? kLeafEntriesMax : kInnerEntriesMax)) return corrupt_page("invalid entry count");
   for (size_t i = 0; i < count; ++i) {
     if (i > 0 && !(view.position(i - 1) < view.position(i))) return corrupt_page("entries are not sorted");
-    if (level > 0 && view.child_page(i) >= page_no) return corrupt_page("a child behind its parent");
+    if (level > 0 && view.child_page(i) >= page_no) return corrupt_page("a child page does not precede its parent");
     if (level == 0 && (view.block(i).offset < kLayerHeaderSize || view.block(i).size <= kBlockHeaderSize)) {
-      return corrupt_page("an impossible block");
+      return corrupt_page("invalid data block location");
     }
   }
   return {};

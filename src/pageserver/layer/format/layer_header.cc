@@ -82,24 +82,24 @@ std::array<std::byte, kLayerHeaderSize> encode_layer_header(const LayerHeader& h
 
 Result<LayerHeader> decode_layer_header(ByteView bytes) {
   if (bytes.size() < kLayerHeaderSize) {
-    return fail(ErrorCode::kTruncated, fmt::format("layer header: {} bytes of {}", bytes.size(), kLayerHeaderSize));
+    return fail(ErrorCode::kTruncated, fmt::format("layer header: truncated to {} of {} bytes", bytes.size(), kLayerHeaderSize));
   }
   bytes = bytes.first(kLayerHeaderSize);
   const auto corrupt = [](std::string_view what) {
     return fail(ErrorCode::kCorrupt, fmt::format("layer header: {}", what));
   };
   ByteReader in(bytes);
-  if (in.u32() != kLayerMagic) return corrupt("wrong magic");
+  if (in.u32() != kLayerMagic) return corrupt("wrong magic number");
   const uint16_t format_version = in.u16();
   // The header size and the position of the checksum are the same in all format versions.
   if (load<uint32_t>(&bytes[kLayerHeaderSize - 4]) != crc32c(bytes.first(kLayerHeaderSize - 4))) {
     return corrupt("checksum mismatch");
   }
   if (format_version > kLayerFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("layer header: format version {}, this program knows up to {}",
+    return fail(ErrorCode::kTooNew, fmt::format("layer header: format version {} is newer than the supported version {}",
                                                 format_version, kLayerFormatVersion));
   }
-  if (format_version == 0) return corrupt("format version 0");
+  if (format_version == 0) return corrupt("invalid format version 0");
 
   LayerHeader header;
   const uint16_t kind = in.u16();
@@ -118,7 +118,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   header.entry_count = in.u64();
   header.key_count = in.u64();
   if (required != 0) {
-    return fail(ErrorCode::kTooNew, fmt::format("layer header: it needs features {:#x}, which this program lacks", required));
+    return fail(ErrorCode::kTooNew, fmt::format("layer header: required features {:#x} are not supported by this release", required));
   }
 
   if (kind != static_cast<uint16_t>(LayerKind::kImage) && kind != static_cast<uint16_t>(LayerKind::kDelta)) {
@@ -128,19 +128,19 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   if (!(header.range.keys.start < header.range.keys.end)) return corrupt("empty key range");
   if (!(lsn_start < lsn_end)) return corrupt("empty LSN range");
   header.range.lsns = LsnRange(lsn_start, lsn_end);
-  if (header.range.kind == LayerKind::kImage && lsn_end != lsn_start + 1) return corrupt("image over an LSN range");
+  if (header.range.kind == LayerKind::kImage && lsn_end != lsn_start + 1) return corrupt("image layer covers more than one LSN");
 
   constexpr uint64_t kFileSizeMax = uint64_t{1} << 48;  // prevents overflow in the sums below
   if (header.file_size > kFileSizeMax || header.index_offset > kFileSizeMax || header.filter_offset > kFileSizeMax ||
       header.index_offset < kLayerHeaderSize ||
       header.filter_offset != header.index_offset + uint64_t{header.index_pages} * kIndexPageSize ||
       header.file_size != header.filter_offset + uint64_t{header.filter_pages} * kFilterPageSize) {
-    return corrupt("the parts do not add up to the file");
+    return corrupt("section sizes do not add up to the file size");
   }
   if (header.index_pages == 0 || header.index_levels == 0 || header.index_levels > header.index_pages ||
       header.index_levels > 8 || header.filter_pages == 0 || header.block_count == 0 || header.key_count == 0 ||
       header.entry_count < header.key_count) {
-    return corrupt("impossible counts");
+    return corrupt("invalid counts");
   }
   return header;
 }

@@ -140,7 +140,7 @@ void Layout::lay_over(const Layout& below, const ShareBefore& share_before) {
   });
 }
 
-// The joined column keeps the later of the two empty images. Between their LSNs a branch then sees its ancestor's
+// The joined partition keeps the later of the two empty images. Between their LSNs a branch then sees its ancestor's
 // versions of blocks past the end of their forks. That is harmless, because such blocks are never read.
 void Layout::join_vacant() {
   std::vector<Column> joined;
@@ -159,20 +159,20 @@ void Layout::join_vacant() {
 }
 
 Status Layout::check(Lsn last_lsn) const {
-  const auto wrong = [](const std::string& what) { return fail(ErrorCode::kCorrupt, "the layers do not fit together: " + what); };
+  const auto wrong = [](const std::string& what) { return fail(ErrorCode::kCorrupt, "invalid layer layout: " + what); };
   const auto is_image = [](const LayoutEntry& entry) { return entry.covers.is_image(); };
-  if (!is_stack(level0, KeyRange::all(), last_lsn) || std::ranges::any_of(level0, is_image)) return wrong("level 0");
+  if (!is_stack(level0, KeyRange::all(), last_lsn) || std::ranges::any_of(level0, is_image)) return wrong("level 0 is inconsistent");
   const Lsn columns_lsn = level0.empty() ? last_lsn : level0.front().covers.floor_lsn();
   Key next;
   for (const Column& column : columns) {
     if (column.keys.start != next || column.keys.empty() || !is_stack(column.stack, column.keys, columns_lsn)) {
-      return wrong("the column from " + to_string(next));
+      return wrong("the key partition that starts at " + to_string(next) + " is inconsistent");
     }
     next = column.keys.end;
   }
-  if (next != Key::max()) return wrong("keys without a column");
+  if (next != Key::max()) return wrong("key partitions do not cover all keys");
   for (const Column& first : first_columns()) {
-    if (columns[column_of(first.keys.start)].keys.start != first.keys.start) return wrong("kinds of keys share a column");
+    if (columns[column_of(first.keys.start)].keys.start != first.keys.start) return wrong("a key partition mixes kinds of keys that must be separate");
   }
   return {};
 }

@@ -2,9 +2,9 @@
 //
 //   LSN ^  ───────────────────────────────   Level 0: deltas as they were flushed, over all keys.
 //       │  ───────────────────────────────
-//       │  ────── │ ═════════ │   ─────      Below it, the keys are partitioned into columns. Each column
+//       │  ────── │ ═════════ │   ─────      Below it, the keys are divided into key partitions. Each one
 //       │  ═══════│  ───────  │ ────────     is a stack of deltas (──) and images (══). A read descends
-//       │   ───   │ ═════════ │ ══════════   its key's column down to the first image.
+//       │   ───   │ ═════════ │ ══════════   its key's partition down to the first image.
 //       └────────────────────────────────> key
 //
 // Several entries may refer to the same file. A read uses only the part of the file that the entry covers.
@@ -21,7 +21,7 @@
 namespace helium::layer {
 
 struct LayoutEntry {
-  LayerRange covers;               // an image covers its whole column
+  LayerRange covers;               // an image covers its whole partition
   std::optional<LayerDesc> layer;  // absent for an image of a range without live keys
   uint64_t weight = 0;             // this entry's share of the layer's weight
   // For a pruned delta, the number of retained points whose versions it kept. 0 if it was not pruned.
@@ -45,27 +45,27 @@ struct Layout {
   std::vector<LayoutEntry> level0;                // oldest first
   std::vector<Column> columns = first_columns();  // ascending, without gaps
 
-  // Returns the initial columns: WAL positions, the control file, other small values, SLRU blocks and relation blocks.
-  // These groups never share a column.
+  // Returns the initial partitions: WAL positions, the control file, other small values, SLRU blocks and relation blocks.
+  // These groups never share a partition.
   static std::vector<Column> first_columns();
 
   size_t column_of(const Key& key) const;
   void for_each_entry(const std::function<void(const LayoutEntry&)>& visit) const;
   std::vector<LayerDesc> layers() const;  // lists each layer once
 
-  // Inserts the entry, in LSN order, into the column that holds its keys.
+  // Inserts the entry, in LSN order, into the partition that holds its keys.
   void insert(LayoutEntry entry);
   // Estimates which fraction (0 to 1) of an entry's data comes before a key. It is called only for entries that have a
   // layer.
   using ShareBefore = std::function<double(const LayoutEntry&, const Key&)>;
-  // Splits a column, if necessary, so that a column begins at `key`.
+  // Splits a partition, if necessary, so that a partition begins at `key`.
   void split(const Key& key, const ShareBefore& share_before);
   // Returns the part of the layout that a branch at `lsn` sees.
   Layout seen_at(Lsn lsn) const;
-  // Inserts the entries of an ancestor's layout into this layout's columns. They must all lie below this layout's own
+  // Inserts the entries of an ancestor's layout into this layout's partitions. They must all lie below this layout's own
   // entries.
   void lay_over(const Layout& below, const ShareBefore& share_before);
-  // Joins adjacent columns that have no live keys.
+  // Joins adjacent partitions that have no live keys.
   void join_vacant();
 
   // Fails with kCorrupt if the layout does not have the structure shown at the top of this file, or extends past

@@ -54,7 +54,7 @@ Result<LayerRange> get_range(ByteReader& in) {
   const KeyRange keys = get_keys(in);
   const Lsn start = in.lsn(), end = in.lsn();
   const bool is_kind = kind == static_cast<uint16_t>(LayerKind::kImage) || kind == static_cast<uint16_t>(LayerKind::kDelta);
-  if (!is_kind || keys.empty() || end <= start) return corrupt_index("an impossible range");
+  if (!is_kind || keys.empty() || end <= start) return corrupt_index("invalid layer range");
   return LayerRange{static_cast<LayerKind>(kind), keys, LsnRange(start, end)};
 }
 
@@ -82,7 +82,7 @@ Status get_entries(ByteReader& in, const std::vector<LayerDesc>& layers, std::ve
     LayoutEntry& entry = entries.emplace_back();
     HELIUM_ASSIGN(entry.covers, get_range(in));
     if (const uint32_t number = in.u32(); number != kNoLayer) {
-      if (number >= layers.size()) return corrupt_index("an entry of no layer");
+      if (number >= layers.size()) return corrupt_index("an entry refers to an unknown layer");
       entry.layer = layers[number];
     }
     entry.pruned_for = in.u32();
@@ -158,7 +158,7 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
       index.inherited_lsn = in.lsn();
       index.former_ancestor = get_timeline_id(in);
       if (index.ancestor || !index.inherited_lsn.is_valid() || index.inherited_lsn > index.start_lsn)
-        return corrupt_index("an impossible promotion");
+        return corrupt_index("invalid promotion section");
       break;
     case Section::kArchive: index.archived_lsn = in.lsn(); break;
     case Section::kStandbyLeases:
@@ -169,9 +169,9 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
       break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
-      return fail(ErrorCode::kTooNew, fmt::format("timeline index: it needs section {}, which this program does not know", tag));
+      return fail(ErrorCode::kTooNew, fmt::format("timeline index: required section {} is not supported by this release", tag));
   }
-  if (!in.done()) return corrupt_index(fmt::format("section {} has a wrong size", tag));
+  if (!in.done()) return corrupt_index(fmt::format("section {} has the wrong size", tag));
   return {};
 }
 
@@ -223,26 +223,26 @@ Bytes encode_timeline_index(const TimelineIndex& index) {
 
 Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   if (bytes.size() < kTimelineIndexFixedSize + 4) {
-    return fail(ErrorCode::kTruncated, fmt::format("timeline index: {} bytes are not even a header", bytes.size()));
+    return fail(ErrorCode::kTruncated, fmt::format("timeline index: file of {} bytes is shorter than the header", bytes.size()));
   }
   ByteReader in(bytes.first(bytes.size() - 4));
-  if (in.u32() != kTimelineIndexMagic) return corrupt_index("wrong magic");
+  if (in.u32() != kTimelineIndexMagic) return corrupt_index("wrong magic number");
   const uint16_t format_version = in.u16();
   const uint16_t flags = in.u16();
   const uint64_t file_size = in.u64();
   if (file_size > bytes.size()) {
-    return fail(ErrorCode::kTruncated, fmt::format("timeline index: {} bytes of {}", bytes.size(), file_size));
+    return fail(ErrorCode::kTruncated, fmt::format("timeline index: truncated to {} of {} bytes", bytes.size(), file_size));
   }
-  if (file_size != bytes.size()) return corrupt_index("bytes behind the end");
+  if (file_size != bytes.size()) return corrupt_index("unexpected bytes after the end");
   // The magic, the version, the size and the trailing checksum have the same positions in all format versions.
   if (load<uint32_t>(&bytes[bytes.size() - 4]) != crc32c(bytes.first(bytes.size() - 4))) {
     return corrupt_index("checksum mismatch");
   }
   if (format_version > kTimelineIndexFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("timeline index: format version {}, this program knows up to {}",
+    return fail(ErrorCode::kTooNew, fmt::format("timeline index: format version {} is newer than the supported version {}",
                                                 format_version, kTimelineIndexFormatVersion));
   }
-  if (format_version == 0) return corrupt_index("format version 0");
+  if (format_version == 0) return corrupt_index("invalid format version 0");
   if ((flags & ~kHasAncestor) != 0) return corrupt_index("unknown flags");
 
   TimelineIndex index;
@@ -253,12 +253,12 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   if ((flags & kHasAncestor) != 0) {
     index.ancestor = ancestor;
   } else if (ancestor != TimelineIndex::Ancestor{}) {
-    return corrupt_index("an ancestor that the flags deny");
+    return corrupt_index("ancestor is set, but its flag is not");
   }
   index.version.sequence = in.u64();
   const uint64_t metadata_size = in.u32();
   const uint64_t layer_count = in.u32();
-  if (index.disk_consistent_lsn < index.start_lsn) return corrupt_index("disk_consistent_lsn lies before start_lsn");
+  if (index.disk_consistent_lsn < index.start_lsn) return corrupt_index("disk_consistent_lsn is before start_lsn");
   if (index.ancestor && index.ancestor->lsn != index.start_lsn) return corrupt_index("start_lsn is not the branch point");
   const ByteView metadata = in.raw(metadata_size);
   index.metadata.assign(metadata.begin(), metadata.end());
@@ -277,12 +277,12 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     const ByteView content = in.blob();
     if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));
   }
-  if (!in.done()) return corrupt_index("the parts do not add up to the file");
+  if (!in.done()) return corrupt_index("section sizes do not add up to the file size");
   if (const Status fits = index.layout.check(index.disk_consistent_lsn); !fits) return corrupt_index(fits.error().message);
-  if (index.layout.layers().size() != layers.size()) return corrupt_index("a layer that stands twice, or in no entry");
+  if (index.layout.layers().size() != layers.size()) return corrupt_index("a layer is listed twice or is not used by any entry");
   if (index.retention.cutoff_lsn > index.disk_consistent_lsn ||
       !std::is_sorted(index.retention.points.begin(), index.retention.points.end())) {
-    return corrupt_index("an impossible retention");
+    return corrupt_index("invalid retention section");
   }
   return index;
 }

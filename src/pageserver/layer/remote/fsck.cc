@@ -16,7 +16,7 @@ Status verify_object(const RemoteTenant& remote, const TimelineId& timeline, con
   Result<Bytes> bytes = remote.store()->get(key);
   if (!bytes)
     return fail(bytes.error().code == ErrorCode::kNotFound ? Error{ErrorCode::kNotFound, key + " is missing"} : bytes.error());
-  if (bytes->size() != layer.file_size) return fail(ErrorCode::kCorrupt, key + " has a wrong size");
+  if (bytes->size() != layer.file_size) return fail(ErrorCode::kCorrupt, key + " has the wrong size");
   const auto disk = std::make_shared<MemoryDisk>(std::move(*bytes));
   return LayerFile(disk, std::make_shared<BlockCache>(16 << 20), prefix.substr(0, prefix.size() - 1), layer).verify();
 }
@@ -25,7 +25,7 @@ Status check_ancestor(const TimelineIndex& index, const std::map<TimelineId, Tim
   if (!index.ancestor) return {};
   const auto ancestor = indexes.find(index.ancestor->id);
   if (ancestor == indexes.end())
-    return fail(ErrorCode::kCorrupt, "its ancestor " + to_string(index.ancestor->id) + " is not there");
+    return fail(ErrorCode::kCorrupt, "ancestor timeline " + to_string(index.ancestor->id) + " is missing");
   return check_retained(ancestor->second, ancestor->second.retention, KeyRange::all(), index.ancestor->lsn);
 }
 
@@ -44,7 +44,7 @@ Result<FsckReport> fsck(const RemoteTenant& remote, const std::function<void(con
     Result<TimelineIndex> index = remote.get_index(id, there.newest());
     if (index) indexes.emplace(id, std::move(*index));
     else if (index.error().code == ErrorCode::kNotFound)
-      return fail(ErrorCode::kUnavailable, "indexes changed while they were read: try again");
+      return fail(ErrorCode::kUnavailable, "the timeline indexes changed while they were being read", "Try again.");
     else if (is_of_content(index.error())) problem(id, index.error());
     else return fail(std::move(index).error());
   }

@@ -34,9 +34,9 @@ Result<std::string> decode_claim(ByteView bytes) {
   std::string_view text = as_text(bytes);
   const size_t last_line = text.rfind("crc32c ");
   if (last_line == text.npos || text.substr(last_line) != checksum_line(text.substr(0, last_line))) {
-    return fail(ErrorCode::kCorrupt, "claim: checksum mismatch");
+    return fail(ErrorCode::kCorrupt, "ownership claim: checksum mismatch");
   }
-  if (!text.starts_with(kClaimHead)) return fail(ErrorCode::kTooNew, "claim: a later version of Helium wrote it");
+  if (!text.starts_with(kClaimHead)) return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
   text.remove_prefix(kClaimHead.size());
   return std::string(text.substr(0, text.find('\n')));
 }
@@ -106,7 +106,7 @@ Status RemoteTenant::confirm() {
   if (is_lost_) return fail(lose());
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (generation_ == 0 || generations.empty() || generations.back() < generation_) {
-    return fail(ErrorCode::kUnavailable, fmt::format("{} does not have our claim of tenant {}", store_->describe(), tenant_));
+    return fail(ErrorCode::kUnavailable, fmt::format("object store {} does not have this pageserver's ownership claim for tenant {}", store_->describe(), tenant_));
   }
   if (generations.back() > generation_) return fail(lose());
   return {};
@@ -114,9 +114,10 @@ Status RemoteTenant::confirm() {
 
 Error RemoteTenant::lose() {
   if (!is_lost_.exchange(true))
-    log::warn("the tenant is no longer ours: nothing of it is published or deleted from here", {{"tenant", tenant_}});
-  return {ErrorCode::kFenced,
-          fmt::format("tenant {} no longer belongs to this pageserver: 'helium tenant attach' takes it back", tenant_)};
+    log::warn("tenant no longer belongs to this pageserver, stopping its uploads and deletions", {{"tenant", tenant_}});
+  return {.code = ErrorCode::kFenced,
+          .message = fmt::format("tenant {} no longer belongs to this pageserver", tenant_),
+          .hint = "Run 'helium tenant attach' to take it back."};
 }
 
 Result<std::map<TimelineId, RemoteObjects>> RemoteTenant::list(std::optional<TimelineId> only) const {
@@ -145,7 +146,7 @@ Result<TimelineIndex> RemoteTenant::get_index(const TimelineId& timeline, IndexV
   HELIUM_ASSIGN(const Bytes bytes, store_->get(key));
   Result<TimelineIndex> index = decode_timeline_index(bytes);
   if (index && (index->timeline_id != timeline || index->version != version))
-    index = fail(ErrorCode::kCorrupt, "it is another index");
+    index = fail(ErrorCode::kCorrupt, "timeline id or version does not match the object key");
   if (!index) return fail(std::move(index).error().context(fmt::format("read {} of {}", key, store_->describe())));
   return index;
 }

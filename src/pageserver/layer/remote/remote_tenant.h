@@ -24,6 +24,7 @@
 
 namespace helium::layer {
 
+// A record in the object store that says which pageserver owns a tenant.
 struct Claim {
   static constexpr std::string_view kNobody = "nobody", kDeleted = "deleted";  // special values of `owner`
   uint32_t generation = 0;

@@ -75,10 +75,10 @@ Status Uploader::take_own_version() {
 Status Uploader::upload() {
   const MutexLock lock(mutex_);
   RemoteTenant& remote = *options_.remote;
-  if (canceled_) return fail(ErrorCode::kCanceled, "upload: stopped");
+  if (canceled_) return fail(ErrorCode::kCanceled, "could not upload layers: the timeline is stopping");
   if (remote.is_lost()) return fail(remote.lose());
   if (!has_begun_)
-    return fail(ErrorCode::kUnavailable, "the tenant is not attached yet: " + remote.store()->describe() + " has not answered");
+    return fail(ErrorCode::kUnavailable, "the tenant is not attached yet: object store " + remote.store()->describe() + " has not responded");
   HELIUM_TRY(take_own_version());
   const std::shared_ptr<const LayerMap> map = state_.map();
   if (uploaded_ == map->index.version) return {};

@@ -1,6 +1,6 @@
 // Goal: under any sequence of jobs, cutoffs, crashes and changes of owner, a read returns either an error or what a
 // store without garbage collection would return, and all data that was guaranteed to be retained can be read.
-// Method: see model/schedule.h. HELIUM_ENGINE_SEED=N and HELIUM_ENGINE_SEEDS=COUNT select the schedules.
+// Method: see schedule.h. HELIUM_ENGINE_SEED=N and HELIUM_ENGINE_SEEDS=COUNT select the schedules.
 
 #include <gtest/gtest.h>
 
@@ -70,7 +70,7 @@ TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
     if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 && outcome.takeovers > 3)
       return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
   }
-  FAIL() << "schedules do too little";
+  FAIL() << "no schedule has all kinds of work";
 }
 
 TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
@@ -78,7 +78,7 @@ TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
 }
 
 TEST_F(EngineModel, EveryPlantedBugIsFound) {
-  if (kSanitized) GTEST_SKIP() << "it tries the model, not the engine";
+  if (kSanitized) GTEST_SKIP() << "this tests the model, not the engine";
   for (int bug = 1; bug < static_cast<int>(Bug::kCount); ++bug) {
     uint64_t seed = 0;
     std::string violation;

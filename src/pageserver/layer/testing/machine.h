@@ -107,9 +107,9 @@ class Machine final : public Disk, public ObjectStore {
   }
   bool exists(const Path& path) override { return find(path).has_value(); }
   Status read(const Path& path, uint64_t offset, MutableByteView to) override {
-    if (is_off || fate_.one_in(4 * fate_.trouble_one_in)) return fail(ErrorCode::kIo, "a read fails");
+    if (is_off || fate_.one_in(4 * fate_.trouble_one_in)) return fail(ErrorCode::kIo, "injected read failure");
     HELIUM_ASSIGN(const auto file, find(path));
-    if (offset + to.size() > file->content.size()) return fail(ErrorCode::kTruncated, "the file ends before that");
+    if (offset + to.size() > file->content.size()) return fail(ErrorCode::kTruncated, "unexpected end of file");
     std::memcpy(to.data(), file->content.data() + offset, to.size());
     return {};
   }
@@ -152,7 +152,7 @@ class Machine final : public Disk, public ObjectStore {
     return fate_.objects.get(key);
   }
   Status get_range(std::string_view key, uint64_t offset, MutableByteView to) override {
-    if (is_off || fate_.one_in(fate_.trouble_one_in)) return fail(ErrorCode::kTruncated, "a short range");
+    if (is_off || fate_.one_in(fate_.trouble_one_in)) return fail(ErrorCode::kTruncated, "injected short read");
     return fate_.objects.get_range(key, offset, to);
   }
   Result<uint64_t> size(std::string_view key) override { return fate_.objects.size(key); }
@@ -218,7 +218,7 @@ class Machine final : public Disk, public ObjectStore {
   Status step(ErrorCode trouble) {
     is_off = is_off || fate_.operations++ == fate_.cut_before || fate_.one_in(3 * fate_.trouble_one_in);
     if (is_off) return fail(ErrorCode::kIo, "the power is off");
-    if (fate_.one_in(fate_.trouble_one_in)) return fail(trouble, "a passing failure");
+    if (fate_.one_in(fate_.trouble_one_in)) return fail(trouble, "injected transient failure");
     return {};
   }
   Status call() {
@@ -237,7 +237,7 @@ class Machine final : public Disk, public ObjectStore {
     std::shared_ptr<Node> node = root_;
     for (const Path& part : path) {
       const auto next = node->names.find(part.native());
-      if (next == node->names.end()) return fail(ErrorCode::kNotFound, path.string() + " is not there");
+      if (next == node->names.end()) return fail(ErrorCode::kNotFound, path.string() + " does not exist");
       node = next->second;
     }
     return node;

@@ -13,7 +13,7 @@ class MemoryDisk : public Disk {
 
   Status read(const std::filesystem::path&, uint64_t offset, MutableByteView to) override {
     if (offset > content.size() || to.size() > content.size() - offset) {
-      return fail(ErrorCode::kTruncated, "the file ends before that");
+      return fail(ErrorCode::kTruncated, "unexpected end of file");
     }
     std::copy_n(content.begin() + static_cast<ptrdiff_t>(offset), to.size(), to.begin());
     return {};
@@ -26,7 +26,7 @@ class MemoryDisk : public Disk {
   Status sync_folder(const std::filesystem::path&) override { return read_only(); }
 
  private:
-  static std::unexpected<Error> read_only() { return fail(ErrorCode::kIo, "a memory disk is read only"); }
+  static std::unexpected<Error> read_only() { return fail(ErrorCode::kIo, "a memory disk is read-only"); }
 };
 
 }  // namespace helium::layer

@@ -308,11 +308,11 @@ class World {
     const bool owns = is_owner(server), must_read = owns && branch.state == Branch::State::kThere;
     const auto opened = server.timelines.find(branch.id);
     if (opened == server.timelines.end()) {
-      const auto has_failed = [](const TenantStore::Member& member) { return member.broken.contains("a passing failure"); };
-      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed)) violate(name + " is gone");
+      const auto has_failed = [](const TenantStore::Member& member) { return member.broken.contains("injected transient failure"); };
+      if (must_read && std::ranges::none_of(server.tenant->members(), has_failed)) violate(name + " is missing");
       return;
     }
-    if (owns && branch.state == Branch::State::kDeleted) violate(name + " is back");
+    if (owns && branch.state == Branch::State::kDeleted) violate(name + " exists again after its deletion");
     if (must_read && opened->second.store->disk_consistent_lsn() < branch.wal_dropped_lsn)
       violate(name + " needs WAL that was dropped");
     if (must_read && branch.is_promoted && opened->second.store->ancestor()) violate(name + " has an ancestor again");
@@ -353,7 +353,7 @@ class World {
     if (store.index()->is_archived()) demand(store.remote().unarchive());
     int jobs = 0;
     for (Result<bool> more = true; demand(more) && *more; more = store.compactor().run_job({})) {
-      if (++jobs > 500) return violate("jobs do not end");
+      if (++jobs > 500) return violate("compaction does not terminate");
     }
     demand(store.remote().upload());
     const Layout layout = store.index()->layout;
@@ -361,7 +361,7 @@ class World {
     if (layout.level0.size() >= options_.limits.level0_files || std::ranges::any_of(layout.columns, is_deep))
       violate("too many files for a read");
     if (server.machine->list_folder("timelines/" + to_string(branch.id) + "/layers")->size() > layout.layers().size())
-      violate("files that nobody names");
+      violate("the disk has unreferenced layer files");
   }
 
   void check_end() {
@@ -389,7 +389,7 @@ class World {
       take_over(server);
       const FsckReport report = *fsck(spectator());
       for (const std::string& problem : report.problems) violate(problem);
-      if (report.unnamed_layers > 0) violate("objects that nobody names");
+      if (report.unnamed_layers > 0) violate("the object store has unreferenced layers");
     }
     if (!is_owner(server)) violate("the tenant cannot be attached");
     for (const Branch& branch : branches_) check(server, branch, true);

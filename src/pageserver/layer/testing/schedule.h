@@ -2,10 +2,10 @@
 // schedule derived from a seed.
 //
 // The steps are WAL ingest, flushes, jobs, cutoffs, leases, branches, promotions, deletions, uploads, evictions,
-// archiving, file damage, kills, power losses, lost disks, and take-overs between any two object store requests. The
+// archiving, file damage, kills, power losses, lost disks, and takeovers between any two object store requests. The
 // model checks that:
 // - Every read, by the owner or not, returns the correct data or an error.
-// - The owner can read everything that must be retained: the history window, branch points and leases. It never needs
+// - The owner can read everything that must be retained: the retention period, branch points and leases. It never needs
 //   WAL that was reported as safe to drop.
 // - Jobs terminate and keep the layout within its bounds. At the end, the object store alone has all data, undamaged,
 //   and has no unreferenced objects.
