@@ -25,7 +25,7 @@ const prometheus::Histogram::BucketBoundaries kSeconds = {0.00005, 0.0001, 0.000
 class ScrapedRegistry : public prometheus::Registry {
  public:
   mutable Mutex source_mutex;
-  Metrics::Source source;
+  Metrics::Source source GUARDED_BY(source_mutex);
   std::vector<prometheus::MetricFamily> Collect() const override {
     std::vector<prometheus::MetricFamily> families = prometheus::Registry::Collect();
     const MutexLock lock(source_mutex);
@@ -142,8 +142,9 @@ void Metrics::count_refused_message(std::string_view reason) {
 void Metrics::count_connection(int change) { impl_->connections.Increment(change); }
 
 void Metrics::set_source(Source source) {
-  MutexLock lock(impl_->registry->source_mutex);
-  impl_->registry->source = std::move(source);
+  ScrapedRegistry& registry = *impl_->registry;
+  const MutexLock lock(registry.source_mutex);
+  registry.source = std::move(source);
 }
 
 std::shared_ptr<prometheus::Registry> Metrics::registry() const { return impl_->registry; }

@@ -134,6 +134,7 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
 
 Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin_dir, int pg_version,
                                bool data_checksums) {
+  // Serializes the runs of initdb, which share the cache directory.
   static Mutex one_at_a_time;
   MutexLock lock(one_at_a_time);
   if (access((bin_dir / "initdb").c_str(), X_OK) != 0)

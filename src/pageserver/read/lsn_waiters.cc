@@ -66,7 +66,7 @@ void LsnWaiters::hurry() {
 
 bool LsnWaiters::wait_for_demand(Clock::time_point deadline) {
   MutexLock lock(mutex_);
-  demand_.wait_until(lock, deadline, [&] { return closed_ || is_hurried_ || !waiters_.empty(); });
+  demand_.wait_until(lock, deadline, [&]() REQUIRES(mutex_) { return closed_ || is_hurried_ || !waiters_.empty(); });
   return std::exchange(is_hurried_, false) || !waiters_.empty();
 }
 

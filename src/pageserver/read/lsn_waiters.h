@@ -45,11 +45,11 @@ class LsnWaiters {
     Callback callback;
   };
   mutable Mutex mutex_;
-  Lsn reached_;
-  bool closed_ = false;
-  bool is_hurried_ = false;
+  Lsn reached_ GUARDED_BY(mutex_);
+  bool closed_ GUARDED_BY(mutex_) = false;
+  bool is_hurried_ GUARDED_BY(mutex_) = false;
   CondVar demand_;
-  std::multimap<Lsn, Waiter> waiters_;
+  std::multimap<Lsn, Waiter> waiters_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

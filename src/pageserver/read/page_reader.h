@@ -120,8 +120,8 @@ class PageReader {
   const std::shared_ptr<Metrics> metrics_;  // May be null.
 
   mutable Mutex hints_mutex_;
-  mutable Lsn hints_version_;     // The LSN of the control file version from which hints_value_ was read.
-  mutable bool hints_value_ = false;
+  mutable Lsn hints_version_ GUARDED_BY(hints_mutex_);     // The LSN of the control file version from which hints_value_ was read.
+  mutable bool hints_value_ GUARDED_BY(hints_mutex_) = false;
 };
 
 }  // namespace helium::pageserver

@@ -81,7 +81,7 @@ class Verification {
   std::atomic<bool> canceled_{false};
 
   mutable Mutex mutex_;
-  VerifyState state_;  // Excludes the results that oracle_ holds.
+  VerifyState state_ GUARDED_BY(mutex_);  // Excludes the results that oracle_ holds.
   std::thread thread_;
 };
 
@@ -101,7 +101,7 @@ class Verifications {
   Tenants& tenants_;
   const std::shared_ptr<Metrics> metrics_;
   mutable Mutex mutex_;
-  std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications_;
+  std::map<TenantTimelineId, std::shared_ptr<Verification>> verifications_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

@@ -29,7 +29,7 @@ void FairLane::line_up_locked(Queues::iterator queue) {
 void FairLane::run() {
   MutexLock lock(mutex_);
   while (true) {
-    ready_.wait(lock, [this] { return stopping_ || !line_.empty(); });
+    ready_.wait(lock, [this]() REQUIRES(mutex_) { return stopping_ || !line_.empty(); });
     if (stopping_) return;
     const auto queue = line_.front();
     line_.pop_front();
@@ -54,7 +54,8 @@ void FairLane::run() {
   }
 }
 
-void FairLane::stop() {
+// Once stopping_ is set, no thread is added, and once the threads are joined, nothing else uses the queues.
+void FairLane::stop() NO_THREAD_SAFETY_ANALYSIS {
   {
     const MutexLock lock(mutex_);
     stopping_ = true;

@@ -37,16 +37,16 @@ class FairLane {
   using Queues = std::map<TenantId, Queue>;
 
   void run();
-  void line_up_locked(Queues::iterator queue);
+  void line_up_locked(Queues::iterator queue) REQUIRES(mutex_);
 
   const size_t threads_max_, threads_per_tenant_;
   Mutex mutex_;
   CondVar ready_;
-  Queues queues_;                      // One queue for each tenant with waiting or running tasks.
-  std::deque<Queues::iterator> line_;  // The queues that may start a task now, in serving order.
-  size_t running_ = 0;
-  bool stopping_ = false;
-  std::vector<std::thread> threads_;
+  Queues queues_ GUARDED_BY(mutex_);                      // One queue for each tenant with waiting or running tasks.
+  std::deque<Queues::iterator> line_ GUARDED_BY(mutex_);  // The queues that may start a task now, in serving order.
+  size_t running_ GUARDED_BY(mutex_) = 0;
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  std::vector<std::thread> threads_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

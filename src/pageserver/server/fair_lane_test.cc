@@ -11,7 +11,7 @@ namespace {
 TEST(FairLane, TenantsTakeTurnsHoweverLongTheirQueues) {
   std::string order;
   std::atomic<int> done{0};
-  Mutex gate;
+  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
   FairLane lane(1, 1);
   {
     const MutexLock closed(gate);
@@ -29,7 +29,7 @@ TEST(FairLane, TenantsTakeTurnsHoweverLongTheirQueues) {
 
 TEST(FairLane, ATenantWhoseWorkHangsLeavesThreadsToOthers) {
   std::atomic<int> hanging{0}, others{0};
-  Mutex gate;
+  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
   FairLane lane(4, 3);
   MutexLock closed(gate);
   for (int i = 0; i < 20; ++i) {

@@ -18,7 +18,7 @@ namespace helium::pageserver {
 
 bool OutputQueue::reserve(size_t bytes) {
   MutexLock lock(mutex_);
-  changed_.wait(lock, [&] {
+  changed_.wait(lock, [&]() REQUIRES(mutex_) {
     return closed_ || finishing_ || queued_ + reserved_ == 0 || queued_ + reserved_ + bytes <= kMaxBytes;
   });
   if (closed_ || finishing_) return false;
@@ -98,7 +98,7 @@ void OutputQueue::finish() {
 
 void OutputQueue::drain() {
   MutexLock lock(mutex_);
-  changed_.wait_for(lock, 2 * patience_, [this] { return closed_ || frames_.empty(); });
+  changed_.wait_for(lock, 2 * patience_, [this]() REQUIRES(mutex_) { return closed_ || frames_.empty(); });
   close_locked();
 }
 
@@ -129,6 +129,7 @@ void OutputSender::stop() {
   if (!thread_.joinable()) return;
   ::eventfd_write(wake_.get(), 1);
   thread_.join();
+  mutex_.assume_held();  // The thread has ended, and watch() adds nothing once stopping_ is set.
   watched_.clear();
 }
 

@@ -53,21 +53,23 @@ class OutputQueue {
   bool closed() const;
 
  private:
-  bool push_locked(Bytes frame);
-  void send_locked(Clock::time_point now);
-  void close_locked();
+  bool push_locked(Bytes frame) REQUIRES(mutex_);
+  void send_locked(Clock::time_point now) REQUIRES(mutex_);
+  void close_locked() REQUIRES(mutex_);
 
   const Fd socket_;
   const Clock::duration patience_;
   mutable Mutex mutex_;
   CondVar changed_;
-  std::deque<Bytes> frames_;
-  size_t sent_of_first_ = 0;
-  size_t queued_ = 0, reserved_ = 0;
-  Clock::time_point last_taken_{};
-  bool watched_ = false;  // True while the OutputSender is responsible for this queue.
-  bool finishing_ = false;
-  bool closed_ = false;
+  std::deque<Bytes> frames_ GUARDED_BY(mutex_);
+  size_t sent_of_first_ GUARDED_BY(mutex_) = 0;
+  size_t queued_ GUARDED_BY(mutex_) = 0;    // In bytes.
+  size_t reserved_ GUARDED_BY(mutex_) = 0;  // In bytes.
+  // When the socket last accepted data, or when the queue stopped being empty.
+  Clock::time_point last_taken_ GUARDED_BY(mutex_){};
+  bool watched_ GUARDED_BY(mutex_) = false;  // True while the OutputSender is responsible for this queue.
+  bool finishing_ GUARDED_BY(mutex_) = false;
+  bool closed_ GUARDED_BY(mutex_) = false;
 };
 
 // A thread that sends the queued data of all connections.
@@ -84,8 +86,8 @@ class OutputSender {
 
   Fd wake_;  // An eventfd that wakes the thread.
   Mutex mutex_;
-  std::set<std::shared_ptr<OutputQueue>> watched_;
-  bool stopping_ = false;
+  std::set<std::shared_ptr<OutputQueue>> watched_ GUARDED_BY(mutex_);
+  bool stopping_ GUARDED_BY(mutex_) = false;
   std::thread thread_;
 };
 

@@ -34,14 +34,14 @@ struct PageServiceServer::Connection {
 
   Mutex flight_mutex;
   CondVar landed;
-  int in_flight = 0;
-  bool closing = false;
+  int in_flight GUARDED_BY(flight_mutex) = 0;
+  bool closing GUARDED_BY(flight_mutex) = false;
   // Waits until another request may be in flight, and reserves queue space for its response. Returns false if the
   // connection has ended.
   bool take_off(size_t answer_bytes) {
     {
       MutexLock lock(flight_mutex);
-      landed.wait(lock, [this] { return closing || in_flight < kMaxInFlight; });
+      landed.wait(lock, [this]() REQUIRES(flight_mutex) { return closing || in_flight < kMaxInFlight; });
       if (closing) return false;
       ++in_flight;
     }
@@ -130,6 +130,9 @@ void PageServiceServer::stop() {
   if (listener_) shutdown_socket(listener_);
   if (acceptor_.joinable()) acceptor_.join();
   if (sweeper_.joinable()) sweeper_.join();
+  // The two threads that change connections_ have ended. The lock must not be held here, because the connections'
+  // threads take it.
+  mutex_.assume_held();
   for (const auto& connection : connections_) connection->close();
   for (FairLane* lane : {&reads_, &lists_, &fetches_, &list_fetches_}) lane->stop();
   for (const auto& connection : connections_)

@@ -90,8 +90,8 @@ class PageServiceServer {
 
   Mutex mutex_;
   CondVar changed_;
-  bool stopping_ = false;
-  std::list<std::shared_ptr<Connection>> connections_;
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  std::list<std::shared_ptr<Connection>> connections_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

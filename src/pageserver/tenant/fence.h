@@ -17,14 +17,14 @@ class Fence {
   uint64_t latest_term() const { return latest_term_.load(std::memory_order_acquire); }
 
   void saw_in_history(uint64_t term) {
-    change([&] { history_term_ = std::max(history_term_, term); });
+    change([&]() REQUIRES(mutex_) { history_term_ = std::max(history_term_, term); });
   }
   // Registers a primary's term until remove_primary() is called. Call it once per connection.
   void add_primary(uint64_t term) {
-    change([&] { primaries_.insert(term); });
+    change([&]() REQUIRES(mutex_) { primaries_.insert(term); });
   }
   void remove_primary(uint64_t term) {
-    change([&] { primaries_.extract(term); });
+    change([&]() REQUIRES(mutex_) { primaries_.extract(term); });
   }
   bool has_primary() const {
     const MutexLock lock(mutex_);
@@ -40,8 +40,8 @@ class Fence {
 
   std::atomic<uint64_t> latest_term_{0};
   mutable Mutex mutex_;
-  uint64_t history_term_ = 0;
-  std::multiset<uint64_t> primaries_;
+  uint64_t history_term_ GUARDED_BY(mutex_) = 0;
+  std::multiset<uint64_t> primaries_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

@@ -42,8 +42,8 @@ class Imports {
 
   Tenants& tenants_;
   mutable Mutex mutex_;
-  std::map<TenantTimelineId, std::shared_ptr<Import>> imports_;
-  bool is_stopped_ = false;
+  std::map<TenantTimelineId, std::shared_ptr<Import>> imports_ GUARDED_BY(mutex_);
+  bool is_stopped_ GUARDED_BY(mutex_) = false;
 };
 
 // Registers POST, GET and DELETE …/timeline/:timeline/import. `imports` must outlive the server.

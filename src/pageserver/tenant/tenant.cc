@@ -101,7 +101,11 @@ TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::
 // All timelines are opened before any of them ingests WAL. Each branch makes its ancestor store a WAL position at the
 // branch point, and ingest passes that point only once.
 void Tenant::follow_stores() {
-  std::map<TimelineId, TimelineEntry> gone = timelines_, now;
+  std::map<TimelineId, TimelineEntry> gone, now;
+  {
+    const MutexLock lock(mutex_);
+    gone = timelines_;
+  }
   std::vector<TimelineEntry> added;
   for (const layer::TenantStore::Member& member : stores_.members()) {
     const TimelineEntry& before = gone[member.id];

@@ -186,18 +186,19 @@ class Tenant {
 
   // Locked before tree_mutex_, and held while waiting for the exclusive tree lock, so that no import starts meanwhile.
   Mutex imports_mutex_;
-  std::set<ImageProgress*> imports_;
-  // Timeline creation takes this lock shared, and all other changes of stores_ take it exclusively. Reads do not take
-  // it.
+  std::set<ImageProgress*> imports_ GUARDED_BY(imports_mutex_);
+  // Serializes changes to the tree of timelines. Timeline creation, GC and WAL expiry take it shared. All other changes
+  // of stores_ (attach, rebuild, promotion, deletion, new settings, stop) take it exclusively. Reads do not take it.
+  // std::shared_mutex has no annotations, so the thread-safety analysis does not check this lock.
   std::shared_mutex tree_mutex_;
   layer::TenantStore stores_;
   WalExpiry wal_expiry_;
   std::map<TimelineId, Lsn> offloaded_wal_ends_;  // Read at attach time. Guarded by tree_mutex_.
 
-  mutable Mutex mutex_;  // Guards the fields below, and is only held briefly.
-  std::map<TimelineId, TimelineEntry> timelines_;
-  std::string attach_error_;
-  Result<TenantConfig> config_ = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
+  mutable Mutex mutex_;  // Only held briefly.
+  std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);
+  std::string attach_error_ GUARDED_BY(mutex_);
+  Result<TenantConfig> config_ GUARDED_BY(mutex_) = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
 };
 
 }  // namespace helium::pageserver

@@ -36,6 +36,7 @@ void Tenants::stop() {
 }
 
 Status Tenants::load() {
+  lifecycle_mutex_.assume_held();  // Only open() calls this, before any other thread can use the object.
   Disk& disk = *options_.store.disk;
   const std::filesystem::path root = options_.data_dir / "tenants";
   HELIUM_TRY(disk.make_folders(root));

@@ -62,10 +62,9 @@ class Tenants {
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
-  // These functions require lifecycle_mutex_.
-  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs);
-  Status give_up(Tenant& tenant, std::string_view successor);
-  Status remove(const TenantId& id);
+  Result<std::shared_ptr<Tenant>> add(const TenantId& id, Tenant::Take take = Tenant::Take::kIfOurs) REQUIRES(lifecycle_mutex_);
+  Status give_up(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
+  Status remove(const TenantId& id) REQUIRES(lifecycle_mutex_);
   Result<layer::Claim> claim_of(const TenantId& id) const;
 
   void on_progress(const broker::TimelineProgress& progress);
@@ -76,18 +75,18 @@ class Tenants {
   std::atomic<bool> has_discovered_;
 
   mutable Mutex mutex_;
-  std::map<TenantId, std::shared_ptr<Tenant>> tenants_;
+  std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
   struct News {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;
   };
   // The latest broker update by timeline and safekeeper id, saved for timelines that are added later.
-  std::map<std::pair<TenantTimelineId, uint64_t>, News> news_;
+  std::map<std::pair<TenantTimelineId, uint64_t>, News> news_ GUARDED_BY(mutex_);
 
   std::unique_ptr<broker::BrokerClient> broker_;
   std::unique_ptr<Caretaker> caretaker_;
   std::atomic<bool> rebuilds_canceled_{false};
-  Mutex rebuild_mutex_;  // Held by the running rebuild.
+  Mutex rebuild_mutex_;  // Serializes rebuilds.
 };
 
 }  // namespace helium::pageserver

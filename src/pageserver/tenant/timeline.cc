@@ -203,7 +203,8 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
 
 void Timeline::want_position(Lsn lsn) {
   if (ancestor_ && lsn <= ancestor_lsn()) return ancestor_->want_position(lsn);
-  std::scoped_lock lock(ingest_mutex_, progress_mutex_);  // Wait for the current batch, which has already read wanted_.
+  const MutexLock lock(ingest_mutex_);  // Wait for the current batch, which has already read wanted_.
+  const MutexLock progress_lock(progress_mutex_);
   if (lsn > last_record_lsn()) wanted_.insert(lsn);
 }
 
@@ -218,7 +219,7 @@ Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
   if (history_keepers_.use_count() > 1)
     return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
-    HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) { index.standby_leases = standby_leases_; }));
+    HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) REQUIRES(forgetting_mutex_) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
   return store_->history().forget_before(cutoff_lsn, now);
 }
@@ -244,7 +245,7 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   const auto saved = index->standby_leases.find(name);
   const bool is_unprotected = saved == index->standby_leases.end() || lease.lsn < saved->second.lsn;
   if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSavedEvery) return false;
-  const Status done = store_->amend([&](layer::TimelineIndex& next) { next.standby_leases = standby_leases_; });
+  const Status done = store_->amend([&](layer::TimelineIndex& next) REQUIRES(forgetting_mutex_) { next.standby_leases = standby_leases_; });
   // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
   // client must retry with its successor.
   if (!done && done.error().code == ErrorCode::kCanceled)
@@ -322,7 +323,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView ahead) {
   ingest_->expect(ahead, ingest_->state().last_record_lsn, kBatchRecords);
   std::array<Metrics::RecordType, kBatchRecords> types;
   uint64_t bytes = 0;
-  const auto take = [&]() -> Result<bool> {
+  const auto take = [&]() REQUIRES(ingest_mutex_) -> Result<bool> {
     while (taken.size() < kBatchRecords && bytes < kBatchBytes) {
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
@@ -372,14 +373,15 @@ Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_l
   MutexLock lock(ingest_mutex_);
   if (!is_valid_history(history)) return fail(ErrorCode::kCorrupt, "malformed term history " + to_string(history));
   const Lsn have = last_record_lsn();
-  const HistoryFit fit = fit_history(history_, have, history, commit_lsn);
+  const TermHistory& ingested = history_during_ingest();
+  const HistoryFit fit = fit_history(ingested, have, history, commit_lsn);
   if (fit == HistoryFit::kLags) return false;
   if (fit == HistoryFit::kForgotten)
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history, {}, tells nothing of the terms of ours, {}, whose WAL we "
-                                                 "have up to {}", to_string(history), to_string(history_), have));
+                                                 "have up to {}", to_string(history), to_string(ingested), have));
   if (fit == HistoryFit::kDisagrees)
     return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
-                                                 to_string(history), to_string(history_), have));
+                                                 to_string(history), to_string(ingested), have));
   MutexLock progress_lock(progress_mutex_);
   history_ = history;
   if (!history_.empty()) fence_.saw_in_history(history_.back().term);
@@ -393,9 +395,10 @@ TermHistory Timeline::term_history() const {
 
 Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
   MutexLock lock(ingest_mutex_);
-  if (is_valid_history(history) && histories_agree(history_, history, upto)) return {};
+  const TermHistory& ingested = history_during_ingest();
+  if (is_valid_history(history) && histories_agree(ingested, history, upto)) return {};
   return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
-                                               to_string(history), to_string(history_), upto));
+                                               to_string(history), to_string(ingested), upto));
 }
 
 void Timeline::note_committed(Lsn lsn) {
@@ -447,7 +450,7 @@ Status Timeline::freeze_locked() {
   if (!ingest_ || !ingest_->state().last_record_start.is_valid()) return {};  // No record has been ingested yet.
   HELIUM_TRY(ingest_->store_position());
   IngestState state = ingest_->state();
-  state.history = history_;
+  state.history = history_during_ingest();
   TimelineMetadata metadata = metadata_;
   metadata.state = std::move(state);
   const Lsn upto = metadata.state->last_record_lsn;

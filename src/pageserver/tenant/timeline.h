@@ -210,12 +210,16 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // Ingests one batch. Returns false if `next` has no more records. `ahead` is the WAL of those records, if available,
   // for prefetching.
   Result<bool> ingest_batch(const NextRecord& next, ByteView ahead = {});
-  Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn);
-  void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records);
-  bool freeze_is_due_locked(Clock::time_point now);
+  Status ingest_locked(const pg::WalRecordView& record, Lsn first_wanted_lsn) REQUIRES(ingest_mutex_);
+  void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) REQUIRES(ingest_mutex_);
+  bool freeze_is_due_locked(Clock::time_point now) REQUIRES(ingest_mutex_);
   // Requires that the store's freeze would not wait. That stays true, because only the holder of ingest_mutex_ freezes.
-  Status freeze_locked();
+  Status freeze_locked() REQUIRES(ingest_mutex_);
   bool still_owes_memory();
+  // Returns history_ without progress_mutex_. That is safe, because writers hold both locks.
+  const TermHistory& history_during_ingest() const REQUIRES(ingest_mutex_) NO_THREAD_SAFETY_ANALYSIS {
+    return history_;
+  }
 
   const TenantTimelineId id_;
   // Constant except for `state`, which ingest_mutex_ guards. While ingest_ exists, it has the current state.
@@ -229,28 +233,29 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Oracle oracle_;
   std::atomic<uint64_t> last_record_lsn_;
   mutable Fence fence_;
-  mutable Mutex forgetting_mutex_;
-  std::map<std::string, layer::LsnAndTime> standby_leases_;  // Guarded by forgetting_mutex_.
+  mutable Mutex forgetting_mutex_;  // Held while the GC cutoff advances.
+  std::map<std::string, layer::LsnAndTime> standby_leases_ GUARDED_BY(forgetting_mutex_);
   // Its use count reveals the keep_history() handles.
   const std::shared_ptr<int> history_keepers_ = std::make_shared<int>();
   std::atomic<bool> closing_{false}, owes_memory_{false};
   mutable std::atomic<bool> inherits_all_{false};  // Caches that inherits_all() has become true.
 
-  // Guards the next three fields. It is held while WAL is applied, but never while waiting for the disk.
+  // Held while WAL is applied, but never while waiting for the disk. Locked before progress_mutex_.
   mutable Mutex ingest_mutex_;
-  std::unique_ptr<Ingest> ingest_;
-  // The announced history, which may extend beyond the ingested WAL. Writers also hold progress_mutex_.
-  TermHistory history_;
-  Clock::time_point last_freeze_ = Clock::now();
+  std::unique_ptr<Ingest> ingest_ GUARDED_BY(ingest_mutex_);
+  // The announced history, which may extend beyond the ingested WAL. Writers also hold ingest_mutex_, so either
+  // lock is enough for reading. See history_during_ingest().
+  TermHistory history_ GUARDED_BY(progress_mutex_);
+  Clock::time_point last_freeze_ GUARDED_BY(ingest_mutex_) = Clock::now();
 
   mutable std::atomic<int> data_checksums_{-1};  // -1 until it is first read.
 
-  mutable Mutex progress_mutex_;  // Guards the fields below, and is only held briefly.
-  std::optional<StartPoint> newest_;   // The start point at last_record_lsn.
-  RecentRecords recent_;
-  std::multiset<Lsn> wanted_;
-  Lsn noted_commit_lsn_;
-  std::string ingest_error_;
+  mutable Mutex progress_mutex_;  // Only held briefly.
+  std::optional<StartPoint> newest_ GUARDED_BY(progress_mutex_);   // The start point at last_record_lsn.
+  RecentRecords recent_ GUARDED_BY(progress_mutex_);
+  std::multiset<Lsn> wanted_ GUARDED_BY(progress_mutex_);
+  Lsn noted_commit_lsn_ GUARDED_BY(progress_mutex_);
+  std::string ingest_error_ GUARDED_BY(progress_mutex_);
 };
 
 }  // namespace helium::pageserver

@@ -90,8 +90,8 @@ class FeedingSafekeeper {
   std::atomic<bool> silent_{false};
   std::atomic<int> asked_{0};
   Mutex mutex_;
-  Lsn start_;
-  Bytes wal_;
+  Lsn start_ GUARDED_BY(mutex_);
+  Bytes wal_ GUARDED_BY(mutex_);
   std::list<std::thread> connections_;
   std::thread acceptor_;
 };

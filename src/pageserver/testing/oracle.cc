@@ -48,8 +48,9 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
   {
     MutexLock lock(mutex_);
     if (!first_lsn_) first_lsn_ = Lsn(record_end_lsn.bytes() - 1);
+    const Lsn first_lsn = *first_lsn_;
     copied_maps_.note(record, reader.pg_version(), record_end_lsn,
-                      [&](const redo::MapPage& page) { return was_there(reader, page, *first_lsn_, record_end_lsn); });
+                      [&](const redo::MapPage& page) { return was_there(reader, page, first_lsn, record_end_lsn); });
   }
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.forknum == pg::Fork::kFsm || !redo::redo_is_native(record.rmgr)) continue;

@@ -66,10 +66,10 @@ class Oracle {
 
   const std::shared_ptr<Metrics> metrics_;
   mutable Mutex mutex_;
-  std::optional<Lsn> first_lsn_;  // An LSN just before the end of the first checked record.
-  redo::CopiedMaps copied_maps_;
-  std::map<std::string, Count> counts_;
-  std::vector<Difference> differences_;
+  std::optional<Lsn> first_lsn_ GUARDED_BY(mutex_);  // An LSN just before the end of the first checked record.
+  redo::CopiedMaps copied_maps_ GUARDED_BY(mutex_);
+  std::map<std::string, Count> counts_ GUARDED_BY(mutex_);
+  std::vector<Difference> differences_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

@@ -45,7 +45,7 @@ class WalExpiry {
     uint64_t first_kept_segno = 0;
   };
   Mutex mutex_;  // Held throughout expire().
-  std::map<TimelineId, Settled> settled_;
+  std::map<TimelineId, Settled> settled_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::pageserver

@@ -116,7 +116,7 @@ std::optional<HostPort> WalReceiver::next_source() {
     MutexLock lock(mutex_);
     if (stopping_) return std::nullopt;
     const auto now = Clock::now();
-    const auto end = [&] {
+    const auto end = [&]() REQUIRES(mutex_) {
       running_ = false;
       set_unattended_locked(false);
       return std::nullopt;

@@ -61,13 +61,13 @@ class WalReceiver {
   bool would_report(Lsn uploaded) const;
 
  private:
-  std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const;
+  std::optional<HostPort> choose_for_report_locked(Lsn uploaded) const REQUIRES(mutex_);
   Status report(const HostPort& safekeeper);
-  void wake_locked();
+  void wake_locked() REQUIRES(mutex_);
   // Updates whether this receiver counts as unattended. Returns false if it does and there are more than
   // `unattended_max` such receivers.
-  bool fits_locked(int unattended_max);
-  void set_unattended_locked(bool is_unattended);
+  bool fits_locked(int unattended_max) REQUIRES(mutex_);
+  void set_unattended_locked(bool is_unattended) REQUIRES(mutex_);
   void run();
   // Waits until there is WAL to fetch, and returns its source. Returns nothing when stopping or after a while without
   // WAL, and the thread must then exit.
@@ -79,13 +79,13 @@ class WalReceiver {
 
   mutable Mutex mutex_;
   CondVar changed_;
-  WalSources sources_;
-  bool stopping_ = false;
-  std::shared_ptr<walclient::WalFeed> feed_;  // Set while streaming, so that stop() can interrupt the stream.
-  std::optional<HostPort> current_;
-  bool is_unattended_ = false;
-  std::thread thread_;
-  bool running_ = false;  // If false, thread_ has exited or will exit without taking the lock again.
+  WalSources sources_ GUARDED_BY(mutex_);
+  bool stopping_ GUARDED_BY(mutex_) = false;
+  std::shared_ptr<walclient::WalFeed> feed_ GUARDED_BY(mutex_);  // Set while streaming, so that stop() can interrupt the stream.
+  std::optional<HostPort> current_ GUARDED_BY(mutex_);
+  bool is_unattended_ GUARDED_BY(mutex_) = false;
+  std::thread thread_ GUARDED_BY(mutex_);
+  bool running_ GUARDED_BY(mutex_) = false;  // If false, thread_ has exited or will exit without taking the lock again.
 };
 
 }  // namespace helium::pageserver
