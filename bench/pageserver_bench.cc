@@ -79,8 +79,8 @@ void bench_ingest(const char* what, const MadeUpWal& wal, double aim) {
     per_core.push_back(wal.megabytes() / cost.processor);
   }
   const double write = quantile(written, 0.5), ingest = quantile(alone, 0.5), with_flush = quantile(per_core, 0.5);
-  fmt::print("{}, MB/s per core and as a part of a sequential write of {:.0f} (aim: {}): ingest {:.0f}, {:.2f}; with its flush {:.0f}, "
-             "{:.2f}; elapsed {:.0f}\n", what, write, aim, ingest, ingest / write, with_flush, with_flush / write, quantile(elapsed, 0.5));
+  fmt::print("{} records, MB/s per core and ratio to a sequential write of {:.0f} MB/s (target ratio: {}): ingest "
+             "{:.0f}, {:.2f}; including flush {:.0f}, {:.2f}; by elapsed time {:.0f}\n", what, write, aim, ingest, ingest / write, with_flush, with_flush / write, quantile(elapsed, 0.5));
 }
 
 // --- reads
@@ -112,7 +112,7 @@ Cost read_table(const Timeline& timeline, uint32_t rounds = 1) {
 void print_page_cost(const std::string& what, const Timeline& timeline, uint32_t rounds) {
   const Cost cost = read_table(timeline, rounds);
   const double scale = 1e6 / rounds / kTablePages;
-  fmt::print("a page, {}: {:.2f} us elapsed, {:.2f} of processor\n", what, cost.elapsed * scale, cost.own * scale);
+  fmt::print("page read, {}: {:.2f} us elapsed, {:.2f} us CPU\n", what, cost.elapsed * scale, cost.own * scale);
 }
 
 // Returns the latency of each request in microseconds.
@@ -131,7 +131,7 @@ std::vector<double> latencies(BenchClient& client, int count, uint32_t pages = 1
 void print_latencies(const std::string& what, BenchClient client, int count, uint32_t pages = 1) {
   std::vector<double> all;
   const Cost cost = cost_of([&] { all = latencies(client, count, pages); });
-  fmt::print("GetPage, {}: p50 {:.0f} us, p99 {:.0f}; {:.1f} us of the server's processor a page\n", what, quantile(all, 0.5),
+  fmt::print("GetPage, {}: p50 {:.0f} us, p99 {:.0f} us; {:.1f} us server CPU per page\n", what, quantile(all, 0.5),
              quantile(all, 0.99), (cost.processor - cost.own) * 1e6 / count / pages);
 }
 
@@ -141,7 +141,7 @@ void bench_cached_reads() {
   compact(*rig.ours);
   read_table(*rig.ours);
   print_page_cost("cached", *rig.ours, 50);
-  print_latencies("cached, one client (aim: p50 < 100)", {rig, *rig.ours}, 10'000);
+  print_latencies("cached, one client (target: p50 < 100)", {rig, *rig.ours}, 10'000);
   constexpr int kRounds = 5000, kAtOnce = 32;
   BenchClient client(rig, *rig.ours);
   const Cost cost = cost_of([&] {
@@ -150,21 +150,21 @@ void bench_cached_reads() {
       if (round > 0) client.take(kAtOnce, 1);
     }
   });
-  fmt::print("GetPage, cached, pipelined: {:.0f}/s elapsed, {:.0f} per core of the server (aim: 100000)\n",
+  fmt::print("GetPage, cached, pipelined: {:.0f}/s by elapsed time, {:.0f}/s per server core (target: 100000)\n",
              kRounds * kAtOnce / cost.elapsed, kRounds * kAtOnce / (cost.processor - cost.own));
 }
 
 void bench_uncached_reads() {
   Rig warm({.version_cache_bytes = 1 << 20}), cold({.version_cache_bytes = 1 << 20, .block_cache_bytes = 2 << 20});
   load_table(*warm.ours);
-  print_page_cost("2 records redone, from the open layer (aim: < 5)", *warm.ours, 50);
+  print_page_cost("2 records replayed, from the open layer (target: < 5)", *warm.ours, 50);
   compact(*warm.ours);
   read_table(*warm.ours);
-  print_page_cost("2 records redone, from cached blocks", *warm.ours, 50);
+  print_page_cost("2 records replayed, from cached blocks", *warm.ours, 50);
   load_table(*cold.ours);
   compact(*cold.ours);
   print_latencies("from a file", {cold, *cold.ours}, 5000);
-  print_latencies("from a file, 32 in a row", {cold, *cold.ours}, 500, 32);
+  print_latencies("from a file, 32 consecutive pages", {cold, *cold.ours}, 500, 32);
 }
 
 void bench_depth() {
@@ -233,13 +233,13 @@ void bench_neighbours(const char* what, Rig::Sizes sizes, const MadeUpWal& wal) 
   const auto sample = [&] { return latencies(client, 5000, 1, std::chrono::microseconds(400)); };
   const std::vector<double> idle = sample();
   const auto print = [&](const std::string& beside, const std::vector<double>& all) {
-    fmt::print("GetPage, {}, beside {}: p50 {:.0f} us, p99 {:.0f}: {:.2f} of idle (aim: 2)\n", what, beside, quantile(all, 0.5),
+    fmt::print("GetPage, {}, with {}: p50 {:.0f} us, p99 {:.0f} us, {:.2f} times the idle p99 (target: 2)\n", what, beside, quantile(all, 0.5),
                quantile(all, 0.99), quantile(all, 0.99) / quantile(idle, 0.99));
   };
-  print("nobody", idle);
+  print("no other load", idle);
   BenchClient deaf(rig, *unread);
   deaf.ask(200, 32, kTablePages);
-  print("a client that reads nothing", sample());
+  print("a client that reads no responses", sample());
   for (const bool fills_disk : {false, true}) {
     Loader loader(rig, wal, fills_disk);
     const std::vector<double> all = sample();
@@ -261,7 +261,7 @@ void bench(std::string_view part) {
     bench_neighbours("cached", {}, wal);
     bench_neighbours("from a file", {.version_cache_bytes = 1 << 20, .block_cache_bytes = 2 << 20}, wal);
   } else {
-    must(Status(fail(ErrorCode::kInvalid, "its parts are: ingest reads depth neighbours")));
+    must(Status(fail(ErrorCode::kInvalid, "unknown benchmark; expected ingest, reads, depth or neighbours")));
   }
 }
 

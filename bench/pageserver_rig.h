@@ -19,7 +19,7 @@ namespace helium::pageserver {
 template <typename T>
 T must(Result<T> result) {
   if (!result) {
-    fmt::print(stderr, "pageserver_bench: {}\n", result.error().message);
+    fmt::print(stderr, "pageserver_bench: {}\n", result.error().full_text());
     std::_Exit(1);
   }
   if constexpr (!std::is_void_v<T>) return std::move(*result);

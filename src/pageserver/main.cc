@@ -57,7 +57,7 @@ struct Arguments {
 };
 
 int complain(const Error& error) {
-  std::fprintf(stderr, "pageserver: %s\n", error.message.c_str());
+  std::fprintf(stderr, "pageserver: %s\n", error.full_text().c_str());
   return 1;
 }
 
@@ -79,7 +79,7 @@ Result<int> run_fsck(const Arguments& arguments) {
   if (report.timelines == 0)
     return fail(ErrorCode::kNotFound, fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
   for (const std::string& problem : report.problems) fmt::print("{}\n", problem);
-  fmt::print("timelines: {}, layers: {} ({}), on their way in or out: {} ({}), problems: {}\n", report.timelines, report.layers,
+  fmt::print("timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines, report.layers,
              format_size(report.layer_bytes), report.unnamed_layers, format_size(report.unnamed_bytes), report.problems.size());
   return report.problems.empty() ? 0 : 1;
 }
@@ -89,7 +89,7 @@ Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
   HELIUM_TRY(make_folders(data_dir));
   HELIUM_ASSIGN(Fd lock, open_file(data_dir / "lock", O_RDWR | O_CREAT | O_CLOEXEC));
   if (flock(lock.get(), LOCK_EX | LOCK_NB) != 0)
-    return fail(ErrorCode::kExists, "another pageserver works on " + data_dir.string() + "; stop it first");
+    return fail(ErrorCode::kExists, "another pageserver is using " + data_dir.string(), "Stop it first.");
   return lock;
 }
 
@@ -160,7 +160,7 @@ Result<int> run(const Arguments& arguments) {
                                    {"background_nice", arguments.background_nice},
                                    {"check_redo", arguments.check_redo}});
   const int signal = wait_for_stop(FolderWatch(arguments.data_dir));
-  log::info("pageserver stops", {{"signal", signal}});
+  log::info("pageserver is stopping", {{"signal", signal}});
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();
   imports.stop();
@@ -178,40 +178,51 @@ int main(int argc, char** argv) {
   raise_descriptor_limit();
   ::umask(0077);  // Other users must not read the pageserver's files.
   Arguments arguments;
-  CLI::App app("Helium's pageserver: a versioned store of pages.");
-  app.add_option("--id", arguments.id, "number of this pageserver")->capture_default_str();
-  app.add_option("--datadir", arguments.data_dir, "where everything is kept")->required();
-  app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT of the page service")->capture_default_str();
-  app.add_option("--listen-http", arguments.listen_http, "HOST:PORT of the management API")->capture_default_str();
+  CLI::App app("Helium's pageserver. It ingests WAL from the safekeepers and serves pages at any LSN to computes.");
+  app.add_option("--id", arguments.id, "Numeric id of this pageserver")->capture_default_str();
+  app.add_option("--datadir", arguments.data_dir, "Directory for the pageserver's data")->required();
+  app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT on which the page service listens for computes")->capture_default_str();
+  app.add_option("--listen-http", arguments.listen_http, "HOST:PORT on which the management API listens")->capture_default_str();
   app.add_option("--broker", arguments.broker, "HOST:PORT of the storage broker");
-  app.add_option("--pg-distrib-dir", arguments.pg_distrib_dir, "holds vNN/bin/initdb; empty: Debian's directories");
-  app.add_flag("--check-redo", arguments.check_redo, "compare redo with the images of wal_consistency_checking");
-  app.add_option("--checkpoint-distance-mb", arguments.checkpoint_distance_mb, "freeze the open layer at this size")
+  app.add_option("--pg-distrib-dir", arguments.pg_distrib_dir, "Directory that contains vNN/bin/initdb for each PostgreSQL "
+                                                      "version. By default, Debian's directories are used");
+  app.add_flag("--check-redo", arguments.check_redo, "Compare the result of redo with the page images that "
+                                                     "wal_consistency_checking adds to the WAL");
+  app.add_option("--checkpoint-distance-mb", arguments.checkpoint_distance_mb, "Flush a timeline's in-memory layer to disk when it reaches "
+                                                      "this size, in MB")
       ->check(CLI::Range(1, 4096))
       ->capture_default_str();
-  app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s, "freeze it at this age, in seconds")
+  app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s, "Flush a timeline's in-memory layer to disk when it reaches "
+                                                      "this age, in seconds")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
-  app.add_option("--page-cache-mb", arguments.page_cache_mb, "memory for pages and sizes that were read")
+  app.add_option("--page-cache-mb", arguments.page_cache_mb, "Size of the cache of reconstructed pages and relation sizes, "
+                                                      "in MB")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
   app.add_option("--background-nice", arguments.background_nice,
-                 "how far ingest, flushes and jobs give way to reads; without it 19 in a scheduling group of our own, else 0")
+                 "Nice value of the ingest, flush and compaction threads. The default is 19 if the pageserver has "
+                 "its own scheduling group, and otherwise 0")
       ->check(CLI::Range(0, 19));
   CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,
-                                      "folder or s3://BUCKET/PREFIX that layers go to; without it, --datadir has the only copy");
+                                      "Directory or s3://BUCKET/PREFIX to upload layer files to. Without it, "
+                                      "--datadir has the only copy");
   add_s3_options(app, arguments.object_store.s3);
-  app.add_option("--disk-budget", arguments.disk_budget, "how much of the layers stays in --datadir, like 100GB; without it, all")
+  app.add_option("--disk-budget", arguments.disk_budget, "Maximum size of the layer files in --datadir, for example "
+                                                      "100GB. By default, there is no limit")
       ->needs(store);
-  app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes, "layer files leave this much of the disk free");
-  app.add_option("--memory-budget", arguments.memory_budget, "for WAL that is not in layer files yet, of all timelines")
+  app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes, "Free disk space, in bytes, that layer files must not use");
+  app.add_option("--memory-budget", arguments.memory_budget, "Maximum memory, for all timelines together, for ingested WAL "
+                                                      "that is not flushed to layer files yet")
       ->capture_default_str();
-  app.add_option("--job-budget", arguments.job_budget, "what compaction writes a second, before compression; 0: no limit")
+  app.add_option("--job-budget", arguments.job_budget, "Maximum amount that compaction writes per second, before "
+                                                      "compression. 0 means no limit")
       ->capture_default_str();
-  app.add_option("--fsck", arguments.fsck_tenant, "do not serve: check what the object store has of this tenant")->needs(store);
+  app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit")->needs(store);
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
-  app.add_option("--cluster-id", arguments.cluster.id, "the cluster's id: processes of another one are refused");
-  app.add_option("--cluster-folder", arguments.cluster.folder, "where it lies, for messages");
+  app.add_option("--cluster-id", arguments.cluster.id, "Id of the cluster. Connections from processes of other "
+                                                      "clusters are refused");
+  app.add_option("--cluster-folder", arguments.cluster.folder, "Directory of the cluster. It is only used in error messages");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::adopt_credentials(arguments.credentials); !adopted) return complain(adopted.error());

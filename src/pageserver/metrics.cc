@@ -54,34 +54,36 @@ struct Metrics::Impl {
   std::array<prometheus::Histogram*, kRequests> request_seconds{};
   prometheus::Histogram& wait_seconds = prometheus::BuildHistogram()
                                             .Name("pageserver_wait_lsn_seconds")
-                                            .Help("How long requests waited for WAL")
+                                            .Help("Time that page service requests waited for WAL")
                                             .Register(*registry)
                                             .Add({}, kSeconds);
   prometheus::Counter& pages = prometheus::BuildCounter()
                                    .Name("pageserver_get_pages_total")
-                                   .Help("Pages asked for")
+                                   .Help("Pages requested")
                                    .Register(*registry)
                                    .Add({});
   prometheus::Family<prometheus::Counter>& refused = prometheus::BuildCounter()
                                                          .Name("pageserver_get_pages_refused_total")
-                                                         .Help("Pages that could not be given, by reason")
+                                                         .Help("Requested pages that could not be served, by reason")
                                                          .Register(*registry);
   prometheus::Counter& refused_by_redo = refused.Add({{"reason", "redo"}});
   prometheus::Counter& refused_otherwise = refused.Add({{"reason", "other"}});
   prometheus::Counter& redo_checked = prometheus::BuildCounter()
                                           .Name("pageserver_redo_checked_pages_total")
-                                          .Help("Pages compared with the image in their record")
+                                          .Help("Pages compared with the consistency-check image in their WAL record")
                                           .Register(*registry)
                                           .Add({});
   prometheus::Counter& redo_differences = prometheus::BuildCounter()
                                               .Name("pageserver_redo_differences_total")
-                                              .Help("Of these, pages that differ or could not be made")
+                                              .Help("Compared pages that differ from their image or could not be "
+                                                    "reconstructed")
                                               .Register(*registry)
                                               .Add({});
   prometheus::Family<prometheus::Counter>& refused_messages =
       prometheus::BuildCounter()
           .Name("pageserver_auxiliary_messages_refused_total")
-          .Help("Logical messages that claim to carry a compute's file and do not, by reason")
+          .Help("Logical messages that were rejected because they falsely claim to carry a file from the compute, "
+                "by reason")
           .Register(*registry);
   prometheus::Gauge& connections = prometheus::BuildGauge()
                                        .Name("pageserver_page_service_connections")
@@ -93,7 +95,7 @@ struct Metrics::Impl {
 Metrics::Metrics() : impl_(std::make_unique<Impl>()) {
   auto& family = prometheus::BuildHistogram()
                      .Name("pageserver_request_seconds")
-                     .Help("Page service requests, from arrival to answer")
+                     .Help("Duration of page service requests, from arrival to response")
                      .Register(*impl_->registry);
   for (size_t i = 0; i < kRequests; ++i)
     impl_->request_seconds[i] = &family.Add({{"request", kRequestNames[i]}}, kSeconds);

@@ -46,9 +46,10 @@ Status add_up_forks(ClusterFiles& files) {
   for (const auto& [file, bytes] : files.rel_bytes) {
     uint32_t& blocks = files.fork_blocks[file.rel];
     if (blocks != uint64_t{file.segno} * pg::kRelSegBlocks || bytes / pg::kBlockSize > pg::kRelSegBlocks) {
-      return fail(ErrorCode::kCorrupt, fmt::format("relation {} has {} blocks before its segment {}, and that has {} bytes: restore "
-                                                   "its files, or remove them if no relation has that number",
-                                                   file.rel, blocks, file.segno, bytes));
+      return fail(ErrorCode::kCorrupt, fmt::format("relation {} has an incomplete or oversized segment file: {} "
+                                                   "blocks precede segment {}, which has {} bytes",
+                                                   file.rel, blocks, file.segno, bytes),
+                  "Restore the relation's files, or remove them if no relation has that file number.");
     }
     blocks += static_cast<uint32_t>(bytes / pg::kBlockSize);
   }
@@ -63,7 +64,8 @@ Status list_transaction_files(const fs::path& data_dir, ClusterFiles& files) {
       const auto segment = pg::parse_slru_path(folder + "/" + name);
       if (!segment || bytes == 0) continue;
       if (bytes % pg::kBlockSize != 0 || bytes / pg::kBlockSize > pg::kSlruSegPages)
-        return fail(ErrorCode::kCorrupt, fmt::format("{} has {} bytes, which no segment has: restore it", *segment, bytes));
+        return fail(ErrorCode::kCorrupt, fmt::format("SLRU segment {} has an invalid size of {} bytes", *segment, bytes),
+                    "Restore the file from a backup.");
       files.slru_bytes[*segment] = bytes;
     }
   }

@@ -32,11 +32,13 @@ Status for_pages_of_file(const fs::path& path, uint64_t bytes, ImageProgress& pr
   HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
   Bytes page;
   for (uint64_t at = 0; at < bytes; at += pg::kBlockSize) {
-    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled, or its tenant has left this pageserver");
+    if (progress.canceled) return fail(ErrorCode::kCanceled, "the import was canceled, or its tenant was removed from this "
+                                                      "pageserver");
     page.resize(std::min<uint64_t>(pg::kBlockSize, bytes - at));
     HELIUM_TRY(pread_exact(file, page, at));
     if (page.size() == pg::kBlockSize) HELIUM_TRY(visit(static_cast<uint32_t>(at / pg::kBlockSize), page));
-    else if (page != Bytes(page.size())) return fail(ErrorCode::kCorrupt, path.string() + " ends inside a page: restore that file");
+    else if (page != Bytes(page.size())) return fail(ErrorCode::kCorrupt, path.string() + " ends inside a page",
+                                                     "Restore the file from a backup.");
     progress.done_bytes += page.size();
   }
   return {};
@@ -57,7 +59,8 @@ Result<ClusterImage> ClusterImage::open(const fs::path& data_dir) {
   HELIUM_ASSIGN(pg::ControlFile control, pg::ControlFile::parse(control_bytes, pg_version));
   HELIUM_ASSIGN(const Bytes label, read_or_empty(data_dir / "backup_label"));
   if (!control.is_shut_down() || !label.empty())
-    return fail(ErrorCode::kInvalid, data_dir.string() + " needs recovery: start PostgreSQL on it, and stop it cleanly");
+    return fail(ErrorCode::kInvalid, data_dir.string() + " needs recovery",
+                "Start PostgreSQL on the data directory, and stop it cleanly.");
   ClusterImage image(data_dir, pg_version, std::move(control));
   HELIUM_TRY(image.find_end());
   HELIUM_ASSIGN(image.files_, ClusterFiles::list(data_dir, pg_version, image.control_.catalog_version()));
@@ -87,16 +90,18 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
   const bool has_header = !pg::page_is_new(page) && pg::page_header_valid(page);
   if (!has_header || (data_checksums() && pg::page_stored_checksum(page) != pg::page_checksum(page, blkno))) {
     if (rel.forknum != pg::Fork::kVm) {
-      return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has a wrong {}: repair the source, or import a backup",
-                                                   blkno, rel, has_header ? "checksum" : "header"));
+      return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has a wrong {}",
+                                                   blkno, rel, has_header ? "checksum" : "header"),
+                  "Repair the source cluster, or import a backup.");
     }
     // PostgreSQL does the same. A visibility map page may be torn, and an empty one is always valid.
     pg::page_init(page, 0);
   }
   if (pg::page_lsn(page) <= end_lsn_) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} is of {}, later than the end of WAL, {}: WAL is missing, or was "
-                                               "reset. Import a whole backup, or use pg_dump",
-                                               blkno, rel, pg::page_lsn(page), end_lsn_));
+  return fail(ErrorCode::kCorrupt, fmt::format("block {} of relation {} has LSN {}, which is later than the end of "
+                                               "WAL at {}",
+                                               blkno, rel, pg::page_lsn(page), end_lsn_),
+              "WAL is missing or was reset. Import a complete backup, or use pg_dump.");
 }
 
 Status ClusterImage::import_relations(layer::ImageImport& import, ImageProgress& progress) const {

@@ -84,7 +84,8 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
                         record.op() == redo::kXlogCheckpointShutdown;
   if (record.prev_lsn != state_.last_record_start && !is_start)
     return fail(ErrorCode::kCorrupt,
-                fmt::format("the record at {} follows one at {}, but the last one here started at {}", view.start_lsn,
+                fmt::format("the WAL record at {} links to a previous record at {}, but the last ingested record "
+                            "starts at {}", view.start_lsn,
                             record.prev_lsn, state_.last_record_start));
   const std::pair last_commit{commit_lsn_, commit_time_};
   auto done = apply({record, view}, store_position);

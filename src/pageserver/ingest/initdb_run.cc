@@ -40,8 +40,9 @@ Result<User> unprivileged_user() {
     if (const passwd* entry = getpwnam(name.c_str()); entry && entry->pw_uid != 0)
       return User{name, entry->pw_uid, entry->pw_gid};
   return fail(ErrorCode::kNotFound,
-              "run initdb: PostgreSQL does not run as root, and there is no user " + names.front() +
-                  " to run it as; set HELIUM_PG_USER to an ordinary user");
+              "could not run initdb: PostgreSQL does not run as root, and there is no unprivileged user " + names.front() +
+                  " to run it as",
+              "Set HELIUM_PG_USER to the name of an unprivileged user.");
 }
 
 // Runs a program, as `user` if one is given, and returns what it printed.
@@ -96,7 +97,7 @@ class TemporaryFolder {
  public:
   static Result<TemporaryFolder> create() {
     std::string path = "/tmp/helium-initdb-XXXXXX";
-    if (!mkdtemp(path.data())) return fail_errno("make temporary folder " + path, errno);
+    if (!mkdtemp(path.data())) return fail_errno("create temporary directory " + path, errno);
     return TemporaryFolder(path);
   }
   TemporaryFolder(TemporaryFolder&& other) noexcept : path_(std::exchange(other.path_, {})) {}
@@ -118,7 +119,7 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
   }
   HELIUM_ASSIGN(const TemporaryFolder folder, TemporaryFolder::create());
   if (user && chown(folder.path().c_str(), user->uid, user->gid) != 0)
-    return fail_errno("give " + folder.path().string() + " to " + user->name, errno);
+    return fail_errno("change the owner of " + folder.path().string() + " to " + user->name, errno);
   const fs::path cluster = folder.path() / "cluster";
   std::vector<std::string> arguments{(bin_dir / "initdb").string(), "-D", cluster.string(), "-U", "cloud_admin",
                                      "--auth=trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"};
@@ -138,7 +139,8 @@ Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin
   static Mutex one_at_a_time;
   MutexLock lock(one_at_a_time);
   if (access((bin_dir / "initdb").c_str(), X_OK) != 0)
-    return fail(ErrorCode::kNotFound, "there is no initdb in " + bin_dir.string() + ": a new timeline needs it");
+    return fail(ErrorCode::kNotFound, "could not create the timeline: initdb was not found",
+                "Install the PostgreSQL server programs in " + bin_dir.string() + ".");
 
   // The minor version is part of the kind: "initdb (PostgreSQL) 15.18 (Debian …)".
   HELIUM_ASSIGN(const std::string version, run_program({(bin_dir / "initdb").string(), "--version"}, std::nullopt));
@@ -169,7 +171,7 @@ Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin
   fs::rename(partial, ready, error);
   if (error) return fail(ErrorCode::kIo, "publish " + ready.string() + ": " + error.message());
   HELIUM_TRY(sync_folder(cache_folder));
-  log::info("initdb image made", {{"path", ready.string()},
+  log::info("initdb finished, cached the new cluster", {{"path", ready.string()},
                                   {"ms", std::chrono::duration_cast<std::chrono::milliseconds>(
                                              std::chrono::steady_clock::now() - started)
                                              .count()}});

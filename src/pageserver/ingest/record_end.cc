@@ -15,8 +15,9 @@ using walclient::WalFeed;
 using RecordEndClock = std::chrono::steady_clock;
 
 Error no_record_ends_at(Lsn lsn) {
-  return {ErrorCode::kInvalid, fmt::format("no record ends at exactly {}: take the end of one, or leave 'exact' out to have it "
-                                           "rounded down", lsn)};
+  return {.code = ErrorCode::kInvalid,
+          .message = fmt::format("no WAL record ends at exactly {}", lsn),
+          .hint = "Use the end LSN of a record, or omit 'exact' to round the LSN down."};
 }
 
 // Returns true if a record ends at `lsn`. Returns false if this safekeeper's committed WAL ends earlier, and raises
@@ -40,7 +41,7 @@ Result<bool> ask_for_record_end(const HostPort& safekeeper, const TenantTimeline
       committed = std::max(committed, idle->commit_lsn);
       if (idle->commit_lsn <= lsn) return idle->commit_lsn == lsn;
     }
-    if (RecordEndClock::now() >= deadline) return fail(ErrorCode::kTimeout, to_string(safekeeper) + " says too little");
+    if (RecordEndClock::now() >= deadline) return fail(ErrorCode::kTimeout, to_string(safekeeper) + " did not send enough WAL before the timeout");
   }
 }
 
@@ -51,7 +52,7 @@ Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTi
   if (lsn.bytes() % 8 != 0 || (in_page > 0 && in_page <= pg::wal_page_header_size(lsn))) return fail(no_record_ends_at(lsn));
   const auto deadline = RecordEndClock::now() + kRecordEndPatience;
   Lsn committed;
-  std::string trouble = "none is known";
+  std::string trouble = "no safekeeper is known";
   do {
     for (const HostPort& safekeeper : safekeepers) {
       const auto ends = ask_for_record_end(safekeeper, timeline, pg_version, lsn, deadline, committed);
@@ -64,10 +65,12 @@ Status check_record_end(const std::vector<HostPort>& safekeepers, const TenantTi
     if (!safekeepers.empty()) std::this_thread::sleep_for(std::chrono::milliseconds(100));
   } while (!safekeepers.empty() && RecordEndClock::now() < deadline);
   if (committed.is_valid())
-    return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead of timeline {}, whose committed WAL ends at {}", lsn,
+    return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of timeline {}, whose committed WAL "
+                                                     "ends at {}", lsn,
                                                      timeline.timeline, committed));
-  return fail(ErrorCode::kUnavailable, fmt::format("no safekeeper says whether a record of timeline {} ends at {} ({}): try again, "
-                                                   "or name safekeepers that have its WAL", timeline.timeline, lsn, trouble));
+  return fail(ErrorCode::kUnavailable, fmt::format("no safekeeper could confirm that a WAL record of timeline {} "
+                                                   "ends at {} ({})", timeline.timeline, lsn, trouble),
+              "Try again, or name safekeepers that have the timeline's WAL.");
 }
 
 }  // namespace helium::pageserver

@@ -37,7 +37,7 @@ void RelSizes::change(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
 Result<bool> RelSizes::extend_to_hold(const pg::RelTag& rel, uint32_t blkno, RecordWriter& out) {
   // This fast path avoids the copies that get() makes.
   if (const Fork* fork = forks_.find(rel); fork && fork->size && blkno < fork->size->nblocks) return false;
-  if (blkno == UINT32_MAX) return fail(ErrorCode::kCorrupt, "block number 4294967295 of " + to_string(rel));
+  if (blkno == UINT32_MAX) return fail(ErrorCode::kCorrupt, "invalid block number 4294967295 in relation " + to_string(rel));
   HELIUM_ASSIGN(const auto known, get(rel));
   RelSizeValue size = known.value_or(RelSizeValue{});
   if (known && blkno < size.nblocks) return false;
@@ -88,7 +88,7 @@ uint64_t slru_id(const pg::SlruSegment& segment) { return uint64_t(segment.kind)
 }  // namespace
 
 Result<bool> SlruSizes::extend_to_hold(const pg::SlruSegment& segment, uint32_t page, RecordWriter& out) {
-  if (page >= pg::kSlruSegPages) return fail(ErrorCode::kCorrupt, "page behind the end of " + to_string(segment));
+  if (page >= pg::kSlruSegPages) return fail(ErrorCode::kCorrupt, "page number is out of range for SLRU segment " + to_string(segment));
   uint32_t* known = npages_.find(slru_id(segment));
   if (known == nullptr) {
     HELIUM_ASSIGN(const auto stored, reader_.slru_size(segment, at_));

@@ -91,8 +91,9 @@ struct Collector {
       for (wire::BootstrapPiece& piece : some.pieces) {
         total += piece.content.size();
         if (piece.file_size != piece.content.size() || total > kFilesTotalMax)
-          return fail(ErrorCode::kInvalid, "the timeline's two-phase and auxiliary files are too large for a compute of an earlier "
-                                           "release: start the endpoint with the pageserver's");
+          return fail(ErrorCode::kInvalid, "the timeline's two-phase and auxiliary files are too large for a "
+                                           "compute of an earlier release",
+                      "Start the endpoint with the same Helium release as the pageserver.");
         reply.files.push_back({std::move(piece.path), piece.mode, std::move(piece.content)});
       }
       cursor = std::move(some.next);
@@ -129,7 +130,7 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
   static_assert(static_cast<int>(KeyKind::kTwophase) + 1 == static_cast<int>(KeyKind::kAuxFile));
   if (!cursor.empty()) {
     if (cursor.size() != layer::kKeySize || !range.contains(Key::from_bytes(cursor)))
-      return fail(ErrorCode::kCorrupt, "the cursor of the timeline's files is damaged");
+      return fail(ErrorCode::kCorrupt, "invalid cursor in a request for the timeline's bootstrap files");
     range.start = Key::from_bytes(cursor);
   }
   wire::BootstrapFilesReply reply;

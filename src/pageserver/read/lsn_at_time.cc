@@ -117,9 +117,11 @@ class TimeSearch {
   std::unexpected<Error> too_old(Timestamp begins) const {
     const bool is_branch_point = timeline_.ancestor() && first_ == timeline_.start_lsn();
     return fail(ErrorCode::kLsnTooOld,
-                fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({}){}",
-                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(begins), first_,
-                            is_branch_point ? "; name its ancestor (after a restore: the backup) to go further back" : ""));
+                fmt::format("{} is older than the retained history of timeline {}, which begins at {} ({})",
+                            format_timestamp(time_), timeline_.id().timeline, format_timestamp(begins), first_),
+                is_branch_point ? "To go further back, use the branch's ancestor. After a restore, that is the backup "
+                                  "branch."
+                                : "");
   }
 
   // --- WAL before the first commit, and WAL that earlier versions ingested ---

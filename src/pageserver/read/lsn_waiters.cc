@@ -49,7 +49,7 @@ void LsnWaiters::expire(Clock::time_point now, const std::string& why) {
     }
   }
   for (auto& [lsn, callback] : late)
-    callback(fail(ErrorCode::kTimeout, "wait for WAL up to " + to_string(lsn) + ": it ends at " + to_string(reached) +
+    callback(fail(ErrorCode::kTimeout, "timed out waiting for WAL up to " + to_string(lsn) + ": the ingested WAL ends at " + to_string(reached) +
                                            (why.empty() ? "" : " (" + why + ")")));
 }
 

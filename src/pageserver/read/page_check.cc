@@ -33,7 +33,7 @@ Status PageCheck::check_fork(const PageReader::RelFork& fork) {
     HELIUM_TRY(advance());
     const auto page = reader_.stored_page(layer::Key::rel_block(fork.rel, blkno), at_);
     if (!page && may_pass(page.error())) return fail(page.error());
-    const std::string wrong = page ? what_is_wrong(fork.rel, blkno, page->view()) : page.error().message;
+    const std::string wrong = page ? what_is_wrong(fork.rel, blkno, page->view()) : page.error().full_text();
     ++findings_->pages[static_cast<size_t>(fork.rel.forknum)];
     if (!wrong.empty()) differ(fmt::format("{} blk {}", fork.rel, blkno), wrong);
   }
@@ -47,7 +47,7 @@ Status PageCheck::check_segment(const PageReader::SlruFork& segment) {
     ++pages;
     const auto page = reader_.stored_page(layer::Key::slru_block(segment.segment, number), at_);
     if (!page && may_pass(page.error())) return fail(page.error());
-    if (!page) differ(fmt::format("{} page {}", segment.segment, number), page.error().message);
+    if (!page) differ(fmt::format("{} page {}", segment.segment, number), page.error().full_text());
   }
   return {};
 }
@@ -55,14 +55,14 @@ Status PageCheck::check_segment(const PageReader::SlruFork& segment) {
 std::string PageCheck::what_is_wrong(const pg::RelTag& rel, uint32_t blkno, ByteView page) {
   const bool marked = rel.forknum == pg::Fork::kMain && is_marked_all_visible(rel, blkno);
   if (pg::page_is_new(page)) {
-    if (!pg::page_all_zero(page)) return "the page header is empty, but the page is not";
+    if (!pg::page_all_zero(page)) return "the page has an empty header but is not all zeros";
     ++findings_->zero_pages;
-    return marked ? "the visibility map says all-visible, the page is empty" : "";
+    return marked ? "the page is empty but is marked all-visible in the visibility map" : "";
   }
-  if (!pg::page_header_valid(page)) return "the page header is impossible";
-  if (pg::page_lsn(page) > at_) return fmt::format("the page's LSN {} lies ahead", pg::page_lsn(page));
+  if (!pg::page_header_valid(page)) return "the page header is invalid";
+  if (pg::page_lsn(page) > at_) return fmt::format("the page's LSN {} is later than the LSN at which it was read", pg::page_lsn(page));
   if (marked && (pg::page_flags(page) & pg::kPdAllVisible) == 0)
-    return "the visibility map says all-visible, the page does not";
+    return "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE";
   return "";
 }
 
@@ -87,7 +87,7 @@ bool PageCheck::is_marked_all_visible(const pg::RelTag& rel, uint32_t blkno) {
 }
 
 Status PageCheck::advance() {
-  if (done_++ % kProgressPages == 0 && !progress_(done_, all_)) return fail(ErrorCode::kCanceled, "canceled");
+  if (done_++ % kProgressPages == 0 && !progress_(done_, all_)) return fail(ErrorCode::kCanceled, "the page check was canceled");
   return {};
 }
 

@@ -63,7 +63,7 @@ TEST_F(PageChecks, AMapThatSaysMoreThanItsPageIsADifference) {
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 1u);
   EXPECT_EQ(found.first_differences[0].what, "1663/5/16384 blk 5");
-  EXPECT_EQ(found.first_differences[0].detail, "the visibility map says all-visible, the page does not");
+  EXPECT_EQ(found.first_differences[0].detail, "the page is marked all-visible in the visibility map but lacks PD_ALL_VISIBLE");
 }
 
 TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
@@ -74,7 +74,7 @@ TEST_F(PageChecks, AnImpossibleHeaderAndAPageThatRedoRefusesAreDifferences) {
   const PageFindings found = look();
   ASSERT_EQ(found.differences, 2u);
   EXPECT_EQ(found.first_differences[0].what, "1663/5/16384 blk 1");
-  EXPECT_EQ(found.first_differences[0].detail, "the page header is impossible");
+  EXPECT_EQ(found.first_differences[0].detail, "the page header is invalid");
   EXPECT_EQ(found.first_differences[1].what, "1663/5/16384 blk 2");
   EXPECT_NE(found.first_differences[1].detail.find("HEAP/INSERT"), std::string::npos) << found.first_differences[1].detail;
 }

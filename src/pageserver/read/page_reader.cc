@@ -30,9 +30,9 @@ SharedBytes zero_page() {
 Result<SharedBytes> page_of(const Version& version) {
   if (version.kind == ValueKind::kZeroPage) return zero_page();
   if (version.kind != ValueKind::kImage)
-    return fail(ErrorCode::kCorrupt, fmt::format("a page has a {} as version", to_string(version.kind)));
+    return fail(ErrorCode::kCorrupt, fmt::format("unexpected value kind {} in the history of a page", to_string(version.kind)));
   if (version.bytes.size() == pg::kBlockSize) return version.bytes;
-  return fail(ErrorCode::kCorrupt, fmt::format("an image of {} bytes at {}", version.bytes.size(), version.lsn));
+  return fail(ErrorCode::kCorrupt, fmt::format("page image has an invalid size of {} bytes at {}", version.bytes.size(), version.lsn));
 }
 
 // Returns the base page, which is either the oldest version itself or the page to which that version applies.
@@ -40,8 +40,9 @@ Result<SharedBytes> base_of(std::span<const Version> versions, const std::functi
   if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_of(versions.back());
   if (!versions.empty() && versions.back().will_init) return zero_page();
   if (below) return below();
-  return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block (it is not zero, it is missing)"
-                                                    : fmt::format("its history begins at {} without a base", versions.back().lsn));
+  return fail(ErrorCode::kCorrupt, versions.empty() ? "storage has no version of this block, although it is within "
+                                                      "the size of its fork"
+                                                    : fmt::format("the page's history begins at {} without a base image", versions.back().lsn));
 }
 
 }  // namespace
@@ -91,7 +92,7 @@ Result<SharedBytes> PageReader::stored_page(const Key& key, Lsn at) const {
 }
 
 Result<SharedBytes> PageReader::read_page(const Key& key, const Reading& reading) const {
-  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is no page");
+  if (!key.is_block()) return fail(ErrorCode::kInvalid, to_string(key) + " is not the key of a page");
   return key.kind() == layer::KeyKind::kSlruBlock ? read_slru_page(key.slru_segment(), key.blkno(), reading)
                                                   : read_rel_page(key.rel(), key.blkno(), reading);
 }
@@ -153,11 +154,12 @@ Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeV
   while (true) {
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};
     if (from.lsn >= reading.at)
-      return fail(ErrorCode::kCorrupt, fmt::format("a copy at {} names {} at {} as its source", reading.at, source, from.lsn));
+      return fail(ErrorCode::kCorrupt, fmt::format("a database copy read at {} has an invalid source: {} at {} is "
+                                                   "not older than the copy", reading.at, source, from.lsn));
     reading.at = from.lsn;
     HELIUM_ASSIGN(const auto size, rel_size(source, reading.at));
     if (!size || blkno >= size->nblocks)
-      return fail(ErrorCode::kCorrupt, fmt::format("{} does not have this block at {}, but was copied", source, reading.at));
+      return fail(ErrorCode::kCorrupt, fmt::format("the block is missing in {} at {}, the source of a database copy", source, reading.at));
     floor = size->copied_from ? floor_of_copy(source, *size->copied_from, blkno, reading) : Floor();
     if (size->has_zero_ranges) HELIUM_TRY(raise_to_zero_ranges(source, {&blkno, 1}, reading.at, {&floor, 1}));
     const layer::BlockQuery query{Key::rel_block(source, blkno), floor.after_lsn, reading.asks_cache, reading.is_scan};
@@ -256,11 +258,12 @@ Status PageReader::redo_rel(const pg::DecodedRecord& record, Lsn lsn, const pg::
     // Ingest stores an XLOG full-page image as a record only if it could not complete the page (ingest_revmaps.cc).
     if (record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) && rel.forknum == pg::Fork::kMain && redo::is_brin_revmap_page(page) &&
         !redo::has_brin_revmap_entries(page))
-      return fail(ErrorCode::kRedo, "a BRIN revmap was copied from a page that cannot be read: REINDEX makes it anew");
+      return fail(ErrorCode::kRedo, "a BRIN revmap page was copied from a page that cannot be read",
+                  "Run REINDEX on the index.");
     return {};
   }
   if (rel.forknum == pg::Fork::kVm) return redo::redo_vm_side_effect(record, context, page);
-  return fail(ErrorCode::kCorrupt, "the record does not name this block");
+  return fail(ErrorCode::kCorrupt, "the WAL record does not reference this block");
 }
 
 Status PageReader::redo_slru(const pg::DecodedRecord& record, Lsn lsn, const pg::SlruSegment& segment,

@@ -23,7 +23,7 @@ Result<bool> is_zeroed_at(const layer::TimelineStore& store, const Key& key, Lsn
 // Returns an empty string if the size is valid.
 std::string judge_size(uint32_t had, uint32_t has, uint32_t last, const char* unit) {
   if (has < std::max(had, last + 1))
-    return fmt::format("{} {} before the record, which touches number {}, and {} after it", had, unit, last, has);
+    return fmt::format("the size was {} {} before a record that touches number {}, and is only {} after it", had, unit, last, has);
   return "";
 }
 
@@ -47,7 +47,7 @@ Status check_fork(const PageReader& reader, const pg::RelTag& rel, uint32_t last
     if (!zeroed && now->has_zero_ranges) {
       HELIUM_ASSIGN(zeroed, has_zero_range_over(reader, rel, had - 1, end));
     }
-    if (zeroed) wrong = fmt::format("block {} was there before the record, and is zero after it", had - 1);
+    if (zeroed) wrong = fmt::format("block {} existed before the record, and is zeroed after it", had - 1);
   }
   if (!wrong.empty()) findings.push_back({to_string(rel), std::move(wrong)});
   return {};
@@ -61,7 +61,7 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
   std::string wrong = judge_size(had, now.value_or(0), last, "pages");
   if (wrong.empty() && had > 0 && had - 1 != last) {  // A record may zero the page that it references.
     HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, had - 1), end));
-    if (zeroed) wrong = fmt::format("page {} was there before the record, and is zero after it", had - 1);
+    if (zeroed) wrong = fmt::format("page {} existed before the record, and is zeroed after it", had - 1);
   }
   if (!wrong.empty()) findings.push_back({to_string(segment), std::move(wrong)});
   return {};

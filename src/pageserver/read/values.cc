@@ -225,7 +225,7 @@ Bytes encode(const TimelineMetadata& value) {
 Result<TimelineMetadata> decode_timeline_metadata(ByteView bytes) {
   ByteReader in(bytes);
   if (const uint16_t version = in.u16(); !in.failed() && version != kMetadataVersion)
-    return fail(ErrorCode::kTooNew, "decode timeline metadata: version " + std::to_string(version) + ", we know " +
+    return fail(ErrorCode::kTooNew, "timeline metadata has format version " + std::to_string(version) + ", but this release supports only version " +
                                         std::to_string(kMetadataVersion));
   TimelineMetadata value;
   value.pg_version = in.u16();

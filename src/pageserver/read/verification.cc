@@ -25,8 +25,8 @@ Lsn first_verifiable(const Timeline& timeline) { return std::max(timeline.start_
 // Returns a record end at or before `wanted`.
 Result<Lsn> record_end_before(const Timeline& timeline, Lsn wanted) {
   if (wanted < timeline.start_lsn())
-    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before the timeline's start, {}{}", wanted, timeline.start_lsn(),
-                                                   timeline.ancestor() ? "; verify its ancestor" : ""));
+    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the timeline's start at {}", wanted, timeline.start_lsn()),
+                timeline.ancestor() ? "Verify its ancestor instead." : "");
   HELIUM_ASSIGN(const auto position, timeline.store()->reader().get_latest(layer::Key::wal_position(), wanted));
   return std::max(position ? position->lsn : Lsn(), first_verifiable(timeline));
 }
@@ -80,7 +80,7 @@ void Verification::run() {
   MutexLock lock(mutex_);
   using Phase = VerifyState::Phase;
   state_.phase = done ? Phase::kDone : done.error().code == ErrorCode::kCanceled ? Phase::kCanceled : Phase::kFailed;
-  if (!done) state_.error = done.error().message;
+  if (!done) state_.error = done.error().full_text();
   log::info("verification ended", {{"timeline", to_string(timeline_->id())}, {"error", state_.error}});
 }
 
@@ -91,7 +91,8 @@ Status Verification::check_records() {
     state_.all = to_lsn_ - from_lsn_;
   }
   if (at >= to_lsn_) return {};
-  Status read = fail(ErrorCode::kUnavailable, "no safekeeper that has this timeline's WAL is known: are they running?");
+  Status read = fail(ErrorCode::kUnavailable, "no safekeeper with this timeline's WAL is known",
+                     "Check that the safekeepers are running.");
   // Each attempt resumes where the previous one ended. A source is retried as long as it makes progress.
   for (size_t i = 0; i < sources_.size() && at < to_lsn_;) {
     const Lsn before = at;
@@ -100,7 +101,7 @@ Status Verification::check_records() {
     if (at == before) ++i;
   }
   if (at >= to_lsn_) return {};
-  return fail(std::move(read).error().context(fmt::format("read WAL from {} on", at)));
+  return fail(std::move(read).error().context(fmt::format("read WAL starting at {}", at)));
 }
 
 // Checks the records that `source` streams, and advances `at` to the end of each one.
@@ -111,12 +112,12 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
   auto last_event = Clock::now();
   auto last_feedback = last_event;
   while (at < to_lsn_) {
-    if (canceled()) return fail(ErrorCode::kCanceled, "canceled");
+    if (canceled()) return fail(ErrorCode::kCanceled, "the verification was canceled");
     auto event = feed->next(kLook);
     const auto now = Clock::now();
     if (!event) {
       if (event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
-      if (now - last_event > kSilence) return fail(ErrorCode::kTimeout, to_string(source) + " is silent");
+      if (now - last_event > kSilence) return fail(ErrorCode::kTimeout, to_string(source) + " stopped responding");
       continue;
     }
     last_event = now;
@@ -124,11 +125,11 @@ Status Verification::read_from(const HostPort& source, Lsn& at) {
       history = std::move(announced->entries);
     } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
       if (wal->start != decoder.fed_lsn())
-        return fail(ErrorCode::kCorrupt, fmt::format("WAL from {} came, {} is next", wal->start, decoder.fed_lsn()));
+        return fail(ErrorCode::kCorrupt, fmt::format("received WAL starting at {}, expected {}", wal->start, decoder.fed_lsn()));
       HELIUM_TRY(timeline_->check_history(history, std::min(wal->start + wal->bytes.size(), to_lsn_)));
       decoder.feed(wal->bytes);
       while (at < to_lsn_) {
-        if (canceled()) return fail(ErrorCode::kCanceled, "canceled");
+        if (canceled()) return fail(ErrorCode::kCanceled, "the verification was canceled");
         HELIUM_ASSIGN(const auto record, decoder.next());
         if (!record) break;
         HELIUM_ASSIGN(const auto decoded, pg::decode_record(record->bytes, timeline_->pg_version()));
@@ -186,15 +187,16 @@ Status Verifications::start(const TenantTimelineId& id, const VerifyRequest& req
   const auto until_it_runs = entry.timeline->keep_history();
   const Lsn end = entry.timeline->readable_lsn();
   const Lsn to = pg::as_record_end(request.to_lsn.value_or(end));
-  if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead: the timeline ends at {}", to, end));
+  if (to > end) return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of the timeline at {}", to, end));
   HELIUM_ASSIGN(const Lsn from, record_end_before(*entry.timeline, request.from_lsn.value_or(first_verifiable(*entry.timeline))));
-  if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the range from {} to {} is empty", from, to));
+  if (from > to) return fail(ErrorCode::kInvalid, fmt::format("the LSN range from {} to {} is empty", from, to));
 
   std::shared_ptr<Verification> last;  // Declared first, so that it is destroyed after the lock is released.
   MutexLock lock(mutex_);
   last = verifications_[id];
   if (last && last->is_running())
-    return fail(ErrorCode::kExists, "a verification of this timeline is at work: wait for it, or cancel it (DELETE)");
+    return fail(ErrorCode::kExists, "a verification of this timeline is already running",
+                "Wait until it ends, or cancel it with a DELETE request.");
   verifications_[id] =
       std::make_shared<Verification>(entry.timeline, entry.wal_sources(request.safekeepers), request, from, to, metrics_);
   return {};

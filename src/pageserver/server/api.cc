@@ -75,10 +75,10 @@ Result<json> list_timelines(Tenants& tenants, const http::Request& request) {
 }
 
 Result<std::vector<HostPort>> parse_safekeepers(const json& list) {
-  if (!list.is_array()) return fail(ErrorCode::kInvalid, "safekeepers must be a list of texts, \"HOST:PORT\"");
+  if (!list.is_array()) return fail(ErrorCode::kInvalid, "safekeepers must be an array of \"HOST:PORT\" strings");
   std::vector<HostPort> safekeepers;
   for (const json& address : list) {
-    if (!address.is_string()) return fail(ErrorCode::kInvalid, "safekeepers are texts, \"HOST:PORT\"");
+    if (!address.is_string()) return fail(ErrorCode::kInvalid, "each element of safekeepers must be a \"HOST:PORT\" string");
     HELIUM_ASSIGN(HostPort safekeeper, parse_host_port(address.get<std::string>()));
     safekeepers.push_back(std::move(safekeeper));
   }
@@ -92,7 +92,7 @@ Result<NewTimeline> parse_new_timeline(const json& body) {
   const auto given = [&](const char* name) { return body.contains(name) && !body[name].is_null(); };
   if (given("pg_version")) {
     if (!body["pg_version"].is_number_integer())
-      return fail(ErrorCode::kInvalid, "pg_version must be a number, like 15");
+      return fail(ErrorCode::kInvalid, "pg_version must be an integer, for example 15");
     wanted.pg_version = body["pg_version"].get<int>();
     HELIUM_TRY(check_pg_version(*wanted.pg_version));
   }
@@ -156,7 +156,7 @@ Result<json> rebuild(Tenants& tenants, const http::Request& request) {
   if (!request.body.empty()) {
     HELIUM_ASSIGN(const json body, parse_body(request));
     for (const auto& [name, value] : body.items()) {
-      if (name != "safekeepers") return fail(ErrorCode::kInvalid, fmt::format("'{}' is none of safekeepers", name));
+      if (name != "safekeepers") return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': the only field is safekeepers", name));
       HELIUM_ASSIGN(safekeepers, parse_safekeepers(value));
     }
   }
@@ -192,7 +192,8 @@ Result<json> oracle(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
   HELIUM_ASSIGN(const auto timeline, tenants.find(id));
   if (!timeline->oracle())
-    return fail(ErrorCode::kInvalid, "this pageserver does not check redo; start it with --check-redo, or verify stored WAL");
+    return fail(ErrorCode::kInvalid, "this pageserver does not check redo during ingest",
+                "Start it with --check-redo, or check the stored WAL with 'helium verify'.");
   json answer = describe(timeline->oracle()->counts());
   answer["last_record_lsn"] = to_string(timeline->last_record_lsn());
   return answer;
@@ -266,7 +267,8 @@ Result<VerifyRequest> parse_verify_request(const http::Request& request) {
     } else if (name == "safekeepers") {
       HELIUM_ASSIGN(wanted.safekeepers, parse_safekeepers(value));
     } else {
-      return fail(ErrorCode::kInvalid, fmt::format("'{}' is none of from_lsn, to_lsn, records, pages, safekeepers", name));
+      return fail(ErrorCode::kInvalid, fmt::format("unknown field '{}': expected from_lsn, to_lsn, records, pages "
+                                                   "or safekeepers", name));
     }
   }
   return wanted;

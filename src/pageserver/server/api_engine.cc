@@ -42,7 +42,7 @@ Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, ids_of(request));
   const auto tenant = tenants.tenant(id.tenant);
   // A 404 response would mean that the timeline is already deleted.
-  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message);
+  if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message, tenant.error().hint);
   HELIUM_TRY((*tenant)->delete_timeline(id.timeline));
   return json::object();
 }
@@ -60,7 +60,8 @@ Result<json> promote(Tenants& tenants, const http::Request& request) {
 
 Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
-  if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "name the time: ?timestamp=2026-11-22T06:00:00Z");
+  if (!request.query.contains("timestamp")) return fail(ErrorCode::kInvalid, "the query parameter 'timestamp' is missing",
+                                                        "Add it, for example ?timestamp=2026-11-22T06:00:00Z.");
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
   HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
   return json{{"lsn", to_string(lsn)}};
@@ -79,7 +80,7 @@ Result<Lsn> lasting_position(Timeline& timeline, Lsn asked) {
 Status lease_durably(const std::function<Status()>& store_lease) {
   static std::atomic<int> waiting = 0;
   const Status granted =
-      ++waiting <= 2 ? store_lease() : fail(ErrorCode::kUnavailable, "other leases wait for the object store");
+      ++waiting <= 2 ? store_lease() : fail(ErrorCode::kUnavailable, "too many lease requests are waiting for the object store");
   --waiting;
   return granted;
 }
@@ -94,7 +95,7 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   // can lag behind an LSN that was already leased.
   if (const Lsn end = timeline->readable_lsn(); pg::as_record_end(asked) > end) {
     if (!is_standby || !timeline->inherits_all())
-      return fail(ErrorCode::kUnavailable, "the pageserver has WAL up to " + to_string(end) + " only, not to " + text);
+      return fail(ErrorCode::kUnavailable, "the pageserver has ingested WAL only up to " + to_string(end) + ", not up to " + text);
     asked = end;
   }
   // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
@@ -164,7 +165,7 @@ Result<json> compact(Tenants& tenants, const http::Request& request) {
   layer::JobOrder order;
   for (const auto& [name, text] : request.query) {
     if (name != "upto_lsn" && name != "images_upto_lsn")
-      return fail(ErrorCode::kInvalid, "the parameters are upto_lsn and images_upto_lsn");
+      return fail(ErrorCode::kInvalid, "unknown query parameter: expected upto_lsn or images_upto_lsn");
     HELIUM_ASSIGN((name == "upto_lsn" ? order.compact_upto_lsn : order.image_upto_lsn), parse_lsn(text));
   }
   order.compact_upto_lsn = std::max(order.compact_upto_lsn, order.image_upto_lsn);
@@ -184,7 +185,8 @@ Status evict(Timeline& timeline) {
 }
 
 Status archive(Timeline& timeline) {
-  if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "a compute uses the timeline: stop its endpoint first");
+  if (timeline.fence().has_primary()) return fail(ErrorCode::kExists, "cannot archive the timeline while a compute uses it",
+                                                  "Stop its endpoint first.");
   HELIUM_TRY(timeline.checkpoint());
   return timeline.store()->remote().archive();
 }
@@ -195,7 +197,8 @@ template <Status (*kMove)(Timeline&)>
 Result<json> move_layers(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, timeline_of(tenants, request));
   if (!tenants.options().object_store)
-    return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy");
+    return fail(ErrorCode::kInvalid, "cannot move layers without an object store: the pageserver's disk has the "
+                                     "only copy");
   HELIUM_TRY(kMove(*timeline));
   return json{{"resident_bytes", timeline->store()->stats().resident_bytes}};
 }

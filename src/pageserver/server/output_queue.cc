@@ -59,7 +59,7 @@ bool OutputQueue::send_more(Clock::time_point now) {
   const MutexLock lock(mutex_);
   send_locked(now);
   if (!frames_.empty() && now - last_taken_ > patience_) {
-    log::info("page service client cut off: it takes no answers", {{"bytes", queued_}});
+    log::info("disconnected a page service client that reads no responses", {{"bytes", queued_}});
     close_locked();
   }
   watched_ = !frames_.empty();

@@ -6,6 +6,15 @@
 
 namespace helium::pageserver {
 
+Error with_hint_in_message(Error error) {
+  if (!error.hint.empty()) error.message += ". " + std::exchange(error.hint, {});
+  return error;
+}
+
+Bytes encode_error_reply(uint64_t request_id, Error error) {
+  return encode(wire::ErrorReply{request_id, with_hint_in_message(std::move(error))});
+}
+
 Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn) {
   wire::RelInfoReply reply;
   reply.request_id = request.request_id;
@@ -33,7 +42,7 @@ Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPa
   const auto add = [&](uint32_t blkno, Result<layer::SharedBytes> page) {
     if (!page) {
       ++(page.error().code == ErrorCode::kRedo ? answer.redo_refused : answer.failed);
-      return reply.add(page.error());
+      return reply.add(with_hint_in_message(page.error()));
     }
     const MutableByteView copy = reply.add(page->view());
     if (with_checksums) pg::set_page_checksum(copy, blkno);

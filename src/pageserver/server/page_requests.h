@@ -10,6 +10,12 @@
 
 namespace helium::pageserver {
 
+// Appends the error's hint to its message, because the protocol has only one text field for an error.
+Error with_hint_in_message(Error error);
+
+// Returns the encoded ErrorReply. A `request_id` of 0 means that the error concerns the whole connection.
+Bytes encode_error_reply(uint64_t request_id, Error error);
+
 Result<Bytes> answer_rel_info(const Timeline& timeline, const wire::RelInfoRequest& request, Lsn lsn);
 Result<Bytes> answer_list_rels(const Timeline& timeline, const wire::ListRelsRequest& request, Lsn lsn);
 struct PagesAnswer {

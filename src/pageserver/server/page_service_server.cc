@@ -81,7 +81,8 @@ struct PageServiceServer::Connection {
     return is_stale() ? fail(stale()) : Status();
   }
   Error stale() const {
-    return {ErrorCode::kUnavailable, fmt::format("timeline {} begins again: connect once more", hello.timeline.timeline)};
+    return {ErrorCode::kUnavailable, fmt::format("timeline {} was closed on the pageserver, and the client must "
+                                                 "reconnect", hello.timeline.timeline)};
   }
   Error fenced() const {
     return {ErrorCode::kFenced, fmt::format("term {} of timeline {} was superseded by term {}", hello.term,
@@ -241,7 +242,7 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
   if (auto greeted = greet(connection); !greeted) {
     if (greeted.error().code == ErrorCode::kClosed) return;
     log::info("page service client refused", {{"error", greeted.error()}});
-    send(connection, encode(wire::ErrorReply{0, std::move(greeted).error()}));
+    send(connection, encode_error_reply(0, std::move(greeted).error()));
     return;
   }
   while (true) {
@@ -250,7 +251,7 @@ void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
     if (!message) {
       send_gathered(connection);
       if (message.error().code == ErrorCode::kCorrupt)
-        send(connection, encode(wire::ErrorReply{0, std::move(message).error()}));
+        send(connection, encode_error_reply(0, std::move(message).error()));
       return;
     }
     on_request(connection, std::move(*message));
@@ -279,7 +280,7 @@ Status PageServiceServer::greet(const std::shared_ptr<Connection>& connection) {
   // other computes.
   if (const uint64_t known = connection->timeline->fence().latest_term();
       !caller.claims && hello->term > known && hello->term - known > wire::kGreetedTermStep) {
-    return fail(ErrorCode::kInvalid, fmt::format("term {} is refused: the latest one of timeline {} is {}", hello->term,
+    return fail(ErrorCode::kInvalid, fmt::format("term {} is implausibly high: the latest term of timeline {} is {}", hello->term,
                                                  hello->timeline.timeline, known));
   }
   HELIUM_TRY(connection->check_history());
@@ -309,8 +310,8 @@ void PageServiceServer::on_request(const std::shared_ptr<Connection>& connection
   const uint64_t id = id_of(message);
   Request request{std::move(message)};
   std::optional<Bytes> frames;
-  if (id == 0) frames = encode(wire::ErrorReply{0, {ErrorCode::kInvalid, "a request needs an id other than 0"}});
-  else if (Status wanted = connection->check_wanted(); !wanted) frames = encode(wire::ErrorReply{id, std::move(wanted).error()});
+  if (id == 0) frames = encode_error_reply(0, {ErrorCode::kInvalid, "the request id must not be 0"});
+  else if (Status wanted = connection->check_wanted(); !wanted) frames = encode_error_reply(id, std::move(wanted).error());
   else if (const auto* progress = std::get_if<wire::ProgressRequest>(&request.message))
     frames = encode(answer_progress(tenants_, *connection->timeline, *progress));
   else if (is_quick(request.message) && needed_lsn(request.message) <= connection->timeline->readable_lsn())
@@ -381,7 +382,7 @@ Result<Bytes> PageServiceServer::read(const Connection& connection, const Client
     return answer_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
   }
   if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message)) return answer_bootstrap_files(timeline, *files);
-  return fail(ErrorCode::kInvalid, "a greeting may be said only once");
+  return fail(ErrorCode::kInvalid, "unexpected Hello message after the handshake");
 }
 
 std::optional<Bytes> PageServiceServer::answer(const Connection& connection, const Request& request, layer::Reach reach) {
@@ -409,7 +410,7 @@ std::optional<Bytes> PageServiceServer::answer(const Connection& connection, con
   const uint64_t id = id_of(request.message);
   if (frame) frame = wire::frames_of_reply(std::move(*frame), id, connection.hello.version);
   metrics_->count_request(kind_of(request.message), Clock::now() - request.arrived, request.waited);
-  return frame ? std::move(*frame) : encode(wire::ErrorReply{id, std::move(frame).error()});
+  return frame ? std::move(*frame) : encode_error_reply(id, std::move(frame).error());
 }
 
 void PageServiceServer::sweep_loop() {
@@ -441,14 +442,14 @@ void PageServiceServer::end_unwanted() {
   for (const auto& connection : unwanted) {
     if (!connection->greeted.exchange(false)) continue;  // Another thread is already notifying this client.
     if (!connection->is_superseded()) {
-      send(connection, encode(wire::ErrorReply{0, connection->stale()}));
+      send(connection, encode_error_reply(0, connection->stale()));
       connection->output.finish();
       continue;
     }
     log::info("page service client fenced", {{"timeline", to_string(connection->hello.timeline)},
                                              {"term", connection->hello.term},
                                              {"latest_term", connection->timeline->fence().latest_term()}});
-    send(connection, encode(wire::ErrorReply{0, connection->fenced()}));
+    send(connection, encode_error_reply(0, connection->fenced()));
     connection->output.finish();
   }
 }

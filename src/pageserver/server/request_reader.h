@@ -33,7 +33,7 @@ class RequestReader {
 
   Result<wire::FrameHeader> next_header() const {
     HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(unread_.first<wire::kFrameHeaderSize>()));
-    if (header.payload_size > kMaxPayloadBytes) return fail(ErrorCode::kCorrupt, "a request of more than 64 kB");
+    if (header.payload_size > kMaxPayloadBytes) return fail(ErrorCode::kCorrupt, "the request is larger than 64 kB");
     return header;
   }
   Status receive_more() {

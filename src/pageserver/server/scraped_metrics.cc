@@ -45,14 +45,14 @@ struct Scrape {
     const layer::StoreStats stats = timeline.store()->stats();
     const std::vector<ClientMetric::Label> of = {{"tenant_id", to_string(timeline.id().tenant)},
                                                  {"timeline_id", to_string(timeline.id().timeline)}};
-    value("pageserver_last_record_lsn", "End of the last record ingested, in bytes", timeline.last_record_lsn().bytes(), of);
-    value("pageserver_disk_consistent_lsn", "What survives a crash, in bytes", timeline.disk_consistent_lsn().bytes(), of);
-    value("pageserver_remote_consistent_lsn", "What survives the loss of the disk, in bytes",
+    value("pageserver_last_record_lsn", "End LSN of the last ingested record, in bytes", timeline.last_record_lsn().bytes(), of);
+    value("pageserver_disk_consistent_lsn", "LSN up to which data is durable on the local disk, in bytes", timeline.disk_consistent_lsn().bytes(), of);
+    value("pageserver_remote_consistent_lsn", "LSN up to which data is uploaded to the object store, in bytes",
           timeline.store()->remote().uploaded_lsn().bytes(), of);
-    value("pageserver_oldest_lsn", "Where the window of history begins, in bytes", timeline.oldest_lsn().bytes(), of);
-    value("pageserver_open_layer_bytes", "Memory of the open layer", stats.open_bytes, of);
-    value("pageserver_frozen_layers", "Layers that wait to be written", stats.frozen_layers, of);
-    value("pageserver_level0_layers", "Delta layer files that wait for compaction", stats.level0_layers, of);
+    value("pageserver_oldest_lsn", "Oldest LSN within the retention period, in bytes", timeline.oldest_lsn().bytes(), of);
+    value("pageserver_open_layer_bytes", "Memory used by the open in-memory layer", stats.open_bytes, of);
+    value("pageserver_frozen_layers", "Frozen in-memory layers that wait to be flushed", stats.frozen_layers, of);
+    value("pageserver_level0_layers", "Level 0 delta layer files, which wait for compaction", stats.level0_layers, of);
     value("pageserver_delta_layers", "Delta layer files", stats.delta_layers, of);
     value("pageserver_image_layers", "Image layer files", stats.image_layers, of);
     value("pageserver_layer_file_bytes", "Size of all layer files", stats.layer_file_bytes, of);
@@ -62,20 +62,20 @@ struct Scrape {
     const layer::CacheStats cache = options.store.versions->stats();
     const layer::StoreCounters& counters = *options.store.counters;
     const layer::DiskBudget& budget = *options.store.budget;
-    value("pageserver_page_cache_hits", "Lookups in the version cache that found their key", cache.hits);
-    value("pageserver_page_cache_misses", "Lookups in the version cache that did not", cache.misses);
-    histogram("pageserver_read_files", "Layer files that a read of one key looked into", counters.reads_by_files);
+    value("pageserver_page_cache_hits", "Hits in the version cache", cache.hits);
+    value("pageserver_page_cache_misses", "Misses in the version cache", cache.misses);
+    histogram("pageserver_read_files", "Layer files searched per read of one key", counters.reads_by_files);
     if (const auto& metrics = options.timeline.metrics)
-      histogram("pageserver_read_records", "Records that were replayed for one page", metrics->pages_by_records());
-    value("pageserver_flushed_bytes_total", "Layer files written by flushes", counters.flushed_bytes);
-    value("pageserver_compacted_bytes_total", "Layer files written by jobs", counters.compacted_bytes);
-    value("pageserver_jobs_total", "Jobs done", counters.jobs);
-    value("pageserver_job_errors_total", "Jobs that failed", counters.job_errors);
-    value("pageserver_uploaded_bytes_total", "Layer files put into the object store", counters.uploaded_bytes);
-    value("pageserver_upload_errors_total", "Uploads that failed", counters.upload_errors);
-    value("pageserver_fetched_bytes_total", "Parts of layers read from the object store", budget.fetched_bytes());
-    value("pageserver_evictions_total", "Layers that left the local disk", budget.evictions());
-    value("pageserver_resident_bytes", "Layers on the local disk", budget.used_bytes());
+      histogram("pageserver_read_records", "WAL records replayed per page read", metrics->pages_by_records());
+    value("pageserver_flushed_bytes_total", "Bytes of layer files written by flushes", counters.flushed_bytes);
+    value("pageserver_compacted_bytes_total", "Bytes of layer files written by compaction jobs", counters.compacted_bytes);
+    value("pageserver_jobs_total", "Compaction jobs completed", counters.jobs);
+    value("pageserver_job_errors_total", "Compaction jobs that failed", counters.job_errors);
+    value("pageserver_uploaded_bytes_total", "Bytes of layer files uploaded to the object store", counters.uploaded_bytes);
+    value("pageserver_upload_errors_total", "Uploads to the object store that failed", counters.upload_errors);
+    value("pageserver_fetched_bytes_total", "Bytes of layer files downloaded from the object store", budget.fetched_bytes());
+    value("pageserver_evictions_total", "Layer files evicted from the local disk", budget.evictions());
+    value("pageserver_resident_bytes", "Bytes of layer files on the local disk", budget.used_bytes());
   }
 };
 
@@ -92,7 +92,8 @@ void append_scraped_metrics(const Tenants& tenants, std::vector<prometheus::Metr
     }
   }
   scrape.value("pageserver_broken_tenants", "Tenants that could not be loaded", broken_tenants);
-  scrape.value("pageserver_unattached_tenants", "Tenants that wait for the object store, or that somebody else has taken",
+  scrape.value("pageserver_unattached_tenants", "Tenants that wait for the object store, or that another pageserver "
+                                                "has taken over",
                unattached_tenants);
   scrape.value("pageserver_broken_timelines", "Timelines that could not be loaded", broken_timelines);
   scrape.process(tenants.options());

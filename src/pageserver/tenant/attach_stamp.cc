@@ -28,7 +28,7 @@ void write_attach_stamp(const std::filesystem::path& tenant_dir) {
   const std::string stamp = current_attach_stamp(tenant_dir);
   if (stamp.empty() || read_text_file(attach_stamp_file(tenant_dir)).value_or("") == stamp) return;
   if (const Status written = write_durable(attach_stamp_file(tenant_dir), as_bytes(stamp)); !written)
-    log::info("cannot write the attach stamp", {{"error", written.error()}});
+    log::info("could not write the attach stamp", {{"error", written.error()}});
 }
 
 bool has_foreign_attach_stamp(const std::filesystem::path& tenant_dir) {

@@ -78,7 +78,7 @@ class BranchModel {
   std::string settle() {
     for (const auto& branch : branches_) {  // Ancestors come first.
       if (auto wrong = ingest(*branch, SIZE_MAX); !wrong.empty()) return wrong;
-      if (branch->live->last_record_lsn() != branch->end_lsn()) return describe(*branch) + " did not take all of its WAL";
+      if (branch->live->last_record_lsn() != branch->end_lsn()) return describe(*branch) + " did not ingest all of its WAL";
     }
     for (const auto& branch : branches_)
       for (int i = 0; i < 8; ++i)
@@ -260,7 +260,7 @@ class BranchModel {
     if (!from) {
       if (from.error().code != ErrorCode::kUnavailable || branch.ancestor == nullptr ||
           readable(*branch.ancestor) >= branch.start_lsn)
-        return describe(branch) + " does not take WAL: " + from.error().message;
+        return describe(branch) + " could not start ingest: " + from.error().message;
       ++waits_;
       return "";
     }
@@ -268,7 +268,7 @@ class BranchModel {
       if (record.end <= *from) continue;
       if (records-- == 0) break;
       if (const auto done = branch.live->ingest({record.start, record.end, record.bytes}); !done)
-        return describe(branch) + " refuses a record: " + done.error().message;
+        return describe(branch) + " rejected a record: " + done.error().message;
     }
     return "";
   }
@@ -289,7 +289,7 @@ class BranchModel {
     if (!point) {
       if (point.error().code == ErrorCode::kLsnTooOld && is_given_up(parent, Lsn(asked.bytes() - 1))) return "";
       if (point.error().code == ErrorCode::kUnavailable || point.error().code == ErrorCode::kLsnInFuture) return "";
-      return describe(parent) + " gives no branch point: " + point.error().message;
+      return describe(parent) + " returned no branch point: " + point.error().message;
     }
     auto child = std::make_unique<Branch>();
     child->id = {parent.id.tenant, random_id<TimelineId>()};
@@ -302,7 +302,7 @@ class BranchModel {
     child->start_record = owner->start_record;
     for (const Record& record : owner->wal)
       if (record.end <= point->lsn) child->start_record = record.start;
-    if (!owner->states.contains(point->lsn)) return describe(parent) + " rounds to where no record ends";
+    if (!owner->states.contains(point->lsn)) return describe(parent) + " rounded the branch point to an LSN at which no record ends";
     child->states[point->lsn] = owner->states.at(point->lsn);
     TimelineMetadata metadata{15, parent.live->system_identifier(), std::nullopt};
     if (point->start) metadata.state = IngestState{point->start->record_start, point->lsn, point->start->checkpoint, {}};
@@ -330,7 +330,7 @@ class BranchModel {
           branch->dir,
           [&](const TimelineId&) -> Result<std::shared_ptr<layer::TimelineStore>> { return branch->ancestor->live->store(); },
           store_options());
-      if (!store) return describe(*branch) + " does not open: " + store.error().message;
+      if (!store) return describe(*branch) + " could not be opened: " + store.error().message;
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
       // A timeline that is attached without its ancestor does not wait for it.
       if (plant_ == Plant::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state) ancestor = nullptr;
@@ -361,7 +361,7 @@ class BranchModel {
 
   std::string check_at(const Branch& branch, Lsn at) const {
     if (plant_ == Plant::kNone && branch.live->readable_lsn() != readable(branch))
-      return describe(branch) + " says that it can be read up to " + to_string(branch.live->readable_lsn()) + ", not " +
+      return describe(branch) + " reports the readable LSN " + to_string(branch.live->readable_lsn()) + ", not " +
              to_string(readable(branch));
     if (at < branches_[0]->start_lsn || at > readable(branch) || is_given_up(branch, at)) return "";
     const State& expected = state_at(branch, at);

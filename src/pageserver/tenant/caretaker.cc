@@ -103,7 +103,7 @@ Status Caretaker::look_at(Tenant& tenant, std::optional<layer::UnixSeconds> hist
 void Caretaker::note(const TenantId& tenant, const Status& status) {
   if (status || status.error().code == ErrorCode::kCanceled) troubles_.erase(tenant);
   else if (std::exchange(troubles_[tenant], status.error().code) != status.error().code)
-    log::warn("the care of tenants failed, trying again",
+    log::warn("tenant maintenance failed, retrying",
               {{"tenant", tenant.is_valid() ? to_string(tenant) : "all"}, {"error", status.error()}});
 }
 

@@ -16,7 +16,7 @@ layer::UnixSeconds HistoryClock::read(layer::UnixSeconds system_time, TimeSource
     last_ = saved_ > 0 ? std::clamp(system_time, saved_, saved_ + kLongestPause) : system_time;
     last_at_ = now;
     if (last_ < system_time) {
-      log::info("the clock has jumped since the last run: history is given up slowly", {{"seconds", system_time - last_}});
+      log::info("the system clock jumped forward since the last run, history will expire gradually", {{"seconds", system_time - last_}});
       saved_ = last_;  // Do not save the jump immediately, or the jumps of repeated restarts would add up.
     }
   }

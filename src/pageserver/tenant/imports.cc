@@ -13,14 +13,14 @@ namespace {
 constexpr int kImportsAtOnce = 4;  // Each import holds the pages of one key partition in memory.
 
 Error unknown_import(const TenantTimelineId& id) {
-  return {ErrorCode::kNotFound, fmt::format("no import of timeline {} was begun since the pageserver started", id.timeline)};
+  return {ErrorCode::kNotFound, fmt::format("no import of timeline {} was started since the pageserver started", id.timeline)};
 }
 
 json describe_import(const Imports::State& state) {
   json answer = {{"state", !state.outcome ? "running" : *state.outcome ? "done" : "failed"},
                  {"done_bytes", state.done_bytes},
                  {"all_bytes", state.all_bytes}};
-  if (state.outcome && !*state.outcome) answer["error"] = state.outcome->error().message;
+  if (state.outcome && !*state.outcome) answer["error"] = state.outcome->error().full_text();
   return answer;
 }
 
@@ -42,9 +42,10 @@ Status Imports::start(const TenantTimelineId& id) {
   HELIUM_ASSIGN(const auto tenant, tenants_.tenant(id.tenant));
   const MutexLock lock(mutex_);
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
-  if (imports_.contains(id)) return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was begun already", id.timeline));
+  if (imports_.contains(id)) return fail(ErrorCode::kExists, fmt::format("an import of timeline {} was already started", id.timeline));
   if (std::ranges::count_if(imports_, [](const auto& each) { return !each.second->has_ended; }) >= kImportsAtOnce)
-    return fail(ErrorCode::kUnavailable, fmt::format("{} imports are at work: try again later", kImportsAtOnce));
+    return fail(ErrorCode::kUnavailable, fmt::format("too many imports: {} are already running", kImportsAtOnce),
+                "Try again later.");
   auto added = std::make_shared<Import>();
   NewTimeline request;
   request.id = id.timeline;

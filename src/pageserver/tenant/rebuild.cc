@@ -48,7 +48,8 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                                                 const std::atomic<bool>& canceled) {
   HELIUM_ASSIGN(const std::vector<TimelineEntry> checked, subtree(id));
   if (!checked.front().ancestor_id)
-    return fail(ErrorCode::kInvalid, fmt::format("timeline {} is no branch: it has no ancestor to begin from", id));
+    return fail(ErrorCode::kInvalid, fmt::format("cannot rebuild timeline {}: it is not a branch, so it has no "
+                                                 "ancestor to start from", id));
   std::vector<std::shared_ptr<void>> kept;
   for (const TimelineEntry& entry : checked) kept.push_back(entry.timeline->keep_history());
   HELIUM_TRY(check_wal_stays(options_.object_store.get(), checked));
@@ -61,8 +62,9 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   // WAL that was ingested after the check came from a safekeeper, which still has it.
   for (const TimelineEntry& entry : entries)
     if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 || entry.timeline->fence().has_primary())
-      return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is new, or a compute uses it: nothing was changed; stop its "
-                                                       "endpoints and try again", entry.id.timeline));
+      return fail(ErrorCode::kUnavailable, fmt::format("cannot rebuild timeline {}: a compute uses it, or it was "
+                                                      "created during the rebuild", entry.id.timeline),
+                  "Nothing was changed. Stop its endpoints and try again.");
   for (const TimelineEntry& entry : entries) entry.timeline->close();
   // After a disk error, the remaining timelines are reopened unchanged.
   Status done;
@@ -71,7 +73,7 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
     Status emptied = stores_.reopen(entry.id.timeline, done ? std::optional(metadata_at_start(*entry.timeline)) : std::nullopt);
     if (!emptied) done = fail(std::move(emptied).error().context("rebuild timeline " + to_string(entry.id.timeline)));
     if (done)
-      log::info("timeline begins again from its WAL",
+      log::info("timeline was reset to ingest its WAL again",
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
     ids.push_back(entry.id.timeline);
   }

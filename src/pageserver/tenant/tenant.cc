@@ -62,8 +62,8 @@ Tenant::Tenant(const TenantId& id, const TenantsOptions& options, Take take, std
       stores_(folder(options, id), store_options_of(options, id), options.owner) {
   const Status loaded = load();
   if (loaded) return;
-  broken_ = loaded.error().message;
-  log::error("tenant cannot be loaded", {{"tenant", id}, {"error", broken_}});
+  broken_ = loaded.error().full_text();
+  log::error("could not load tenant", {{"tenant", id}, {"error", broken_}});
   for (const std::string& name :
        options.store.disk->list_folders(folder(options, id) / "timelines").value_or(std::vector<std::string>()))
     if (const auto timeline = parse_timeline_id(name))
@@ -76,7 +76,7 @@ Status Tenant::load() {
     if (!options_.store.disk->exists(needed)) return fail(ErrorCode::kCorrupt, layer::missing_file(needed));
   HELIUM_ASSIGN(const Bytes content, options_.store.disk->read_all(marker));
   if (as_text(content) != kTenantMarker)
-    return fail(ErrorCode::kCorrupt, "'" + marker.string() + "' is not what this version writes there");
+    return fail(ErrorCode::kCorrupt, "'" + marker.string() + "' is damaged, or was written by a later version of Helium");
   HELIUM_TRY(stores_.load());
   follow_stores();
   return {};
@@ -86,14 +86,14 @@ TimelineEntry Tenant::open_entry(const layer::TenantStore::Member& member, std::
   TimelineEntry entry{.id = {id_, member.id}, .ancestor_id = member.ancestor_id, .broken = member.broken};
   if (!member.store) return entry;
   if (member.ancestor_id && !ancestor) {
-    entry.broken = "its ancestor " + to_string(*member.ancestor_id) + " is not there";
+    entry.broken = "its ancestor " + to_string(*member.ancestor_id) + " is not loaded";
   } else if (auto timeline = Timeline::attach(entry.id, member.store, std::move(ancestor), options_.timeline)) {
     entry.timeline = std::move(*timeline);
     entry.receiver = std::make_shared<WalReceiver>(entry.timeline);
     if (const auto end = offloaded_wal_ends_.find(member.id); end != offloaded_wal_ends_.end())
       entry.timeline->note_committed(end->second);
   } else {
-    entry.broken = timeline.error().message;
+    entry.broken = timeline.error().full_text();
   }
   return entry;
 }
@@ -117,7 +117,7 @@ void Tenant::follow_stores() {
     const TimelineEntry& entry = now[member.id] = open_entry(member, ancestor == now.end() ? nullptr : ancestor->second.timeline);
     if (entry.timeline) added.push_back(entry);
     else if (entry.broken != before.broken)
-      log::error("timeline cannot be loaded", {{"timeline", to_string(entry.id)}, {"error", entry.broken}});
+      log::error("could not load timeline", {{"timeline", to_string(entry.id)}, {"error", entry.broken}});
   }
   if (!added.empty()) loaded_at_ = options_.store.clock();
   {
@@ -131,7 +131,7 @@ void Tenant::follow_stores() {
 Status Tenant::check_active() const {
   if (!broken_.empty()) return fail(ErrorCode::kCorrupt, fmt::format("tenant {} is broken: {}", id_, broken_));
   HELIUM_TRY(stores_.check_attached());
-  if (is_closed_) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is leaving this pageserver", id_));
+  if (is_closed_) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being closed on this pageserver", id_));
   return {};
 }
 
@@ -170,10 +170,10 @@ Status Tenant::check_primary_may_start() const {
   if (!has_tried || !is_late || stores_.remote()->is_lost())
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is being compared with the object store", id_));
   return fail(ErrorCode::kExists,
-              fmt::format("the pageserver has not reached the object store since the machine was booted or its "
-                          "directory was copied, so it may have an old state, on which new commits would be lost. "
-                          "Bring the store back ('helium doctor' says what is wrong). If you are sure that no old "
-                          "image or copy was put back, delete '{}' and start again",
+              "the pageserver has not reached the object store since the machine was booted or its directory was "
+              "copied, so its state may be outdated and new commits could be lost",
+              fmt::format("Make the object store available again; 'helium doctor' shows what is wrong. If you are sure "
+                          "that no old image or copy was restored, delete '{}' and start the endpoint again.",
                           attach_stamp_file(directory).string()));
 }
 
@@ -184,7 +184,7 @@ std::string Tenant::attach_error() const {
 
 void Tenant::note_offloaded_wal() {
   Result<std::map<TimelineId, Lsn>> ends = list_offloaded_wal_ends(*options_.object_store, id_);
-  if (!ends) return log::info("cannot list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
+  if (!ends) return log::info("could not list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)
     if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
@@ -198,7 +198,7 @@ Status Tenant::load_config() {
   const MutexLock lock(mutex_);
   config_ = stored ? changed_config({}, as_text(*stored)) : fail(stored.error());
   if (!config_)
-    config_ = fail(ErrorCode::kCorrupt, "all history stays until the tenant's settings are set anew: " + config_.error().message);
+    config_ = fail(ErrorCode::kCorrupt, "no history expires until the tenant's settings are set again: " + config_.error().message);
   return config_ ? Status() : fail(config_.error());
 }
 
@@ -206,8 +206,9 @@ Status Tenant::load_config() {
 // this disk. A pageserver uploads what the store lacks when it attaches the tenant.
 Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& there) const {
   const auto only_here = [&](std::string_view what) {
-    return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk: attach the tenant here and let it upload "
-                                                "(if it is attached, restart the pageserver), or delete the timeline", what, id));
+    return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk", what, id),
+                "Attach the tenant to this pageserver so that it uploads the data (if it is already attached, "
+                "restart the pageserver), or delete the timeline.");
   };
   if (there.indexes.empty()) return only_here("timeline");
   if (there.is_deleted()) return {};
@@ -217,7 +218,7 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
     const ErrorCode code = index.error().code;
     const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
     // The next owner will report a broken index.
-    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message);
+    return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message, index.error().hint);
   }
   for (const layer::LayerDesc& desc : index->layout.layers()) {
     const std::string name = layer_name(desc);
@@ -229,7 +230,8 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
 }
 
 Status Tenant::check_all_in_store() const {
-  if (!stores_.remote()) return fail(ErrorCode::kExists, "without an object store the pageserver's disk has the only copy");
+  if (!stores_.remote()) return fail(ErrorCode::kExists, "there is no object store, so the pageserver's disk has the "
+                                                      "only copy of the tenant");
   const std::vector<TimelineEntry> entries = timelines();
   HELIUM_ASSIGN(auto there, stores_.remote()->list());
   for (const TimelineEntry& entry : entries) HELIUM_TRY(check_in_store(entry.id.timeline, there[entry.id.timeline]));
@@ -252,7 +254,8 @@ Status Tenant::give_up(std::string_view successor) {
   const std::shared_ptr<layer::RemoteTenant>& remote = stores_.remote();
   const bool goes_on = successor != layer::Claim::kDeleted;
   if (goes_on && !remote)
-    return fail(ErrorCode::kInvalid, "without an object store the pageserver's disk has the only copy: it cannot be detached");
+    return fail(ErrorCode::kInvalid, "cannot detach the tenant without an object store: the pageserver's disk has "
+                                     "the only copy");
   Status ours = remote ? check_active() : Status();
   if (ours && remote) ours = remote->confirm();
   if (!ours && (!goes_on || ours.error().code != ErrorCode::kFenced)) return ours;
@@ -274,7 +277,7 @@ void Tenant::stop() {
     entry.receiver->stop();
     // Data that is not flushed can be ingested again from the WAL.
     if (auto done = entry.timeline->checkpoint(); !done)
-      log::info("not flushed at the end", {{"timeline", to_string(entry.id)}, {"error", done.error()}});
+      log::info("could not flush timeline while stopping its tenant", {{"timeline", to_string(entry.id)}, {"error", done.error()}});
   }
   close();
 }
@@ -311,7 +314,7 @@ Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
   HELIUM_ASSIGN(const TimelineEntry entry, find_entry(id));
   if (!entry.timeline) return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken));
   if (entry.timeline->is_closed())
-    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is closed at this pageserver", id));
+    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is closed on this pageserver", id));
   return entry.timeline;
 }
 
@@ -353,7 +356,8 @@ Status Tenant::delete_timeline(const TimelineId& id) {
   HELIUM_ASSIGN(const auto alone, lock_tree());
   HELIUM_TRY(check_active());
   if (const auto timeline = find(id); timeline && (*timeline)->fence().has_primary())
-    return fail(ErrorCode::kExists, fmt::format("a compute uses timeline {}: stop its endpoint first", id));
+    return fail(ErrorCode::kExists, fmt::format("cannot delete timeline {} while a compute uses it", id),
+                "Stop its endpoint first.");
   const Status removed = stores_.remove(id);
   follow_stores();
   return removed ? finish_deletions() : removed;

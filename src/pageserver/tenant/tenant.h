@@ -198,7 +198,8 @@ class Tenant {
   mutable Mutex mutex_;  // Only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);
   std::string attach_error_ GUARDED_BY(mutex_);
-  Result<TenantConfig> config_ GUARDED_BY(mutex_) = fail(ErrorCode::kUnavailable, "the tenant's settings are not read yet: try again");
+  Result<TenantConfig> config_ GUARDED_BY(mutex_) = fail(ErrorCode::kUnavailable, "the tenant's settings are not loaded yet",
+                                                         "Try again.");
 };
 
 }  // namespace helium::pageserver

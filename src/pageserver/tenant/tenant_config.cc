@@ -11,14 +11,15 @@ std::string encode(const TenantConfig& config) {
 Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text) {
   if (json_text.empty()) return config;
   const auto changes = nlohmann::json::parse(std::string(json_text), nullptr, false);
-  if (!changes.is_object()) return fail(ErrorCode::kInvalid, "a tenant's settings are a JSON object");
+  if (!changes.is_object()) return fail(ErrorCode::kInvalid, "the tenant's settings must be a JSON object");
   for (const auto& [name, value] : changes.items()) {
     uint64_t* field = name == "pitr_interval_seconds" ? &config.pitr_interval_seconds
                       : name == "pitr_max_bytes"      ? &config.pitr_max_bytes
                                                       : nullptr;
-    if (field == nullptr) return fail(ErrorCode::kInvalid, "'" + name + "' is none of pitr_interval_seconds, pitr_max_bytes");
+    if (field == nullptr) return fail(ErrorCode::kInvalid, "'" + name + "' is not a tenant setting: expected pitr_interval_seconds or "
+                                                      "pitr_max_bytes");
     if (!value.is_number_unsigned() || value.get<uint64_t>() >> 62 != 0)
-      return fail(ErrorCode::kInvalid, name + " must be a whole number from 0 to 2^62");
+      return fail(ErrorCode::kInvalid, name + " must be an integer from 0 to 2^62 - 1");
     *field = value.get<uint64_t>();
   }
   return config;

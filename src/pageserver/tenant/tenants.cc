@@ -77,7 +77,7 @@ Status Tenants::remove(const TenantId& id) {
     tenants_.erase(id);
   }
   HELIUM_TRY(disk.sync_folder(folder.parent_path()));
-  log::info("tenant has left this pageserver", {{"tenant", id}});
+  log::info("tenant was removed from this pageserver", {{"tenant", id}});
   return disk.remove_tree(gone);
 }
 
@@ -86,13 +86,14 @@ Result<Claim> Tenants::claim_of(const TenantId& id) const {
 }
 
 Status Tenants::create_tenant(const TenantId& id) {
-  if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id is zero");
+  if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
   const MutexLock alone(lifecycle_mutex_);
-  if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} exists already", id));
+  if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", id));
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
   if (claim.generation > 0)
     return fail(ErrorCode::kInvalid,
-                fmt::format("the object store knows a tenant {} (owner: {}): take another id", id, claim.owner));
+                fmt::format("tenant {} already exists in the object store (owner: {})", id, claim.owner),
+                "Choose another tenant id.");
   HELIUM_ASSIGN(const auto added, add(id));
   return added->catch_up();
 }
@@ -127,9 +128,10 @@ Status Tenants::forget_tenant(const TenantId& id) {
   const auto known = tenant(id);
   if (!known) return {};
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
-  if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store does not know tenant {}", id));
+  if (claim.generation == 0) return fail(ErrorCode::kUnavailable, fmt::format("the object store has no claim for tenant {}", id));
   if (claim.owner == options_.owner)
-    return fail(ErrorCode::kExists, fmt::format("no other pageserver has tenant {}: attach it there first", id));
+    return fail(ErrorCode::kExists, fmt::format("no other pageserver has taken over tenant {}", id),
+                "Attach it to another pageserver first.");
   if (claim.owner != Claim::kDeleted) HELIUM_TRY((*known)->check_all_in_store());
   return remove(id);
 }
@@ -139,7 +141,8 @@ Status Tenants::delete_tenant(const TenantId& id) {
   HELIUM_ASSIGN(const Claim claim, claim_of(id));
   if (claim.owner != Claim::kDeleted) {
     if (claim.generation > 0 && !tenant(id))
-      return fail(ErrorCode::kExists, fmt::format("tenant {} is not attached here: attach it first", id));
+      return fail(ErrorCode::kExists, fmt::format("tenant {} is not attached to this pageserver", id),
+                  "Attach it first with 'helium tenant attach'.");
     HELIUM_ASSIGN(const auto known, tenant(id));
     HELIUM_TRY(give_up(*known, Claim::kDeleted));
   }
@@ -174,9 +177,11 @@ Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
   if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
   if (has_discovered_)
     return fail(ErrorCode::kNotFound,
-                fmt::format("there is no tenant {} here; one that is detached comes by 'helium tenant attach'", id));
+                fmt::format("there is no tenant {} on this pageserver", id),
+                "If the tenant is detached, run 'helium tenant attach'.");
   return fail(ErrorCode::kUnavailable,
-              fmt::format("tenant {} is not on this disk, and {} has not answered yet", id, options_.object_store->describe()));
+              fmt::format("tenant {} is not on the pageserver's disk, and the object store has not responded yet", id),
+              fmt::format("Check that {} is available.", options_.object_store->describe()));
 }
 
 std::vector<std::shared_ptr<Tenant>> Tenants::tenants() const {
@@ -216,7 +221,8 @@ Result<std::vector<TimelineId>> Tenants::rebuild(const TenantTimelineId& id, con
   const MutexLock only_one(rebuild_mutex_, std::try_to_lock);
   if (!only_one.owns_lock())
     return fail(ErrorCode::kExists,
-                "another rebuild is at work, also if nobody waits for it any more: try again when it has ended");
+                "another rebuild is still running",
+                "A rebuild continues even if its client has disconnected. Try again when it has ended.");
   HELIUM_ASSIGN(const auto found, tenant(id.tenant));
   return found->rebuild(id.timeline, safekeepers, rebuilds_canceled_);
 }

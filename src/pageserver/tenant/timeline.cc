@@ -118,7 +118,8 @@ void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Ca
 Error Timeline::waits_for_ancestor() const {
   const std::string trouble = ancestor_->ingest_error();
   return {ErrorCode::kUnavailable,
-          fmt::format("timeline {} waits for its ancestor {}, which must have WAL up to {}, the branch point, and is at {}{}",
+          fmt::format("timeline {} waits for its ancestor {} to ingest WAL up to the branch point {}; the ancestor "
+                      "is at {}{}",
                       id_.timeline, ancestor_->id().timeline, ancestor_lsn(), ancestor_->readable_lsn(),
                       trouble.empty() ? "" : " (" + trouble + ")")};
 }
@@ -152,8 +153,9 @@ Result<Timeline::StartPoint> Timeline::start_point(Lsn lsn) const {
   if (!position) {
     HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
     if (!stored || stored->lsn != lsn)
-      return fail(ErrorCode::kInvalid, fmt::format("no WAL position is kept at exactly {} of timeline {}: either no "
-                                                   "record ends there, or nobody asked for it in time",
+      return fail(ErrorCode::kInvalid, fmt::format("no WAL position is stored at exactly {} on timeline {}: either "
+                                                   "no record ends there, or the position was not requested before "
+                                                   "ingest passed it",
                                                    lsn, id_.timeline));
     HELIUM_ASSIGN(position, decode_wal_position(stored->bytes));
   }
@@ -173,8 +175,8 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   lsn = normalized(lsn);
   HELIUM_ASSIGN(const bool is_inherited, is_last_inherited_commit(lsn));
   if (lsn < store_->first_lsn() && !is_inherited)
-    return fail(ErrorCode::kLsnTooOld, fmt::format("{} lies before timeline {} began, at {}{}", lsn, id_.timeline,
-                                                   store_->first_lsn(), ancestor_ ? "; branch from its ancestor instead" : ""));
+    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is before the start of timeline {} at {}", lsn, id_.timeline, store_->first_lsn()),
+                ancestor_ ? "Branch from its ancestor instead." : "");
   if (!inherits_all()) {
     {
       MutexLock lock(progress_mutex_);
@@ -186,7 +188,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   }
   if (lsn > readable_lsn()) {
     if (rounding == Rounding::kDown)
-      return fail(ErrorCode::kLsnInFuture, fmt::format("{} lies ahead of timeline {}, which ends at {}", lsn,
+      return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of timeline {}, which ends at {}", lsn,
                                                        id_.timeline, readable_lsn()));
     want_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
     if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
@@ -196,7 +198,7 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
   if (exactly.error().code != ErrorCode::kInvalid) return fail(std::move(exactly).error());
   HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), lsn));
   if (!stored)
-    return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} keeps no WAL position at or before {}", id_.timeline, lsn));
+    return fail(ErrorCode::kLsnTooOld, fmt::format("timeline {} has no stored WAL position at or before {}", id_.timeline, lsn));
   HELIUM_ASSIGN(StartPoint start, start_point(stored->lsn));
   return BranchPoint{start.lsn, start};
 }
@@ -217,7 +219,9 @@ void Timeline::forget_position(Lsn lsn) {
 Status Timeline::forget_before(Lsn cutoff_lsn, layer::UnixSeconds now) {
   MutexLock lock(forgetting_mutex_);
   if (history_keepers_.use_count() > 1)
-    return fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being verified: try again", id_.timeline));
+    return fail(ErrorCode::kUnavailable, fmt::format("cannot advance the GC cutoff of timeline {} while it is being "
+                                                     "verified or rebuilt", id_.timeline),
+                "Try again later.");
   if (std::erase_if(standby_leases_, [&](const auto& each) { return each.second.time < now; }) > 0)
     HELIUM_TRY(store_->amend([&](layer::TimelineIndex& index) REQUIRES(forgetting_mutex_) { index.standby_leases = standby_leases_; }));
   for (const auto& [name, lease] : standby_leases_) cutoff_lsn = std::min(cutoff_lsn, lease.lsn);
@@ -229,16 +233,19 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   // threads.
   MutexLock lock(forgetting_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
-    if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the window of history is being moved: try again");
+    if (waited_ms == 50) return fail(ErrorCode::kUnavailable, "the timeline's GC cutoff is being advanced",
+                                     "Try again.");
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
   if (lease.lsn < store_->gc_cutoff_lsn())
-    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is older than the retained history of timeline {}, which begins at {}", lease.lsn,
+    return fail(ErrorCode::kLsnTooOld, fmt::format("LSN {} is older than the retained history of timeline {}, which "
+                                                   "begins at {}", lease.lsn,
                                                    id_.timeline, store_->gc_cutoff_lsn()));
   constexpr size_t kStandbysMax = 1000, kNameMax = 100;
   if (name.size() > kNameMax || (standby_leases_.size() >= kStandbysMax && !standby_leases_.contains(name)))
     return fail(ErrorCode::kInvalid,
-                fmt::format("a timeline has {} standbys at most, with names of {} bytes", kStandbysMax, kNameMax));
+                fmt::format("too many standbys or name too long: a timeline allows {} standbys, with names of up to "
+                            "{} bytes", kStandbysMax, kNameMax));
   standby_leases_[name] = lease;
 
   const auto index = store_->index();
@@ -249,7 +256,8 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
   // client must retry with its successor.
   if (!done && done.error().code == ErrorCode::kCanceled)
-    return fail(ErrorCode::kUnavailable, "the timeline is being closed: try again");
+    return fail(ErrorCode::kUnavailable, "the timeline is being closed",
+                "Try again.");
   return done && is_unprotected;
 }
 
@@ -377,10 +385,11 @@ Result<bool> Timeline::announce_history(const TermHistory& history, Lsn commit_l
   const HistoryFit fit = fit_history(ingested, have, history, commit_lsn);
   if (fit == HistoryFit::kLags) return false;
   if (fit == HistoryFit::kForgotten)
-    return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history, {}, tells nothing of the terms of ours, {}, whose WAL we "
-                                                 "have up to {}", to_string(history), to_string(ingested), have));
+    return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} has no term in common with the "
+                                                 "pageserver's history {}, whose WAL is ingested up to {}", to_string(history), to_string(ingested), have));
   if (fit == HistoryFit::kDisagrees)
-    return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
+    return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} disagrees with the pageserver's "
+                                                 "history {} before {}",
                                                  to_string(history), to_string(ingested), have));
   MutexLock progress_lock(progress_mutex_);
   history_ = history;
@@ -397,7 +406,8 @@ Status Timeline::check_history(const TermHistory& history, Lsn upto) const {
   MutexLock lock(ingest_mutex_);
   const TermHistory& ingested = history_during_ingest();
   if (is_valid_history(history) && histories_agree(ingested, history, upto)) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("the stream's term history {} disagrees with ours, {}, before {}",
+  return fail(ErrorCode::kCorrupt, fmt::format("the safekeeper's term history {} disagrees with the pageserver's "
+                                               "history {} before {}",
                                                to_string(history), to_string(ingested), upto));
 }
 
@@ -412,11 +422,12 @@ Lsn Timeline::known_commit_lsn() const {
 }
 
 Error Timeline::history_conflict(const std::string& what) const {
-  return {ErrorCode::kExists,
-          fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}. Put their newest directories "
-                      "back, or stop the branch's endpoints and continue from what the pageserver has with 'helium "
-                      "timeline restore BRANCH --lsn {}'. 'helium doctor' says what that would leave out",
-                      id_.timeline, what, last_record_lsn())};
+  return {.code = ErrorCode::kExists,
+          .message = fmt::format("the safekeepers of timeline {} were put back to an earlier state: {}", id_.timeline, what),
+          .hint = fmt::format("Restore their newest directories, or stop the branch's endpoints and continue from the "
+                              "pageserver's data with 'helium timeline restore BRANCH --lsn {}'. 'helium doctor' shows "
+                              "what that would lose.",
+                              last_record_lsn())};
 }
 
 Status Timeline::check_primary_start(Lsn start_lsn) const {
@@ -513,7 +524,7 @@ void Timeline::housekeep(Clock::time_point now) {
   MutexLock lock(ingest_mutex_, std::try_to_lock);
   if (lock.owns_lock() && freeze_is_due_locked(now) && !store_->writer().freeze_would_wait()) {
     if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)
-      log::warn("freeze failed", {{"timeline", to_string(id_)}, {"error", frozen.error()}});
+      log::warn("could not freeze the open layer", {{"timeline", to_string(id_)}, {"error", frozen.error()}});
   }
 }
 

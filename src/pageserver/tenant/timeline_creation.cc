@@ -19,12 +19,14 @@ constexpr int kImportRetries = 600;  // Retries are one second apart.
 
 Status check_is_like(const NewTimeline& request, const Timeline& ancestor) {
   if (request.pg_version && *request.pg_version != ancestor.pg_version())
-    return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} is of PostgreSQL {} like it, not {}",
+    return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} must use PostgreSQL {} like its ancestor, "
+                                                 "not {}",
                                                  *request.ancestor_id, ancestor.pg_version(), *request.pg_version));
   if (!request.data_checksums) return {};
   HELIUM_ASSIGN(const bool data_checksums, ancestor.data_checksums());
   if (*request.data_checksums == data_checksums) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} has data checksums {} like it", *request.ancestor_id,
+  return fail(ErrorCode::kInvalid, fmt::format("a branch of timeline {} must have data checksums {} like its "
+                                               "ancestor", *request.ancestor_id,
                                                data_checksums ? "on" : "off"));
 }
 
@@ -36,10 +38,11 @@ Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptio
                 cached_initdb(options.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
   HELIUM_ASSIGN(ClusterImage image, ClusterImage::open(cluster));
   if (image.pg_version() != pg_version)
-    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} is of PostgreSQL {}, not {}", bin_dir.string(),
+    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} belongs to PostgreSQL {}, not {}", bin_dir.string(),
                                                  image.pg_version(), pg_version));
   if (image.data_checksums() != data_checksums)
-    return fail(ErrorCode::kCorrupt, cluster.string() + " is not the cluster that initdb was asked for: remove it");
+    return fail(ErrorCode::kCorrupt, "the cached result of initdb has the wrong data checksum setting",
+                "Remove " + cluster.string() + " and try again.");
   return image;
 }
 
@@ -50,7 +53,7 @@ layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
   return [&request, retries = 0](const Error& error) mutable {
     const bool is_final = error.code == ErrorCode::kFenced || error.code == ErrorCode::kCanceled || error.code == ErrorCode::kCorrupt;
     if (is_final || request.progress->canceled || ++retries > kImportRetries) return false;
-    if (retries == 1) log::warn("an import waits for the object store", {{"timeline", request.id}, {"error", error}});
+    if (retries == 1) log::warn("import could not upload to the object store, retrying", {{"timeline", request.id}, {"error", error}});
     std::this_thread::sleep_for(std::chrono::seconds(1));
     return true;
   };
@@ -61,7 +64,8 @@ layer::TenantStore::TryAgain patience_of(const NewTimeline& request) {
 Result<Tenant::TreeLock> Tenant::lock_tree() {
   const MutexLock lock(imports_mutex_);
   if (imports_.empty()) return TreeLock(tree_mutex_);
-  return fail(ErrorCode::kUnavailable, fmt::format("an import is at work in tenant {}: try again when it has ended", id_));
+  return fail(ErrorCode::kUnavailable, fmt::format("an import is running in tenant {}", id_),
+              "Try again when it has ended.");
 }
 
 Tenant::TreeLock Tenant::cancel_imports_and_lock_tree() {
@@ -82,12 +86,12 @@ Status Tenant::import_timeline(const NewTimeline& request) {
 }
 
 Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& request) {
-  if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id is zero");
+  if (!request.id.is_valid()) return fail(ErrorCode::kInvalid, "the timeline id must not be zero");
   // Check before locking, because an attach may hold the lock while the object store hangs.
   HELIUM_TRY(check_active());
   const std::shared_lock beside_others(tree_mutex_);
   HELIUM_TRY(check_active());
-  if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} exists already", request.id));
+  if (find_entry(request.id)) return fail(ErrorCode::kExists, fmt::format("timeline {} already exists", request.id));
   TimelineEntry ancestor;
   if (request.ancestor_id) {
     HELIUM_TRY(find(*request.ancestor_id));

@@ -60,7 +60,7 @@ class FeedingSafekeeper {
     ready.begin('Z').text("I").end();
     HELIUM_TRY(socket.send(ready.view()));
     HELIUM_ASSIGN(const auto query, socket.receive(kPatience));
-    if (!query) return fail(ErrorCode::kTimeout, "no command came");
+    if (!query) return fail(ErrorCode::kTimeout, "timed out waiting for a command");
     const std::string text(reinterpret_cast<const char*>(query->payload.data()), query->payload.size() - 1);
     HELIUM_ASSIGN(const wire::WalCommand command, wire::parse_wal_command(text));
     Lsn next = std::get<wire::StartWalFeed>(command).start;

@@ -18,7 +18,7 @@ namespace {
 std::string compare_vm(ByteView image, ByteView ours) {
   for (size_t at = pg::kPageHeaderSize; at < image.size(); ++at)
     if ((image[at] & ~ours[at]) != std::byte{0})
-      return fmt::format("map byte {}: image {:02x}, ours {:02x}", at, static_cast<unsigned>(image[at]),
+      return fmt::format("visibility map byte {}: image {:02x}, redo {:02x}", at, static_cast<unsigned>(image[at]),
                          static_cast<unsigned>(ours[at]));
   return {};
 }
@@ -70,7 +70,7 @@ void Oracle::check(const PageReader& reader, const pg::DecodedRecord& record, Ls
     if (!differs) continue;
     if (!compared) ++count.refused;
     Difference difference{type, fmt::format("{} blk {}", ref.rel, ref.blkno), record_end_lsn,
-                          compared ? *compared : compared.error().message};
+                          compared ? *compared : compared.error().full_text()};
     if (++count.differences == 1) {
       count.first_difference = fmt::format("{} at {}: {}", difference.what, record_end_lsn, difference.detail);
       log::error("redo differs from PostgreSQL", {{"record", type}, {"difference", count.first_difference}});
@@ -94,7 +94,7 @@ Result<std::string> Oracle::compare(const PageReader& reader, const pg::DecodedR
     HELIUM_TRY(redo::mask_page(record.rmgr, record.info, ref.rel, ref.blkno, *page));
   const auto at = redo::compare_pages(image, ours);
   if (!at) return std::string();
-  return fmt::format("byte {}: image {:02x}, ours {:02x}", *at, static_cast<unsigned>(image[*at]),
+  return fmt::format("byte {}: image {:02x}, redo {:02x}", *at, static_cast<unsigned>(image[*at]),
                      static_cast<unsigned>(ours[*at]));
 }
 

@@ -44,7 +44,7 @@ class Oracle {
     std::string type;    // For example "HEAP/INSERT".
     std::string what;    // For example "1663/5/16384 blk 7".
     Lsn record_end_lsn;
-    std::string detail;  // For example "byte 8184: image 01, ours 00", or the error message.
+    std::string detail;  // For example "byte 8184: image 01, redo 00", or the error message.
   };
 
   // Comparisons are also counted in `metrics`, which may be null.

@@ -115,7 +115,7 @@ TEST_F(PageserverOracle, AWrongByteInTheImageIsNamed) {
   EXPECT_EQ(difference.type, "HEAP/INSERT+INIT");
   EXPECT_EQ(difference.what, "1663/5/16384 blk 0");
   EXPECT_EQ(difference.record_end_lsn, timeline_->last_record_lsn());
-  EXPECT_EQ(difference.detail, fmt::format("byte {}: image 44, ours 64", at));
+  EXPECT_EQ(difference.detail, fmt::format("byte {}: image 44, redo 64", at));
   EXPECT_EQ(oracle_->counts().at(difference.type).differences, 1u);
   EXPECT_EQ(oracle_->counts().at(difference.type).refused, 0u);
 }
@@ -141,7 +141,7 @@ TEST_F(PageserverOracle, AMapsBitThatWeLackIsADifference) {
   set_visible(map_, 3, {0, 3, 9});
   ASSERT_EQ(map_differences(), 1u) << "nobody copied this map, though it is a catalog's in a user's database";
   EXPECT_EQ(oracle_->differences()[0].what, "1663/16400/1259_vm blk 0");
-  EXPECT_EQ(oracle_->differences()[0].detail, "map byte 26: image 04, ours 00");
+  EXPECT_EQ(oracle_->differences()[0].detail, "visibility map byte 26: image 04, redo 00");
 }
 
 TEST_F(PageserverOracle, AMapThatWasCopiedMayLackBitsThatNoRecordDecided) {

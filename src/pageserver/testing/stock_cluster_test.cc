@@ -285,7 +285,7 @@ class StockClusterTest : public testing::Test {
       for (uint32_t blkno = 0; blkno < stock_blocks; ++blkno) {
         const ByteView theirs = ByteView(content).subspan(blkno * pg::kBlockSize, pg::kBlockSize);
         if (blkno >= size->nblocks) {  // The block was added by extension and never logged.
-          EXPECT_TRUE(is_unlogged_page(file->rel, theirs)) << name << " blk " << blkno << " is behind our end";
+          EXPECT_TRUE(is_unlogged_page(file->rel, theirs)) << name << " blk " << blkno << " is beyond the pageserver's end of the fork";
           continue;
         }
         ++blocks;

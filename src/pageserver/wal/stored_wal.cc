@@ -23,7 +23,7 @@ Status read_through(const HostPort& safekeeper, const Timeline& timeline, Lsn en
   auto last_wal = Clock::now();
   auto last_feedback = last_wal;
   while (decoder.record_end_lsn() < end) {
-    if (canceled || timeline.is_closed()) return fail(ErrorCode::kCanceled, "canceled");
+    if (canceled || timeline.is_closed()) return fail(ErrorCode::kCanceled, "the check of the stored WAL was canceled");
     auto event = feed->next(kStoredWalLook);
     const auto now = Clock::now();
     if (!event && event.error().code != ErrorCode::kTimeout) return fail(std::move(event).error());
@@ -44,7 +44,7 @@ Status read_through(const HostPort& safekeeper, const Timeline& timeline, Lsn en
       }
     }
     if (now - last_wal > kStoredWalSilence)
-      return fail(ErrorCode::kTimeout, fmt::format("no WAL came behind {}", decoder.record_end_lsn()));
+      return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for WAL after {}", decoder.record_end_lsn()));
     if (now - last_feedback > kStoredWalLook) {
       last_feedback = now;
       const Lsn at = decoder.record_end_lsn();
@@ -70,11 +70,12 @@ Status check_stored_wal(const std::vector<HostPort>& safekeepers, const Timeline
     if (read) return {};
     if (read.error().code == ErrorCode::kCanceled) return fail(Error(read.error()));
     somebody_spoke |= !says_nothing(read.error().code);
-    lacks += fmt::format("{}{}: {}", lacks.empty() ? "" : "; ", to_string(safekeeper), read.error().message);
+    lacks += fmt::format("{}{}: {}", lacks.empty() ? "" : "; ", to_string(safekeeper), read.error().full_text());
   }
   return fail(somebody_spoke ? ErrorCode::kLsnTooOld : ErrorCode::kUnavailable,
-              fmt::format("no safekeeper gives all WAL of timeline {} from {} to {}, of which its pages were made ({}): nothing was "
-                          "changed", timeline.id().timeline, timeline.start_lsn(), end, lacks.empty() ? "none is known" : lacks));
+              fmt::format("no safekeeper could provide all WAL of timeline {} from {} to {}, from which its pages "
+                          "were built ({})", timeline.id().timeline, timeline.start_lsn(), end, lacks.empty() ? "no safekeeper is known" : lacks),
+              "Nothing was changed.");
 }
 
 }  // namespace helium::pageserver

@@ -20,7 +20,7 @@ Status lower_to_slot(const Timeline& timeline, Lsn compute_start_lsn, ByteView s
     if (const Lsn lsn = ByteReader(file.content).lsn(); lsn < need.from_lsn) need = {lsn, "archiver"};
   if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kSlot) return {};
   const Result<pg::SlotFile> slot = pg::decode_slot_file(file.content);
-  if (!slot) return fail(Error(slot.error()).context(fmt::format("all WAL of timeline {} stays for '{}'", timeline.id().timeline, file.path)));
+  if (!slot) return fail(Error(slot.error()).context(fmt::format("keep all WAL of timeline {}: could not decode '{}'", timeline.id().timeline, file.path)));
   // A slot that is still being created becomes persistent later, unless its compute stops first.
   const bool lives = slot->persistent || file.local_lsn > compute_start_lsn;
   if (lives && slot->restart_lsn.is_valid() && slot->restart_lsn < need.from_lsn) need = {slot->restart_lsn, "slot " + slot->name};
@@ -102,9 +102,10 @@ Status check_nothing_expired(ObjectStore& store, const Timeline& timeline) {
   HELIUM_ASSIGN(const WalHorizon horizon, WalFolder(store, timeline.id()).horizon());
   if (!horizon.lsn.is_valid()) return {};
   return fail(ErrorCode::kLsnTooOld,
-              fmt::format("the WAL of timeline {} before {} has expired with its window of history, so its pages cannot be made "
-                          "anew: nothing was changed; restore it to a time when it was whole, or dump what can be read",
-                          timeline.id().timeline, horizon.kept_from_lsn()));
+              fmt::format("cannot rebuild timeline {}: its WAL before {} has expired with the retention period",
+                          timeline.id().timeline, horizon.kept_from_lsn()),
+              "Nothing was changed. Restore the branch to a time before the damage, or dump the data that can still "
+              "be read.");
 }
 
 Status WalExpiry::expire(const Timeline& timeline, layer::RemoteTenant& remote) {

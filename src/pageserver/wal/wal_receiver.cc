@@ -152,7 +152,7 @@ void WalReceiver::run() {
     if (done) continue;  // The stream was idle, or was left for a better source.
     sources_.on_failure(*source, Clock::now());
     const Error error = std::move(done).error();
-    timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.message);
+    timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.full_text());
     if (error.message == last_error) continue;  // This error is already logged.
     last_error = error.message;
     const bool is_damage = error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kRedo;
@@ -171,7 +171,7 @@ Status WalReceiver::stream(const HostPort& source) {
   std::shared_ptr<WalFeed> feed(std::move(connected));
   {
     MutexLock lock(mutex_);
-    if (stopping_) return fail(ErrorCode::kCanceled, "stopping");
+    if (stopping_) return fail(ErrorCode::kCanceled, "the WAL receiver is stopping");
     feed_ = feed;
     current_ = source;
   }
@@ -205,7 +205,8 @@ Status WalReceiver::stream(const HostPort& source) {
         }
       } else if (const auto* wal = std::get_if<WalFeed::Wal>(&*event)) {
         if (announced && !history_agrees) HELIUM_TRY(timeline_->announce_history(*announced, wal->commit_lsn));
-        if (!history_agrees) return fail(ErrorCode::kCorrupt, "WAL came before a term history that agrees with ours");
+        if (!history_agrees) return fail(ErrorCode::kCorrupt, "received WAL before a term history that agrees with the "
+                                                      "pageserver's");
         HELIUM_TRY(on_wal(decoder, *wal));
         gathered_at = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kGatherTime : now;
         level_at = last_wal = Clock::now();
@@ -217,7 +218,7 @@ Status WalReceiver::stream(const HostPort& source) {
         sources_.on_success(source);
       }
     } else if (now - last_event > kSilence) {
-      return fail(ErrorCode::kTimeout, "the safekeeper has been silent for 6 s");
+      return fail(ErrorCode::kTimeout, "the safekeeper sent nothing for 6 s");
     }
     if (now - last_feedback > std::chrono::milliseconds(200)) {
       last_feedback = now;
@@ -231,7 +232,7 @@ Status WalReceiver::stream(const HostPort& source) {
     }
     const bool may_wait = fits_locked(kUnattendedMax / 2) && now - last_wal <= kIdle;
     if (!may_wait && !sources_.choose(timeline_->last_record_lsn(), now, timeline_->wanted_lsn())) {
-      log::info("WAL stream ended for now: nothing comes", {{"timeline", to_string(timeline_->id())},
+      log::info("idle WAL stream closed", {{"timeline", to_string(timeline_->id())},
                                                             {"lsn", timeline_->last_record_lsn()}});
       timeline_->rest();
       return {};
@@ -241,7 +242,7 @@ Status WalReceiver::stream(const HostPort& source) {
 
 Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wal) {
   if (wal.start != decoder.fed_lsn())
-    return fail(ErrorCode::kCorrupt, fmt::format("WAL from {} came, {} is next", wal.start, decoder.fed_lsn()));
+    return fail(ErrorCode::kCorrupt, fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
   decoder.feed(wal.bytes);
   return timeline_->ingest_all(decoder);
 }

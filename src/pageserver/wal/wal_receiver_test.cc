@@ -113,7 +113,7 @@ TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork
 
   ASSERT_EQ(wal_.add(commit(1003)), have);  // The safekeeper then has no WAL to send, only keepalives.
   first_->has(wal_.start, wal_.bytes);
-  EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with ours"); }));
+  EXPECT_TRUE(comes_true([&] { return timeline_->ingest_error().contains("disagrees with the pageserver's history"); }));
 }
 
 TEST(UploadReports, EachSafekeeperThatHasTheWalIsToldInTurnUntilOneHasHeard) {

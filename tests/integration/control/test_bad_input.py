@@ -341,7 +341,7 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
 def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("cannot fetch block", "cannot ask storage", "layer compaction failed")
-    cluster.expect_log("timeline cannot be loaded", "WAL stream ended")
+    cluster.expect_log("could not load timeline", "WAL stream ended")
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     endpoint.stop()

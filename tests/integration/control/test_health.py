@@ -100,7 +100,7 @@ def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
 
 
 def test_an_endpoint_without_any_storage_and_a_branch_that_does_not_load_are_reported(cluster):
-    cluster.expect_log(*STORAGE_UNAVAILABLE, "timeline cannot be loaded", "could not delete old history")
+    cluster.expect_log(*STORAGE_UNAVAILABLE, "could not load timeline", "could not delete old history")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (x int)")
     cluster.helium("pageserver", "stop", "-m", "immediate")

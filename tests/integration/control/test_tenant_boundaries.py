@@ -87,7 +87,7 @@ def test_errors_of_storage_are_private_and_errors_of_input_are_not(api, main):
     for wrong in ({"parent_lsn": "0/10"}, {"parent_lsn": "x"}, {"parent_timestamp": "2001-01-01T00:00:00Z"},
                   {"parent_timestamp": "2101-01-01T00:00:00Z"}):
         message = key.refused(400, "POST", branches, main.order(False, **wrong))
-        assert re.search("window of history|is not an LSN|is in the future", message), message
+        assert re.search("retention period|retained history|is not an LSN|is in the future", message), message
         assert_public(message)
     assert "already exists" in key.refused(409, "POST", branches, main.order(name="main"))
     for name, value in (("shared_buffers", "8TB"), ("max_connections", "2e8"),

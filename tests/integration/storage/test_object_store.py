@@ -41,7 +41,7 @@ def test_the_pageservers_disk_is_lost_under_load(request, backend, scale, budget
 
 
 def test_what_the_disk_lacks_comes_from_the_store_and_fsck_looks_at_that(cluster):
-    cluster.expect_log("timeline cannot be loaded", "local layer file is damaged")
+    cluster.expect_log("could not load timeline", "local layer file is damaged")
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
     assert "endpoint stop" in cluster.refused("tenant", "detach")

@@ -197,7 +197,7 @@ def test_a_pageserver_that_comes_back_keeps_a_layer_that_the_store_has_lost(two)
 
 
 def test_a_branch_that_is_broken_everywhere_holds_no_move_up(two):
-    two.expect_log("timeline cannot be loaded", "could not delete old history")
+    two.expect_log("could not load timeline", "could not delete old history")
     kid, _ = two.branch("kid")
     two.helium("pageserver", "stop", "1")
     for path in [*two.stored("index", kid), *two.repo.glob(f"pageserver_1/tenants/*/timelines/{kid}/index")]:

@@ -56,7 +56,7 @@ def test_a_time_shows_nothing_that_came_after_it(cluster):
     # On the branch the last commit is an inherited one.
     of_kid = cluster.endpoint("of_kid", "kid", options=["--at", before_prepare])
     assert of_kid.value(STATE) == "500|0"
-    assert "name its ancestor" in cluster.refused("timeline", "restore", "kid", "--at", before_drop)
+    assert "use the branch's ancestor" in cluster.refused("timeline", "restore", "kid", "--at", before_drop)
     cluster.helium("timeline", "restore", "kid", "--at", before_prepare)
     kid = cluster.endpoint("kid", settings=settings)
     assert kid.value(STATE) == "500|0" and kid.value("SELECT nextval('number')") == 501

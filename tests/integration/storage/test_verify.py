@@ -112,7 +112,7 @@ def test_nothing_differs_then_a_byte_of_the_computes_file_and_a_byte_of_an_image
     assert status == 1 and report["differences"] == 1, report
     (difference,) = report["storage"]["first_differences"]
     assert difference["what"] == f"{planted} blk 0" and difference["record"] == "HEAP/INSERT+INIT", difference
-    assert re.match(r"byte \d+: image 51, ours 50", difference["detail"]), difference
+    assert re.match(r"byte \d+: image 51, redo 50", difference["detail"]), difference
     assert metric(cluster, "pageserver_redo_differences_total") == 1
 
 

@@ -232,7 +232,7 @@ def test_an_odd_cluster_comes_once_the_advice_is_followed(cluster, folder):
             source.stop()
     pages = table.read_bytes()
     for complaint, first, second in (("later than the end of WAL", b"\xff\xff" + pages[2:], b""),
-                                     ("inside a page", pages[:-100], b""), ("before its segment 1", pages, pages)):
+                                     ("inside a page", pages[:-100], b""), ("precede segment 1", pages, pages)):
         table.write_bytes(first)
         table.with_suffix(".1").write_bytes(second)
         os.chown(table.with_suffix(".1"), source.data.stat().st_uid, -1)

@@ -106,7 +106,7 @@ def test_root_exports_with_the_rights_of_the_folders_owner(cluster, folder, secr
 def begin_stuck_import(cluster):
     """Starts an import that cannot upload. Returns the file that blocks the upload, and a function that gets the
     state."""
-    cluster.expect_log("layer upload failed", "an import waits")
+    cluster.expect_log("layer upload failed", "import could not upload")
     timeline = "ab" * 16
     path = cluster.timeline_path(timeline) + "/import"
     shutil.copytree(export(cluster, "source").data, cluster.repo / f"pageserver_1/imports/{cluster.tenant_id}-{timeline}/pgdata")
@@ -117,7 +117,7 @@ def begin_stuck_import(cluster):
         return cluster.pageserver("GET", path)["state"]
 
     cluster.pageserver("POST", path)
-    wait_until(lambda: state() != "running" or any("an import waits" in log.read_text() for log in cluster.log_files()), 120)
+    wait_until(lambda: state() != "running" or any("import could not upload" in log.read_text() for log in cluster.log_files()), 120)
     assert state() == "running"
     return obstacle, state
 
@@ -126,7 +126,7 @@ def test_an_import_outlasts_failed_uploads_and_nobody_waits_for_it(cluster):
     obstacle, state = begin_stuck_import(cluster)
     cluster.branch("side")
     for command in (["timeline", "delete", "side"], ["timeline", "promote", "side"], ["tenant", "config", "--pitr-interval", "0"]):
-        assert "an import is at work" in cluster.refused(*command)
+        assert "an import is running" in cluster.refused(*command)
     obstacle.unlink()
     wait_until(lambda: state() != "running", 120)
     assert state() == "done"
