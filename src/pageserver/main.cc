@@ -116,7 +116,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   if (arguments.object_store.text.empty()) return {};
   options.owner = owner_name(arguments);
   HELIUM_ASSIGN(options.object_store,
-                // The caretaker logs that the store is unreachable.
+                // The periodic maintenance logs that the store is unreachable.
                 open_store(arguments.object_store, [](const Error&) {}));
   return {};
 }

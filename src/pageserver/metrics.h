@@ -33,6 +33,7 @@ class Metrics {
   struct RecordType {
     uint8_t info, rmgr;  // As in the WAL record header.
   };
+  // Counts ingested records, whose total size is `bytes`.
   void count_records(std::span<const RecordType> records, uint64_t bytes);
   // Counts a request. `total` is the time from arrival to response, and `waited` is the part spent waiting for WAL.
   void count_request(Request request, std::chrono::nanoseconds total, std::chrono::nanoseconds waited);
@@ -43,6 +44,7 @@ class Metrics {
   std::span<const std::atomic<uint64_t>> pages_by_records() const { return pages_by_records_; }
   // Counts a page that was compared with the check image in its record.
   void count_redo_check(bool differs);
+  // Adds 1 or -1 to the number of open page service connections.
   void count_connection(int change);
   // Counts a logical message that falsely claims to come from a compute.
   void count_refused_message(std::string_view reason);

@@ -142,7 +142,7 @@ Result<fs::path> cached_initdb(const fs::path& cache_folder, const fs::path& bin
     return fail(ErrorCode::kNotFound, "could not create the timeline: initdb was not found",
                 "Install the PostgreSQL server programs in " + bin_dir.string() + ".");
 
-  // The minor version is part of the kind: "initdb (PostgreSQL) 15.18 (Debian …)".
+  // The minor version is part of the cache key: "initdb (PostgreSQL) 15.18 (Debian …)".
   HELIUM_ASSIGN(const std::string version, run_program({(bin_dir / "initdb").string(), "--version"}, std::nullopt));
   std::string kind;
   for (const char c : version.substr(0, version.find('\n')))

@@ -4,8 +4,8 @@
 // otherwise as the user "postgres" or "nobody". initdb runs in a temporary directory under /tmp, because that user may
 // have no access to the pageserver's data directory.
 //
-// The result is copied to <cache_folder>/<kind>/, synced, and published by a rename, so a crash never leaves a partial
-// cluster there. The kind consists of initdb's full version, the superuser, the encoding, the locale and the checksum
+// The result is copied to <cache_dir>/<key>/, synced, and published by a rename, so a crash never leaves a partial
+// cluster there. The key consists of initdb's full version, the superuser, the encoding, the locale and the checksum
 // setting.
 //
 // Returns kNotFound if `bin_dir` has no initdb, and kIo with initdb's last output if it fails. Thread safe. Only one

@@ -49,6 +49,7 @@ class RelSizes {
   // Truncates the fork. Does nothing if the fork is already shorter or does not exist.
   Status truncate(const pg::RelTag& rel, uint32_t nblocks);
 
+  // Puts the new size of each fork that the current record changed.
   void flush(RecordWriter& out);
 
  private:

@@ -39,7 +39,7 @@ class TimeSearch {
     if (commits.empty()) return search_without_commits(end);
     HELIUM_TRY(check_against_checkpoint(commits.front()));
 
-    // The last commit at or before the start of the window is the oldest one that a time can name.
+    // The last commit at or before the start of the retained history is the oldest one that a time can name.
     const size_t count = count_commits_until(commits, time_);
     if (count < commits.size() && commits[count].end_lsn <= first_) {
       const auto inside = std::ranges::upper_bound(commits, first_, {}, &TimedCommit::end_lsn);
@@ -106,7 +106,7 @@ class TimeSearch {
     return lsn >= owner->first_lsn() && owner->index()->retention.retains(layer::KeyRange::all(), lsn);
   }
 
-  // The start of the window stands in for a commit that is gone, unless it may contain WAL from after the time.
+  // Returns the oldest retained LSN in place of an expired commit, unless it may include WAL from after the time.
   Result<Lsn> start_of_window() const {
     HELIUM_ASSIGN(const StoredPosition position, position_at(first_));
     const Timestamp arrival = from_pg_time(position.value.arrival);
@@ -180,7 +180,7 @@ class TimeSearch {
   const Timeline& timeline_;
   const layer::TimelineStore& store_;
   const Timestamp time_, now_;
-  const Lsn first_;  // The start of the history window.
+  const Lsn first_;  // The start of the retained history.
 };
 
 }  // namespace

@@ -23,6 +23,7 @@ struct PagesAnswer {
   uint32_t redo_refused = 0;  // The number of pages on which redo failed.
   uint32_t failed = 0;        // The number of pages that failed for other reasons.
 };
+// An error that concerns only one page is encoded in the response, in place of that page.
 Result<PagesAnswer> answer_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
 Result<Bytes> answer_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
 // Set `all_files` for clients of protocol version 1, which do not request two-phase and auxiliary files separately.

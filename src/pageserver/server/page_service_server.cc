@@ -25,7 +25,7 @@ struct PageServiceServer::Connection {
   Bytes gathered;  // Responses that the connection's own thread produced. It sends them before it blocks.
   wire::Hello hello;
   std::optional<auth::TokenWatch> watch;
-  std::shared_ptr<Timeline> timeline;  // Set by greet().
+  std::shared_ptr<Timeline> timeline;  // Set by the handshake.
   std::thread thread;
   std::atomic<bool> greeted{false};
   std::atomic<bool> ended{false};

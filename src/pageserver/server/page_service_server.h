@@ -41,7 +41,7 @@ class PageServiceServer {
   static constexpr size_t kMaxConnections = 1000;
   static constexpr std::chrono::seconds kLongestWait{60};
 
-  // `patience` is the timeout for clients that stop reading responses.
+  // `timeout` applies to clients that stop reading responses.
   PageServiceServer(Tenants& tenants, std::shared_ptr<Metrics> metrics,
                     Clock::duration patience = OutputQueue::kPatience);
   ~PageServiceServer();  // Calls stop().

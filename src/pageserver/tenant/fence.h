@@ -16,6 +16,7 @@ class Fence {
  public:
   uint64_t latest_term() const { return latest_term_.load(std::memory_order_acquire); }
 
+  // Records a term that appeared in a term history.
   void saw_in_history(uint64_t term) {
     change([&]() REQUIRES(mutex_) { history_term_ = std::max(history_term_, term); });
   }

@@ -1,5 +1,5 @@
 // HistoryClock provides the time by which old history expires. It keeps a wrong system clock from expiring the whole
-// retention window.
+// retention period.
 //
 // It follows the system clock, but advances by at most one day across a restart, and never runs more than twice as fast
 // as the monotonic clock. It therefore catches up after a long downtime, and an operator has days to notice a system

@@ -71,7 +71,9 @@ struct NewTimeline {
 class Tenant {
  public:
   using Take = layer::TenantStore::Take;
+  // Returns <datadir>/tenants/<id>.
   static std::filesystem::path folder(const TenantsOptions& options, const TenantId& id);
+  // Creates the directory of an empty tenant, atomically and durably.
   static Status make_folder(const TenantsOptions& options, const TenantId& id);
 
   // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
@@ -80,6 +82,7 @@ class Tenant {
   ~Tenant() { close(); }
 
   const TenantId& id() const { return id_; }
+  // Returns the generation of this pageserver's claim on the tenant, or 0 without an object store.
   uint32_t generation() const { return stores_.remote() ? stores_.remote()->generation() : 0; }
   bool is_broken() const { return !broken_.empty(); }
   const std::string& why_broken() const { return broken_; }
@@ -146,9 +149,11 @@ class Tenant {
   Result<std::vector<TimelineId>> rebuild(const TimelineId& id, const std::vector<HostPort>& safekeepers,
                                           const std::atomic<bool>& canceled);
 
+  // Returns kUnavailable until the settings are loaded, and kCorrupt if they are damaged.
   Result<TenantConfig> config() const;
+  // Changes and saves the settings that the JSON object names. Returns all settings.
   Result<TenantConfig> change_config(std::string_view json_text);
-  // Advances the GC cutoffs to the start of the history window at `now`, and expires old WAL. Processes all timelines,
+  // Advances the GC cutoffs to the start of the retention period at `now`, and expires old WAL. Processes all timelines,
   // or just `only`. Continues after an error and returns the first one.
   Status forget_history(layer::UnixSeconds now, std::optional<TimelineId> only = std::nullopt);
 

@@ -13,7 +13,8 @@ namespace helium::pageserver {
 
 struct TenantConfig {
   uint64_t pitr_interval_seconds = 7 * 86'400;
-  // A limit on the WAL in each timeline's window. It shortens the window, but not below an hour. 0 means no limit.
+  // Limits the retained WAL of each timeline by shortening the retention period, but not below an hour. 0 means no
+  // limit.
   uint64_t pitr_max_bytes = 0;
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 };
@@ -23,7 +24,7 @@ std::string encode(const TenantConfig& config);
 // input.
 Result<TenantConfig> changed_config(TenantConfig config, std::string_view json_text);
 
-// Returns the LSN at which the history window starts, which is one of the samples or 0.
+// Returns the LSN at which the retained history starts, which is one of the samples or 0.
 Lsn window_start(const TenantConfig& config, const std::vector<layer::LsnAndTime>& samples, layer::UnixSeconds now);
 
 }  // namespace helium::pageserver

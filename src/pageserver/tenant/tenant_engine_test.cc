@@ -1,4 +1,4 @@
-// Goal: test the pageserver's part of the storage engine: history windows, copied databases, and tenants in an object
+// Goal: test the pageserver's part of the storage engine: retention periods, copied databases, and tenants in an object
 // store.
 // Method: handmade WAL, and several pageservers in this process that share one in-memory object store. The layer store
 // has its own model test in layer/model.
@@ -169,7 +169,7 @@ TEST_F(Owners, TheEarlierOnePublishesAndDeletesNothingAndReadsOn) {
   EXPECT_TRUE(publish().has_value());
 }
 
-// WAL segments 1 to 3 are in the object store, the timeline's WAL ends in segment 4, and the history window is 0.
+// WAL segments 1 to 3 are in the object store, the timeline's WAL ends in segment 4, and the retention period is 0.
 class ExpiringWal : public Owners {
  protected:
   using Segments = std::set<uint64_t>;

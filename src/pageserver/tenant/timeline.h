@@ -79,14 +79,15 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   Lsn last_record_lsn() const { return Lsn(last_record_lsn_.load(std::memory_order_acquire)); }
   Lsn wanted_lsn() const { return waiters_.wanted(); }  // The highest LSN that a reader waits for.
+  // These two forward to the functions of LsnWaiters with the same names.
   void hurry() { waiters_.hurry(); }
   bool wait_for_demand(Clock::time_point deadline) { return waiters_.wait_for_demand(deadline); }
   Lsn disk_consistent_lsn() const { return store_->disk_consistent_lsn(); }
-  // The start of the history window.
+  // The start of the retained history.
   Lsn oldest_lsn() const { return std::max(store_->first_lsn(), store_->gc_cutoff_lsn()); }
   // Returns the highest LSN that may be read. It is below last_record_lsn() while an ancestor lags.
   Lsn readable_lsn() const;
-  Timestamp now() const { return options_.clock(); }
+  Timestamp now() const { return options_.clock(); }  // The time by TimelineOptions::clock.
   // Returns true if all ancestors have ingested the data that this timeline inherits, which always holds for a root.
   // While it is false, this function and readable_lsn() walk the ancestor chain, so call them without holding contended
   // locks.
@@ -114,7 +115,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   // there later.
   //
   // The only accepted LSN before a branch's own start is the end of the last commit that the branch inherited. Errors:
-  // - kLsnTooOld: `lsn` precedes the timeline's history window.
+  // - kLsnTooOld: `lsn` precedes the timeline's retained history.
   // - kLsnInFuture: the rounding is kDown and `lsn` is not ingested yet.
   // - kUnavailable: inherits_all() is still false.
   struct BranchPoint {
@@ -189,6 +190,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   Fence& fence() const { return fence_; }
 
+  // Returns null unless TimelineOptions::check_redo is set.
   const Oracle* oracle() const { return options_.check_redo ? &oracle_ : nullptr; }
 
   // Expires LSN waiters and freezes the open layer if that is due. Call it periodically.

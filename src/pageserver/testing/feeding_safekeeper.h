@@ -14,6 +14,7 @@
 
 namespace helium::pageserver {
 
+// Polls for up to a minute. Returns whether the condition became true.
 template <typename Condition>
 bool comes_true(Condition condition) {
   for (int i = 0; i < 6000; ++i) {
@@ -23,7 +24,7 @@ bool comes_true(Condition condition) {
   return false;
 }
 
-// Streams the WAL that has() gave it to any client, and reports all of it as committed. After be_silent(true), it sends
+// Streams the WAL that set_wal() gave it to any client, and reports all of it as committed. After be_silent(true), it sends
 // neither WAL nor keepalives.
 class FeedingSafekeeper {
  public:

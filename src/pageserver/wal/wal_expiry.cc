@@ -27,7 +27,7 @@ Status lower_to_slot(const Timeline& timeline, Lsn compute_start_lsn, ByteView s
   return {};
 }
 
-// Returns the oldest WAL that the history window, or a slot or the archiver as of `at`, needs.
+// Returns the oldest WAL that the retention period, or a slot or the archiver as of `at`, needs.
 Result<WalNeed> need_of_users(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) {
   const TermHistory history = cut_history(timeline.term_history(), at);
   const std::optional<std::string> standby = timeline.standby_at_cutoff();

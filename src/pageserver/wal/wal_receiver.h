@@ -12,7 +12,7 @@
 // it.
 //
 // Timelines without a compute or a waiting reader are called unattended. They share kUnattendedMax threads and
-// otherwise wait for their turn. Only half of those threads may be idle, waiting for more WAL or for an ancestor.
+// otherwise wait for a free one. Only half of those threads may be idle, waiting for more WAL or for an ancestor.
 //
 // Errors are logged once per failed stream, and shown as the timeline's ingest error until WAL arrives again. All
 // functions are thread safe. Only stop() blocks, to wait for the thread.

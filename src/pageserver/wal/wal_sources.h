@@ -51,6 +51,7 @@ class WalSources {
   // knows that, because they notify each other. Until then it cycles through those that have this WAL, with pauses that
   // double up to 17 minutes.
   std::optional<HostPort> choose_for_report(Lsn uploaded, Clock::time_point now) const;
+  // Records that a report was attempted, which starts the next pause.
   void on_report(Clock::time_point now);
 
  private:
