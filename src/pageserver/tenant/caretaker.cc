@@ -35,7 +35,7 @@ Caretaker::Caretaker(Tenants& tenants)
     while (rest(std::chrono::seconds(1)));
   });
   MutexLock lock(mutex_);
-  changed_.wait_for(lock, std::chrono::seconds(3), [this] { return has_looked_; });
+  changed_.wait_for(lock, std::chrono::seconds(3), [this]() REQUIRES(mutex_) { return has_looked_; });
 }
 
 Caretaker::~Caretaker() {
@@ -46,7 +46,7 @@ Caretaker::~Caretaker() {
 
 bool Caretaker::rest(std::chrono::milliseconds time) {
   MutexLock lock(mutex_);
-  return !changed_.wait_for(lock, time, [this] { return stopping_; });
+  return !changed_.wait_for(lock, time, [this]() REQUIRES(mutex_) { return stopping_; });
 }
 
 void Caretaker::look_at_timelines() {

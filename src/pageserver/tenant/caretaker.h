@@ -38,7 +38,8 @@ class Caretaker {
 
   Mutex mutex_;
   CondVar changed_;
-  bool has_looked_ = false, stopping_ = false;
+  bool has_looked_ GUARDED_BY(mutex_) = false;
+  bool stopping_ GUARDED_BY(mutex_) = false;
   std::jthread quick_, slow_;
 };
 
