@@ -18,15 +18,15 @@ namespace {
 // details that the response omits.
 void log_failure(const Error& error, const RequestFacts& request) {
   static LogLimiter refusals(60), failures(600);
-  const ErrorCode code = public_code(error);
-  const bool is_refusal = code == kNoKey || code == kForbidden;
-  if (!is_refusal && is_public(error) && error.detail.empty() && code != kServerError) return;
+  const HttpStatus status = http_status(error);
+  const bool is_refusal = status == HttpStatus::kUnauthorized || status == HttpStatus::kForbidden;
+  if (!is_refusal && is_public(error) && error.detail.empty()) return;
   const std::string source = request.key_id != 0 ? std::to_string(request.key_id) : request.peer;
   const std::optional<uint64_t> left_out = (is_refusal ? refusals : failures).admit(source);
   if (!left_out) return;
-  log::write(code == kServerError ? log::Level::kError : log::Level::kInfo,
+  log::write(status == HttpStatus::kInternalServerError ? log::Level::kError : log::Level::kInfo,
              is_refusal ? "a request was refused" : "a request failed",
-             {{"request", request.id}, {"status", static_cast<int>(code)}, {"route", request.route},
+             {{"request", request.id}, {"status", static_cast<int>(status)}, {"route", request.route},
               {"project", request.project}, {"key", request.key_id}, {"from", request.peer}, {"error", error},
               {"lines_left_out", *left_out}});
 }
@@ -44,10 +44,8 @@ http::Response or_refusal(const std::string& peer, const std::function<http::Res
     error.message = surprise.what();
   }
   log_failure(error, request);
-  std::string message = public_text(error);
-  if (!is_public(error)) message += fmt::format(" (the server's log has the cause under request {})", request.id);
-  return {static_cast<int>(public_code(error)),
-          json_text({{"code", ""}, {"message", message}, {"request_id", request.id}})};
+  return {static_cast<int>(http_status(error)),
+          json_text({{"code", ""}, {"message", public_text(error, request.id)}, {"request_id", request.id}})};
 }
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
@@ -75,7 +73,7 @@ const Route& find_route(const http::Request& request, Call& call) {
     return route;
   }
   // Clients match on this wording to detect an unsupported feature.
-  refuse(ErrorCode::kNotFound, "this route does not exist on this server: docs/guides/api.md lists those that do");
+  refuse(kNoSuchObject, "this route does not exist on this server: docs/guides/api.md lists those that do");
 }
 
 // Authenticates the request. The key is accepted only in the Authorization header, which a cross-origin page cannot
@@ -101,7 +99,7 @@ bool place_order(Call& call, const Route& route) {
     route.order(call);
     return true;
   } catch (const Error& error) {
-    if (route.method != "DELETE" || route.status != 200 || public_code(error) != kNoSuchObject) throw;
+    if (route.method != "DELETE" || route.status != 200 || http_status(error) != HttpStatus::kNotFound) throw;
     call.project();
     return false;
   }
@@ -155,7 +153,7 @@ http::Response serve_api(Engine& engine, const http::Request& request) {
 http::Response serve_proxy(Engine& engine, const http::Request& request) {
   return or_refusal("the proxy", [&](RequestFacts& facts) -> http::Response {
     if (request.method != "POST" || request.path != std::vector<std::string>{"wake"})
-      refuse(ErrorCode::kNotFound, "only POST /wake");
+      refuse(kNoSuchObject, "only POST /wake");
     const json body = parse_body(request.body);
     const std::shared_ptr<Cluster> cluster = must(engine.borrow_cluster());
     const Input wanted(&body, "");

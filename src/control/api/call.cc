@@ -5,19 +5,19 @@ namespace helium::control_api {
 TenantConfig& Call::project(bool even_deleted) {
   const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path["project"]) : operation.tenant;
   TenantConfig* tenant = id ? cluster.config.find_tenant(*id) : nullptr;
-  if (!tenant || !may_see(*tenant) || (tenant->project.deleted && !even_deleted)) refuse(ErrorCode::kNotFound, "project not found");
+  if (!tenant || !may_see(*tenant) || (tenant->project.deleted && !even_deleted)) refuse(kNoSuchObject, "project not found");
   return *tenant;
 }
 
 TimelineConfig& Call::any_branch(const std::string& id) {
   TimelineConfig* timeline = timeline_of(project(), id);
-  if (timeline == nullptr) refuse(ErrorCode::kNotFound, "branch not found");
+  if (timeline == nullptr) refuse(kNoSuchObject, "branch not found");
   return *timeline;
 }
 
 TimelineConfig& Call::branch(const std::string& id) {
   TimelineConfig& timeline = any_branch(id);
-  if (!timeline.branch.is_listed()) refuse(ErrorCode::kNotFound, "branch not found");
+  if (!timeline.branch.is_listed()) refuse(kNoSuchObject, "branch not found");
   return timeline;
 }
 
@@ -25,7 +25,7 @@ Endpoint Call::endpoint(const std::string& id) {
   const TenantId tenant = project().id;
   // An endpoint of another project gets the same response as one that does not exist.
   Endpoint found = find_endpoint_by_id(cluster, id).value_or(Endpoint());
-  if (found.tenant != tenant) refuse(ErrorCode::kNotFound, "endpoint not found");
+  if (found.tenant != tenant) refuse(kNoSuchObject, "endpoint not found");
   branch(found.branch_id);
   return found;
 }

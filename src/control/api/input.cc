@@ -7,7 +7,9 @@
 
 namespace helium::control_api {
 
-void Input::reject(std::string_view how) const { refuse(ErrorCode::kInvalid, fmt::format("{} {}", path_, how)); }
+void Input::reject(std::string_view problem, std::string hint) const {
+  refuse(kBadRequest, fmt::format("{} {}", path_, problem), std::move(hint));
+}
 
 Input Input::operator[](const std::string& field) const {
   if (*this && !value_->is_object()) reject("must be an object");
@@ -88,11 +90,11 @@ void Input::unsupported() const {
 json parse_body(std::string_view text) {
   constexpr int kDepthMax = 16;
   const auto check_depth = [](int depth, json::parse_event_t, json&) {
-    if (depth > kDepthMax) refuse(ErrorCode::kInvalid, "the body is nested too deeply");
+    if (depth > kDepthMax) refuse(kBadRequest, "the body is nested too deeply");
     return true;
   };
   json body = text.empty() ? json::object() : json::parse(text, check_depth, false);
-  if (!body.is_object()) refuse(ErrorCode::kInvalid, "the body is no JSON object");
+  if (!body.is_object()) refuse(kBadRequest, "the body is no JSON object");
   return body;
 }
 

@@ -12,10 +12,10 @@ namespace helium::control_api {
 using namespace control;
 using nlohmann::json;
 
-// Rejects the request. The API's caller reads `message`, so it must not quote an error of a lower layer. That belongs
-// in `detail`, which is logged.
-[[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string detail = "") {
-  throw Error{public_code({code, "", ""}), std::move(message), std::move(detail)};
+// Rejects the request. `code` must be a public code (refusals.h). The API's caller reads `message` and `hint`, so they
+// must not quote an error of a lower layer.
+[[noreturn]] inline void refuse(ErrorCode code, std::string message, std::string hint = "") {
+  throw Error{.code = code, .message = std::move(message), .hint = std::move(hint)};
 }
 
 // Returns the value, or throws the error unchanged. The API's caller gets a fixed text for the error unless it is
@@ -52,7 +52,8 @@ class Input {
   // Rejects an option that this server does not support, unless its value is false, 0 or empty.
   void unsupported() const;
 
-  [[noreturn]] void reject(std::string_view how) const;
+  // Rejects the request with the field's path followed by `problem`, for example "limit must be a whole number".
+  [[noreturn]] void reject(std::string_view problem, std::string hint = "") const;
 
  private:
   const json* value_;

@@ -98,7 +98,7 @@ Status rename_branch(TenantConfig& tenant, TimelineConfig& timeline, const std::
   if (name == timeline.branch_name) return {};
   HELIUM_TRY(check_label("branch", name));
   if (tenant.find_branch(name) != nullptr || (name != timeline.branch.id && timeline_of(tenant, name) != nullptr))
-    return fail(ErrorCode::kExists, fmt::format("branch '{}' already exists: choose another name", name));
+    return fail(kConflict, fmt::format("branch '{}' already exists", name), "Choose another name.");
   // Pin the default branch by id, because so far it may have been chosen by its name.
   tenant.project.default_branch = default_branch(tenant).branch.id;
   give_name(tenant, timeline, name);
@@ -114,7 +114,7 @@ Status set_default_branch(TenantConfig& tenant, const TimelineConfig& timeline) 
 Status set_lifetime(const TenantConfig& tenant, TimelineConfig& timeline, bool is_protected, UnixMillis expires_at, Instant now) {
   if (expires_at != 0 && is_protected) return refuse_branch(timeline, "cannot both be protected and expire");
   if (expires_at != 0 && expires_at != timeline.branch.expires_at) {
-    if (expires_at <= now.at) return fail(ErrorCode::kInvalid, "expires_at has passed: name a time in the future");
+    if (expires_at <= now.at) return fail(kBadRequest, "expires_at has already passed", "Choose a time in the future.");
     if (&default_branch(tenant) == &timeline) return refuse_branch(timeline, "is the default one, and so cannot expire");
     if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
       return refuse_branch(timeline, "has children, and so cannot expire");

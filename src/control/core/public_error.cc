@@ -1,71 +1,123 @@
 #include "control/core/public_error.h"
 
-#include <algorithm>
+#include <fmt/format.h>
+
+#include <optional>
 #include <regex>
 
 namespace helium::control {
 namespace {
 
-// Returns the length of the leading clauses that have no path, URL, address, command or log line.
-size_t harmless_length(const std::string& message) {
-  constexpr size_t kLengthMax = 2000;
-  static const std::regex kInternal(
-      R"re((^|[ '"(=])\.{0,2}/|\.helium|://|\d\.\d+\.\d+\.\d+|[a-z\]]:\d{4}|'helium |\{")re");
-  const std::string head = message.substr(0, kLengthMax);
-  std::smatch found;
-  if (!std::regex_search(head, found, kInternal)) return head.size();
-  for (auto at = static_cast<size_t>(found.position()); at > 0; --at) {
-    if (head[at] == '\n' || head.compare(at, 2, ": ") == 0 || head.compare(at, 2, "; ") == 0) return at;
-    if (head.compare(at - 1, 2, ": ") == 0 || head.compare(at - 1, 2, "; ") == 0) return at - 1;
+// Returns nullopt if the code is not public.
+std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
+  constexpr std::pair<ErrorCode, HttpStatus> kStatuses[] = {
+      {kBadRequest, HttpStatus::kBadRequest},
+      {kNoKey, HttpStatus::kUnauthorized},
+      {kForbidden, HttpStatus::kForbidden},
+      {kNoSuchObject, HttpStatus::kNotFound},
+      {kConflict, HttpStatus::kConflict},
+      {kNotKept, HttpStatus::kPreconditionFailed},
+      {kNotAllowed, HttpStatus::kUnprocessableContent},
+      {kLocked, HttpStatus::kLocked},
+      {kTryAgain, HttpStatus::kServiceUnavailable},
+      {kUncleanStop, HttpStatus::kInsufficientStorage},
+  };
+  for (const auto& [public_code, status] : kStatuses) {
+    if (public_code == code) return status;
   }
-  return 0;
+  return std::nullopt;
 }
 
-// The message only selects one of the fixed texts.
-std::string unavailable_text(const Error& error) {
-  if (error.code == ErrorCode::kNoSpace) return "the server's disk is full: try again later";
-  const size_t pageserver = error.message.find("pageserver"), safekeeper = error.message.find("safekeeper");
-  if (pageserver < safekeeper) return "the pageserver is not available: try again later";
-  if (safekeeper < pageserver) return "too few safekeepers are available: try again later";
-  if (error.code == ErrorCode::kTimeout) return "the server did not finish in time: try again";
-  return "a part of the server is not available: try again later";
+struct TenantText {
+  std::string_view message, hint;
+};
+
+TenantText tenant_text(const Error& error) {
+  constexpr std::string_view kRetry = "Try again later.", kContact = "Contact the server's operator.";
+  if (is_public(error)) return {error.message, error.hint};
+  if (error.code == kHistoryConflict) {
+    return {"the branch is unavailable, because part of the server's state was restored from an older copy",
+            "The server's operator must recover the branch."};
+  }
+  if (error.code == kBranchInUse)
+    return {"another read-write endpoint is running on this branch", "Suspend that endpoint, or connect to it instead."};
+  switch (error.code) {
+    case ErrorCode::kInvalid: return {"the server could not process this request", ""};
+    case ErrorCode::kLsnTooOld:
+      return {"the LSN or time is older than the branch's retention period", "Choose a later LSN or time."};
+    case ErrorCode::kLsnInFuture:
+      return {"the LSN or time is after the end of the branch's history", "Choose an earlier LSN or time."};
+    case ErrorCode::kNotFound: return {"a branch, endpoint or other object that the request needs was not found", ""};
+    case ErrorCode::kExists: return {"the request conflicts with the current state of the server", kContact};
+    case ErrorCode::kNoSpace: return {"the server's disk is full", kRetry};
+    case ErrorCode::kTimeout: return {"the request timed out inside the server", kRetry};
+    case ErrorCode::kUnavailable:
+    case ErrorCode::kClosed: return {"a component of the server is not available", kRetry};
+    default: return {"internal server error", ""};
+  }
+}
+
+void append_sentence(std::string& text, std::string_view sentence) {
+  if (sentence.empty()) return;
+  text += text.ends_with('.') ? " " : ". ";
+  text += sentence;
+}
+
+// Returns true if the text contains something with the shape of a path, a URL, an address, a command, a command-line
+// option or a log line. A text that is too long to search counts too.
+bool looks_internal(const std::string& text) {
+  constexpr size_t kLengthMax = 2000;
+  static const std::regex kInternal(
+      R"re((^|[ '"(=])(\.{0,2}/|--[a-z])|\.helium|://|\d\.\d+\.\d+\.\d+|[a-z\]]:\d{4}|'helium |\{")re");
+  return text.size() > kLengthMax || std::regex_search(text, kInternal);
 }
 
 }  // namespace
 
-ErrorCode public_code(const Error& error) {
-  if (error.code >= kBadRequest) return error.code;
+HttpStatus http_status(const Error& error) {
+  if (const std::optional<HttpStatus> status = status_of_public_code(error.code)) return *status;
+  if (error.code == kHistoryConflict || error.code == kBranchInUse) return HttpStatus::kConflict;
   switch (error.code) {
     case ErrorCode::kInvalid:
     case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture: return kBadRequest;
-    case ErrorCode::kNotFound: return kNoSuchObject;
-    case ErrorCode::kExists: return kConflict;
-    default: return is_passing(error) ? kTryAgain : kServerError;
+    case ErrorCode::kLsnInFuture: return HttpStatus::kBadRequest;
+    case ErrorCode::kNotFound: return HttpStatus::kNotFound;
+    case ErrorCode::kExists: return HttpStatus::kConflict;
+    default: return is_passing(error) ? HttpStatus::kServiceUnavailable : HttpStatus::kInternalServerError;
   }
 }
 
-std::string public_text(const Error& error) {
-  if (is_public(error)) return error.message;
-  switch (error.code) {
-    case ErrorCode::kInvalid: return "the server cannot carry out this request";
-    case ErrorCode::kLsnTooOld:
-    case ErrorCode::kLsnInFuture:
-      return "the LSN or time lies outside the branch's window of history: name another one";
-    case ErrorCode::kNotFound: return "a branch, endpoint or other object that the request needs was not found";
-    case ErrorCode::kExists: return "the request conflicts with something that exists on the server";
-    default: return is_passing(error) ? unavailable_text(error) : "the server had an internal error";
-  }
+bool is_public(const Error& error) { return status_of_public_code(error.code).has_value(); }
+
+std::string public_message(const Error& error) { return std::string(tenant_text(error).message); }
+
+std::string public_text(const Error& error, std::string_view request_id) {
+  std::string text = public_message(error);
+  append_sentence(text, tenant_text(error).hint);
+  if (!is_public(error) && !request_id.empty())
+    append_sentence(text, fmt::format("The server's log has the cause under request id {}.", request_id));
+  return text;
+}
+
+Error with_public_code(ErrorCode code, Error error) {
+  error.code = code;
+  if (!looks_internal(error.hint)) return error;
+  if (error.detail.empty()) error.detail = error.hint;
+  else append_sentence(error.detail, error.hint);
+  error.hint.clear();
+  return error;
 }
 
 Error made_public(Error error) {
-  const ErrorCode code = public_code(error);
-  if (is_public(error) || (code != kBadRequest && code != kNoSuchObject && code != kConflict)) return error;
-  const size_t length = harmless_length(error.message);
-  if (length == 0) return error;
-  const std::string whole = error.full_text();
-  const size_t rest = std::min(whole.find_first_not_of(":; \n", length), whole.size());
-  return Error{code, whole.substr(0, length), whole.substr(rest)};
+  if (looks_internal(error.message)) return error;
+  switch (error.code) {
+    case ErrorCode::kInvalid:
+    case ErrorCode::kLsnTooOld:
+    case ErrorCode::kLsnInFuture: return with_public_code(kBadRequest, std::move(error));
+    case ErrorCode::kNotFound: return with_public_code(kNoSuchObject, std::move(error));
+    case ErrorCode::kExists: return with_public_code(kConflict, std::move(error));
+    default: return error;
+  }
 }
 
 }  // namespace helium::control

@@ -1,23 +1,49 @@
-// Decides which text of an error a tenant may read: in API responses, in operations, and through the proxy. Pure.
+// Decides what a tenant may read of an error: in API responses, in operations, and through the proxy. Does no I/O.
 //
-// An error is private unless its code is one of refusals.h. A tenant gets a fixed text for a private error, so a
-// message of a lower layer cannot leak paths, addresses, log lines or the names of other projects.
+// An error is private unless it has one of the public codes of refusals.h. A tenant gets a fixed text for a private
+// error, so the text of a lower layer cannot leak paths, addresses, log lines or the names of other projects.
 #pragma once
 
 #include "control/core/refusals.h"
 
 namespace helium::control {
 
-// Returns the code from refusals.h that corresponds to the error. Its number is the HTTP status.
-ErrorCode public_code(const Error& error);
-inline bool is_public(const Error& error) { return public_code(error) == error.code; }
+// The statuses of the API's error responses (RFC 9110 and RFC 4918).
+enum class HttpStatus {
+  kBadRequest = 400,
+  kUnauthorized = 401,
+  kForbidden = 403,
+  kNotFound = 404,
+  kConflict = 409,
+  kPreconditionFailed = 412,
+  kUnprocessableContent = 422,
+  kLocked = 423,
+  kInternalServerError = 500,
+  kServiceUnavailable = 503,
+  kInsufficientStorage = 507,
+};
 
-// Returns the text for a tenant. It never includes the detail.
-std::string public_text(const Error& error);
+// Returns the status with which the API reports the error, whether it is public or private.
+HttpStatus http_status(const Error& error);
 
-// Makes an error public. Use it for functions whose errors are about the caller's own input, such as a bad LSN or a
-// name that is taken. Only errors with status 400, 404 or 409 change. If the message has a clause with a path, an
-// address or a command, that clause and the rest move to the detail.
+// Returns true if a tenant may read the error's message and hint.
+bool is_public(const Error& error);
+
+// Returns the error's message if it is public, or else a fixed message that depends only on its code.
+std::string public_message(const Error& error);
+
+// Returns public_message() followed by its hint, because Neon's error object has only one text field. The result never
+// includes the detail, or the hint of a private error. For a private error, it says that the log has the cause under
+// `request_id`, if that is given.
+std::string public_text(const Error& error, std::string_view request_id = {});
+
+// Gives the error a public code. Use it where the message is known to be fit for tenants. As a precaution, a hint that
+// appears to contain a path, an address or a command moves to the detail.
+Error with_public_code(ErrorCode code, Error error);
+
+// Makes an error public. Use it for functions whose errors are about the caller's own input, such as an invalid LSN or
+// a name that is taken. Only errors with status 400, 404 or 409 change. As a precaution, an error stays private if its
+// message appears to contain a path, an address or a command, and the hint is checked as in with_public_code().
 Error made_public(Error error);
 template <typename T>
 Result<T> made_public(Result<T> result) {

@@ -9,28 +9,63 @@
 namespace helium::control {
 namespace {
 
-TEST(PublicError, NoMessageOfALowerLayerIsShown) {
-  for (uint16_t code = 1; code < 100; ++code) {
-    const Error error{ErrorCode{code}, "secret of the pageserver", "secret"};
-    EXPECT_FALSE(public_text(error).contains("secret")) << code;
-    EXPECT_EQ(is_passing(error), public_code(error) == kTryAgain) << code;
+TEST(PublicError, NoTextOfALowerLayerIsShown) {
+  for (uint16_t code = 1; code < 400; ++code) {
+    const Error error{ErrorCode{code}, "secret of the pageserver", "secret", "Run the secret command."};
+    EXPECT_FALSE(public_text(error, "7").contains("secret")) << code;
+    EXPECT_EQ(public_text(error), public_text(Error{ErrorCode{code}, "safekeeper"})) << code;
+    EXPECT_EQ(is_passing(error), http_status(error) == HttpStatus::kServiceUnavailable) << code;
   }
   EXPECT_EQ(public_text({kNotAllowed, "a rule", "secret"}), "a rule");
 }
 
-TEST(PublicError, ARefusalLosesItsClausesForTheOperator) {
-  const auto shown = [](const char* message) {
-    return public_text(made_public(Error{ErrorCode::kInvalid, message, ""}));
-  };
-  EXPECT_EQ(shown("LSN 0/16B3740 lies ahead of branch 'a/b': name another"),
-            "LSN 0/16B3740 lies ahead of branch 'a/b': name another");
-  EXPECT_EQ(shown("bad setting; change it with 'helium endpoint set'"), "bad setting");
-  EXPECT_EQ(shown("bad setting: /srv/secret"), "bad setting");
-  for (const char* message :
-       {"open '/srv/secret'", "secret at 10.0.0.1:6400", "secret at localhost:6400", "GET http://secret"})
-    EXPECT_FALSE(shown(message).contains("secret")) << message;
+TEST(PublicError, TheHintOfAPublicErrorFollowsItsMessage) {
+  EXPECT_EQ(public_text({kNotAllowed, "a rule", "secret", "Follow it."}, "7"), "a rule. Follow it.");
+  EXPECT_EQ(public_text({kConflict, "It ends with a period.", "", "Retry."}), "It ends with a period. Retry.");
+  EXPECT_EQ(public_message({kNotAllowed, "a rule", "secret", "Follow it."}), "a rule");
+}
+
+TEST(PublicError, APrivateErrorRefersToTheLog) {
+  EXPECT_EQ(public_text({ErrorCode::kIo, "secret"}, "7"),
+            "internal server error. The server's log has the cause under request id 7.");
+}
+
+TEST(PublicError, TheCodesInStoredOperationsKeepTheirStatus) {
+  for (const uint16_t code : {400, 401, 403, 404, 409, 412, 422, 423, 503, 507}) {
+    const Error error{ErrorCode{code}, "message"};
+    EXPECT_EQ(static_cast<int>(http_status(error)), code);
+    EXPECT_EQ(public_text(error), "message");
+  }
+  EXPECT_FALSE(is_public({ErrorCode{999}, "a code of a later release"}));
+}
+
+TEST(PublicError, AHistoryConflictIsExplainedAndIsNotRetried) {
+  const Error error = made_public(Error{kHistoryConflict, "secret", "", "Run the secret command."});
+  EXPECT_EQ(http_status(error), HttpStatus::kConflict);
+  EXPECT_FALSE(is_passing(error));
+  EXPECT_TRUE(public_text(error).contains("restored from an older copy"));
+}
+
+TEST(PublicError, AnErrorAboutInputIsShownWithItsHint) {
+  const Error error = made_public(Error{ErrorCode::kInvalid, "LSN 0/16B3740 is after branch 'a/b'", "secret", "Go back."});
+  EXPECT_EQ(public_text(error), "LSN 0/16B3740 is after branch 'a/b'. Go back.");
+  EXPECT_EQ(http_status(error), HttpStatus::kBadRequest);
   EXPECT_FALSE(is_public(made_public(Error{ErrorCode::kIo, "secret", ""})));
-  EXPECT_EQ(made_public(Error{ErrorCode::kExists, "taken: see '/srv'", "more"}).full_text(), "taken: see '/srv': more");
+}
+
+TEST(PublicError, TextWithAPathAnAddressOrACommandStaysPrivateAndReachesTheLog) {
+  for (const std::string text : {"bad setting: /srv/secret", "open '/srv/secret'", "secret at 10.0.0.1:6400",
+                                 "secret at localhost:6400", "GET http://secret", "run 'helium secret'", "pass --secret",
+                                 R"({"secret": 1})"}) {
+    const Error in_message = made_public(Error{ErrorCode::kExists, text, "more"});
+    EXPECT_FALSE(public_text(in_message).contains("secret")) << text;
+    EXPECT_EQ(http_status(in_message), HttpStatus::kConflict);
+    EXPECT_EQ(in_message.full_text(), text + ": more");
+
+    const Error in_hint = made_public(Error{ErrorCode::kInvalid, "bad setting", "more", text});
+    EXPECT_EQ(public_text(in_hint), "bad setting");
+    EXPECT_EQ(in_hint.full_text(), "bad setting: more. " + text);
+  }
 }
 
 TEST(LogLimiter, AFloodSilencesOnlyItsOwnSourceAndIsCounted) {

@@ -1,22 +1,32 @@
-// Error codes that only the control plane uses. They appear in no storage protocol, and each number is an HTTP status
-// of the API. The message of an error with one of these codes is shown to tenants (see public_error.h).
+// Error codes that only the control plane uses. They extend ErrorCode and appear in no storage protocol.
+//
+// Operations in control.db store these numbers, so never change or reuse one. Many of them equal an HTTP status, but no
+// code may rely on that: http_status() in public_error.h maps codes to statuses.
 #pragma once
 
 #include "common/base/result.h"
 
 namespace helium::control {
 
-inline constexpr ErrorCode kBadRequest{400};
-inline constexpr ErrorCode kNoKey{401};
-inline constexpr ErrorCode kForbidden{403};   // This API key is not permitted to do this.
-inline constexpr ErrorCode kNoSuchObject{404};
-inline constexpr ErrorCode kConflict{409};
-inline constexpr ErrorCode kNotKept{412};     // The password is not stored.
-inline constexpr ErrorCode kNotAllowed{422};  // A rule or a quota forbids the request.
-inline constexpr ErrorCode kLocked{423};      // Another operation locks the object. The request can be retried.
-inline constexpr ErrorCode kServerError{500};
-inline constexpr ErrorCode kTryAgain{503};
-inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but has lost its unlogged tables.
+// Private codes. As with the codes of ErrorCode, the text is for the operator, and a tenant gets a fixed text.
+
+// Storage or control.db was restored from an older copy, so the branch's data is in doubt.
+inline constexpr ErrorCode kHistoryConflict{100};
+inline constexpr ErrorCode kBranchInUse{101};  // Another primary serves the branch.
+
+// Public codes. Tenants read the message and the hint, so neither may contain a path, an address, a command, a log line
+// or the name of another project. Such text belongs in the detail.
+
+inline constexpr ErrorCode kBadRequest{400};    // The request has a malformed or unacceptable value.
+inline constexpr ErrorCode kNoKey{401};         // The API key is missing, unknown, revoked or expired.
+inline constexpr ErrorCode kForbidden{403};     // This API key is not permitted to do this.
+inline constexpr ErrorCode kNoSuchObject{404};  // The object does not exist, or the API key cannot see it.
+inline constexpr ErrorCode kConflict{409};      // The name is taken, or PostgreSQL has rejected the change.
+inline constexpr ErrorCode kNotKept{412};       // The password is not stored.
+inline constexpr ErrorCode kNotAllowed{422};    // A rule or a quota forbids the request.
+inline constexpr ErrorCode kLocked{423};        // Another operation locks the object. The request can be retried.
+inline constexpr ErrorCode kTryAgain{503};      // A component is unavailable or busy. The request can be retried.
+inline constexpr ErrorCode kUncleanStop{507};   // The endpoint has stopped, but has lost its unlogged tables.
 
 // Returns true if the error is retryable.
 inline bool is_passing(const Error& error) {

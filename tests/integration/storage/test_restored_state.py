@@ -339,6 +339,25 @@ def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(clu
 
 
 @pytest.mark.long
+def test_a_tenant_is_told_of_a_history_conflict_but_not_how_to_repair_it(make_cluster_of):
+    cluster = make_cluster_of(ControlledCluster, init_options=["--num-safekeepers", "1"])
+    main = cluster.api.project()
+    main.sql("CREATE TABLE t AS SELECT 1")
+    cluster.stop()
+    save(cluster, "old")
+    cluster.start()
+    main.sql("INSERT INTO t VALUES (2)")
+    cluster.api("POST", f"{main.endpoint}/suspend")
+    main.child(False)  # the pageserver records the branch point as committed
+    cluster.stop()
+    put_back(cluster, "old", SK1)
+    cluster.start()
+    for request in (("POST", f"{main.path}/roles", {"role": {"name": "r"}}), ("POST", f"{main.project}/branches")):
+        message = cluster.api.refused(409, *request)
+        assert "restored from an older copy" in message and "helium" not in message, message
+    assert "helium timeline restore" in (cluster.repo / "control.log").read_text()
+
+
 def test_an_old_control_db_does_not_purge_a_branch_that_was_recovered(make_cluster_of):
     cluster = make_cluster_of(ControlledCluster)
     api = cluster.api

@@ -1,6 +1,7 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
 #include "control/core/operations/effects.h"
+#include "control/core/storage_errors.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
@@ -123,7 +124,7 @@ void delete_branch(Call& call) {
 void recover_branch(Call& call) {
   call.submit([&](Operation& operation, Instant) {
     TimelineConfig& timeline = call.any_branch(call.path["branch"]);
-    if (timeline.branch.is_snapshot()) refuse(ErrorCode::kNotFound, "branch not found");
+    if (timeline.branch.is_snapshot()) refuse(kNoSuchObject, "branch not found");
     must(order_recovery(call.project(), operation, timeline));
     check_branch_quota(call);
     must(recover_endpoints(call.cluster, {operation.tenant, timeline.id}, operation));
@@ -179,9 +180,10 @@ Source choose_source(Call& call, const TimelineConfig& ancestor, const Input& ls
     catalog = must(observe_catalog(call.cluster, {call.project().id, ancestor.id}));
   }
   const ClusterConfig& config = call.cluster.config;
-  const BranchPoint point =
-      must(made_public(choose_branch_point(config, call.project().id, ancestor, {lsn.text(), time.text()})));
-  return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point.lsn, point.exact}},
+  const TenantId tenant = call.project().id;
+  const Result<BranchPoint> point = choose_branch_point(config, tenant, ancestor, {lsn.text(), time.text()});
+  if (!point) throw branch_point_error(config, tenant, point.error());
+  return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point->lsn, point->exact}},
           std::move(stored), std::move(catalog)};
 }
 

@@ -112,11 +112,15 @@ void try_settings(const Call& call, Endpoint endpoint) {
   const double before =
       estimate_shared_memory(find_endpoint(call.cluster, endpoint.name).value_or(Endpoint()).settings);
   if (estimate_shared_memory(endpoint.settings) > std::max(limit, before)) {
-    refuse(ErrorCode::kInvalid, "pg_settings need more shared memory than one endpoint may have on this server: lower "
+    refuse(kBadRequest, "pg_settings need more shared memory than one endpoint may have on this server: lower "
                                 "shared_buffers, max_connections or the locks per transaction");
   }
   std::tie(endpoint.pg_port, endpoint.http_port) = must(choose_endpoint_ports(call.cluster));
-  must(made_public(try_endpoint(call.cluster, endpoint)));
+  const Status checked = made_public(try_endpoint(call.cluster, endpoint));
+  // PostgreSQL's message stays private if it contains a path. The caller still learns which field is at fault.
+  if (!checked && checked.error().code == ErrorCode::kInvalid)
+    throw Error{kBadRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
+  must(checked);
 }
 
 void read_endpoint_options(const Input& wanted, const Input& pg_settings, Endpoint& endpoint) {
@@ -138,7 +142,7 @@ void order_endpoint(Call& call, Operation& operation, const TimelineConfig& time
   const bool writes = wanted["type"].one_of({"read_write", "read_only"}) == "read_write";
   const std::vector<Endpoint> all = endpoints_on(call.cluster, {operation.tenant, {}});
   if (writes && (primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
-    refuse(ErrorCode::kExists, "a read_write endpoint already exists on this branch");
+    refuse(kConflict, "a read_write endpoint already exists on this branch");
   size_t count = all.size() + std::ranges::count(operation.steps, StepKind::kPutEndpoint, &Step::kind);
   for (const Operation& open : must(open_operations(call.cluster, operation.tenant)))
     count += std::ranges::count(open.steps, StepKind::kPutEndpoint, &Step::kind);

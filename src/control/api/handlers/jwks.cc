@@ -31,7 +31,7 @@ std::string jwks_id(const Operation& operation) { return uuid_of(fmt::format("{}
 json jwks_of(Call& call, const std::string& id) {
   const Result<Document> found = call.cluster.state().find(kJwksKind, id);
   if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
-  if (!found || found->owner != to_string(call.project().id)) refuse(ErrorCode::kNotFound, "JWKS not found");
+  if (!found || found->owner != to_string(call.project().id)) refuse(kNoSuchObject, "JWKS not found");
   return json::parse(found->body);
 }
 

@@ -105,7 +105,7 @@ json list_log_fields(Call& call) {
 json list_log_values(Call& call) {
   const std::string field = call.path["field"];
   if (const json known = list_log_fields(call)["fields"]; std::ranges::count(known, json(field)) == 0)
-    refuse(ErrorCode::kInvalid, fmt::format("logs have no such field, but {}", json_text(known)));
+    refuse(kBadRequest, fmt::format("logs have no such field, but {}", json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
   // Records with the same endpoint and severity agree in all listable fields.
   std::set<std::pair<std::string, std::string_view>> kinds;

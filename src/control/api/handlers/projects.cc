@@ -1,6 +1,7 @@
 // Handlers for projects and their operations.
 #include "control/state/names.h"
 #include "control/core/operations/effects.h"
+#include "control/core/storage_errors.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/io/pg_distribution.h"
@@ -114,8 +115,9 @@ void create_project(Call& call) {
   const int version = static_cast<int>(wanted["pg_version"].integer(0, 99, usual));
   if (!std::ranges::count(installed, version))
     wanted["pg_version"].reject(fmt::format("must be {} on this server", fmt::join(installed, " or ")));
-  const uint64_t pageserver = must(choose_pageserver(config));
-  must(check_safekeeper_majority(config));
+  const Result<uint64_t> pageserver = choose_pageserver(config);
+  if (!pageserver) throw pageserver_outage(pageserver.error());
+  if (const Status majority = check_safekeeper_majority(config); !majority) throw safekeeper_outage(majority.error());
   call.operation.tenant = random_id<TenantId>();
   // Wait longer, because initdb is slow and some clients never poll the operation.
   call.patience = std::chrono::seconds(8);
@@ -124,7 +126,7 @@ void create_project(Call& call) {
         config.control.projects_max)
       refuse(kNotAllowed, fmt::format("the limit of {} projects is reached: delete one", config.control.projects_max));
     TenantConfig& tenant =
-        config.tenants.emplace_back(TenantConfig{operation.tenant, {}, must(config.find_pageserver(pageserver)).id});
+        config.tenants.emplace_back(TenantConfig{operation.tenant, {}, must(config.find_pageserver(*pageserver)).id});
     tenant.project = {.name = readable_id("project", operation.id), .stores_passwords = wanted["store_passwords"].flag(true)};
     TimelineConfig& root = tenant.timelines.emplace_back(
         TimelineConfig{.id = random_id<TimelineId>(), .pg_version = version, .creation = Creation()});
@@ -194,7 +196,7 @@ json get_operation(Call& call) {
   const TenantId tenant = call.project(true).id;
   const Result<Operation> found = load_operation(call.cluster, call.path["operation"]);
   const Operation operation = !found && found.error().code == ErrorCode::kNotFound ? Operation() : must(found);
-  if (operation.tenant != tenant) refuse(ErrorCode::kNotFound, "operation not found");
+  if (operation.tenant != tenant) refuse(kNoSuchObject, "operation not found");
   return {{"operation", operation_view(operation)}};
 }
 

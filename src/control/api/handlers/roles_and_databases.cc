@@ -25,12 +25,12 @@ Catalog current_catalog(Call& call) {
 template <typename T>
 T entry_of(const std::map<std::string, T>& all, const std::string& name) {
   if (!all.contains(name))
-    refuse(ErrorCode::kNotFound, fmt::format("{} '{}' not found", std::is_same_v<T, Role> ? "role" : "database", name));
+    refuse(kNoSuchObject, fmt::format("{} '{}' not found", std::is_same_v<T, Role> ? "role" : "database", name));
   return all.at(name);
 }
 
 void check_unused(const auto& all, const std::string& name) {
-  if (all.contains(name)) refuse(ErrorCode::kExists, fmt::format("'{}' already exists: choose another name", name));
+  if (all.contains(name)) refuse(kConflict, fmt::format("'{}' already exists: choose another name", name));
 }
 
 void check_room(const auto& all, const char* what) {

@@ -9,7 +9,7 @@ namespace {
 
 TimelineConfig& snapshot_of(Call& call, const std::string& id) {
   TimelineConfig* timeline = timeline_of(call.project(), id);
-  if (!timeline || !timeline->branch.is_snapshot() || timeline->branch.deleted) refuse(ErrorCode::kNotFound, "snapshot not found");
+  if (!timeline || !timeline->branch.is_snapshot() || timeline->branch.deleted) refuse(kNoSuchObject, "snapshot not found");
   return *timeline;
 }
 

@@ -46,14 +46,17 @@ Status check_state_is_current(const Cluster& cluster, const Endpoint& endpoint) 
   for (const TimelineId& newer : {recorded_timeline(cluster, timeline.branch).value_or(timeline.id), last_timeline}) {
     const std::string why = describe_unregistered_timeline(cluster.config, {endpoint.tenant, newer});
     if (why.empty()) continue;
-    return fail(ErrorCode::kExists,
-                fmt::format("a restore or reset gave branch '{1}' a new timeline, and endpoint '{0}' would serve the older "
-                            "one: {2}. Afterwards, 'helium timeline restore {1} --from NAME' gives the branch its newest data",
-                            endpoint.name, endpoint.branch_name, why));
+    return fail(kHistoryConflict,
+                fmt::format("endpoint '{}' would serve outdated data, because a restore or reset moved branch '{}' to a "
+                            "newer timeline: {}", endpoint.name, endpoint.branch_name, why),
+                fmt::format("After that, run 'helium timeline restore {} --from NAME' to give the branch its newest data.",
+                            endpoint.branch_name));
   }
+  Status checked = check_one_history(cluster.config, endpoint.tenant, timeline);
   // Any other error is left to the agent, which waits for storage or reports it.
-  const Status checked = check_one_history(cluster.config, endpoint.tenant, timeline);
-  return checked || checked.error().code == ErrorCode::kExists ? checked : Status();
+  if (checked || checked.error().code != ErrorCode::kExists) return {};
+  checked.error().code = kHistoryConflict;
+  return checked;
 }
 
 // Marks the endpoint to be started by 'helium start', and unmarks the branch's other primaries.
@@ -80,10 +83,11 @@ Status check_holders(const Endpoint& endpoint, const std::vector<Holder>& holder
       say("Endpoint '{}' has branch '{}' and is {}: '{}' takes it over", other, endpoint.branch_name, to_string(holder.state),
           endpoint.name);
     } else if (!take_over) {
-      return fail(ErrorCode::kExists,
-                  fmt::format("endpoint '{}' serves branch '{}' (it is {}): stop it with 'helium endpoint stop {}', or end it with "
-                              "'helium endpoint start {} --take-over'",
-                              other, endpoint.branch_name, to_string(holder.state), other, endpoint.name));
+      return fail(kBranchInUse,
+                  fmt::format("endpoint '{}' serves branch '{}' (state: {}), and a branch can have only one primary", other,
+                              endpoint.branch_name, to_string(holder.state)),
+                  fmt::format("Stop it with 'helium endpoint stop {}', or replace it with 'helium endpoint start {} "
+                              "--take-over'.", other, endpoint.name));
     }
   }
   return {};

@@ -332,8 +332,6 @@ Status try_endpoint(const Cluster& cluster, const Endpoint& endpoint) {
   std::string reason = tried.error.substr(0, tried.error.find('\n'));
   constexpr std::string_view kPrefix = "compute_ctl: ";
   if (reason.starts_with(kPrefix)) reason.erase(0, kPrefix.size());
-  // Drop this advice, because nothing is stored yet.
-  reason = reason.substr(0, reason.find("; change them with 'helium endpoint set"));
   return fail(ErrorCode::kInvalid, std::move(reason));
 }
 
@@ -374,14 +372,13 @@ Status check_ports_unused(const Cluster& cluster, const Endpoint& endpoint) {
 
 Status take_ports(const Cluster& cluster, Endpoint& endpoint) {
   const std::string& host = cluster.config.host;
-  const std::string remedy = fmt::format("stop that program, or give the endpoint another port with 'helium endpoint set {} "
-                                         "--pg-port PORT --http-port PORT'", endpoint.name);
+  const std::string remedy = fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
+                                         "--pg-port PORT --http-port PORT'.", endpoint.name);
   Status taken = wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), remedy);
   if (taken) taken = wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), remedy);
   if (taken || endpoint.ports_are_chosen) return taken;
   HELIUM_ASSIGN(const auto ports, choose_endpoint_ports(cluster));
-  const std::string reason = taken.error().message.substr(0, taken.error().message.rfind(": stop that program"));
-  say("{}: endpoint {} takes ports {} and {} instead", reason, endpoint.name, ports.first, ports.second);
+  say("{}; endpoint {} uses ports {} and {} instead", taken.error().message, endpoint.name, ports.first, ports.second);
   std::tie(endpoint.pg_port, endpoint.http_port) = ports;
   return {};
 }

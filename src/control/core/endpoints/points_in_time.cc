@@ -4,8 +4,7 @@
 
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
-#include "control/core/public_error.h"
-#include "control/core/refusals.h"
+#include "control/core/storage_errors.h"
 #include "control/core/operations/turn.h"
 
 namespace helium::control {
@@ -46,11 +45,13 @@ Result<Endpoint> describe_point(const Cluster& cluster, const TenantId& tenant, 
 Result<Endpoint> find_point(const Cluster& cluster, const std::string& branch_id, const Moment& moment) {
   for (const TenantConfig& tenant : cluster.config.tenants) {
     for (const TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.branch.id == branch_id && timeline.branch.is_listed())
-        return describe_point(cluster, tenant.id, timeline, moment);
+      if (timeline.branch.id != branch_id || !timeline.branch.is_listed()) continue;
+      Result<Endpoint> point = describe_point(cluster, tenant.id, timeline, moment);
+      if (!point) return fail(branch_point_error(cluster.config, tenant.id, point.error()));
+      return point;
     }
   }
-  return fail(ErrorCode::kNotFound, "branch not found");
+  return fail(kNoSuchObject, "branch not found");
 }
 
 Status register_point(Cluster& cluster, Endpoint endpoint) {
@@ -66,7 +67,7 @@ Status register_point(Cluster& cluster, Endpoint endpoint) {
 }  // namespace
 
 Result<std::string> wake_point_in_time(Cluster& cluster, const std::string& branch_id, const Moment& moment) {
-  HELIUM_ASSIGN(const Endpoint endpoint, made_public(find_point(cluster, branch_id, moment)));
+  HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
   const Turn turn("keep " + endpoint.name, std::chrono::seconds(25));
   if (!turn) return fail(ErrorCode::kTimeout, "it is still starting");
   HELIUM_TRY(register_point(cluster, endpoint));

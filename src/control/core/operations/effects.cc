@@ -7,7 +7,7 @@
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/old_primaries.h"
-#include "control/core/public_error.h"
+#include "control/core/storage_errors.h"
 #include "control/core/operations/turn.h"
 #include "control/core/usage.h"
 #include "control/clients/pageserver_call.h"
@@ -144,7 +144,7 @@ Status perform_at_endpoint(Cluster& cluster, const TenantId& tenant, const Step&
   Status changed = sync_catalog(cluster, running, change);
   if (changed) wait_for_standbys(cluster, running);
   // This error is PostgreSQL's. It is shown in full, because names of the tenant's objects may look like paths.
-  if (!changed && changed.error().code == ErrorCode::kExists) changed.error().code = kConflict;
+  if (!changed && changed.error().code == ErrorCode::kExists) return fail(with_public_code(kConflict, changed.error()));
   return made_public(std::move(changed));
 }
 
@@ -185,9 +185,9 @@ Result<Lsn> perform_step(Cluster& cluster, const Operation& operation) {
   may_die("before", step.kind);
   Result<Lsn> outcome;
   if (step.kind == StepKind::kCreateTimeline) outcome = ensure_timeline(cluster, id);
-  else HELIUM_TRY(perform_plain_step(cluster, id, step));
+  else HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
   may_die("after", step.kind);
-  return outcome;
+  return diagnose_outage(cluster.config, id.tenant, std::move(outcome));
 }
 
 Status wake_endpoint(Cluster& cluster, const std::string& name) {
@@ -206,14 +206,16 @@ Status wake_endpoint(Cluster& cluster, const std::string& name) {
   }
   const ComputeState state = compute_state(cluster, endpoint);
   if (state == ComputeState::kRunning && !awaits) return {};
-  HELIUM_TRY(check_quota(cluster, endpoint));
+  HELIUM_TRY(diagnose_outage(cluster.config, endpoint.tenant, check_quota(cluster, endpoint)));
   const bool ends = state == ComputeState::kStopping || state == ComputeState::kFailed;
   if (ends && !wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakePatience))
     return fail(ErrorCode::kTimeout, "the endpoint is still stopping");
-  const Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  Status started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
   // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
   // during its start.
-  return started || started.error().code != ErrorCode::kInternal ? started : start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  if (!started && started.error().code == ErrorCode::kInternal)
+    started = start_one_endpoint(cluster, name, WhenServed::kRefuse);
+  return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));
 }
 
 Step put_endpoint_step(const Endpoint& endpoint) {

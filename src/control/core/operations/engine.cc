@@ -162,11 +162,11 @@ void Engine::store_conclusions(Cluster& cluster) {
 
 void Engine::run(Operation operation) {
   while (operation.is_open()) {
-    const std::string before = operation.error.message;
+    const std::string before = operation.error.full_text();
     const Status taken = take_step(operation);
     if (taken || !operation.is_open()) continue;
     operation.error = taken.error();
-    if (before != operation.error.message)
+    if (before != operation.error.full_text())
       log::warn("operation will be tried again", {{"operation", operation.id}, {"error", taken.error()}});
     const MutexLock lock(mutex_);
     paused_.emplace(std::chrono::steady_clock::now() + retry_pause(operation), operation);

@@ -37,6 +37,7 @@ std::string encode_operation(const Operation& operation) {
   nlohmann::json out = StoredOperation{operation, to_string(operation.tenant)};
   if (!operation.is_open()) out["ended_at"] = operation.updated_at;
   if (!operation.error.detail.empty()) out["error.detail"] = operation.error.detail;
+  if (!operation.error.hint.empty()) out["error.hint"] = operation.error.hint;
   return json_text(out);
 }
 
@@ -44,8 +45,11 @@ Result<Operation> decode_operation(std::string_view text) {
   HELIUM_ASSIGN(StoredOperation stored, decode_document<StoredOperation>(kOperationKind, text));
   HELIUM_ASSIGN(stored.tenant, parse_tenant_id(stored.tenant_id));
   const nlohmann::json fields = nlohmann::json::parse(text, nullptr, false);
-  if (const auto detail = fields.find("error.detail"); detail != fields.end() && detail->is_string())
-    detail->get_to(stored.error.detail);
+  const auto read_optional = [&](const char* key, std::string& value) {
+    if (const auto found = fields.find(key); found != fields.end() && found->is_string()) found->get_to(value);
+  };
+  read_optional("error.detail", stored.error.detail);
+  read_optional("error.hint", stored.error.hint);
   return Operation(std::move(stored));
 }
 
